@@ -1,6 +1,7 @@
-//! The lines of a batch: each is a request in JSON, and has one line of the answer.
+//! The lines of a batch: each is one request in JSON, and gets one line in the response.
 //!
-//! Invariant: a wrong line has no effect and does not stop the others. Not here: their order and how many are under way.
+//! Invariant: an invalid line has no effect and does not stop the others. Not here: the order of
+//! the lines, and how many are in flight.
 
 use serde::Deserialize;
 
@@ -26,7 +27,7 @@ pub(crate) struct BatchParameters {
 }
 
 impl BatchParameters {
-    /// Those of this request.
+    /// Reads the parameters from a batch request's query and headers.
     pub(crate) fn of(
         bucket: String,
         mut query: Query,
@@ -52,17 +53,18 @@ impl BatchParameters {
     }
 }
 
-/// Decodes the body of a batch as it arrives, whatever program saved it.
+/// Decodes the body of a batch as it arrives, in any supported encoding and with any line ends.
 #[derive(Default)]
 pub(crate) struct BatchText(Decoder);
 
 impl BatchText {
-    /// The next bytes as UTF-8 in which every line, also the `last` one, ends in LF. It may have empty lines.
+    /// Decodes the next piece into UTF-8 in which every line ends in LF, including the final line
+    /// of the `last` piece. The result may have empty lines.
     pub(crate) fn decode(&mut self, piece: &[u8], last: bool) -> Result<Vec<u8>, Problem> {
         let mut text = Vec::new();
         let decoded = self.0.push(piece, last, &mut text);
         decoded.map_err(|why| not_text(&why, "the batch ends here"))?;
-        // JSON escapes a CR that is data.
+        // Every CR is a line end, because JSON escapes a CR inside a string.
         text.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
         text.extend(last.then_some(b'\n'));
         Ok(text)
@@ -94,7 +96,7 @@ enum Op {
     Delete,
 }
 
-/// The facts about a line that its answer needs.
+/// What must be remembered of a line's request in order to render its answer.
 #[derive(Debug, Clone)]
 pub(crate) enum LineRequest {
     /// The read of a key.
@@ -103,7 +105,7 @@ pub(crate) enum LineRequest {
     Write(WriteSummary),
 }
 
-/// The request in a line.
+/// Parses the request in a line.
 pub(crate) fn request(
     line: &[u8],
     shared: &BatchParameters,
@@ -169,7 +171,7 @@ pub(crate) fn request(
     Ok((Request::Put(put), asked))
 }
 
-/// The bytes of a field that is text, or base64 under another name.
+/// The bytes of the field `name`, which is given as text, or in base64 as `{name}_base64`.
 fn bytes(
     name: &str,
     text: Option<String>,
@@ -190,7 +192,7 @@ fn bytes(
     }
 }
 
-/// The line for an answer; `None` when the node stopped before it could answer.
+/// Renders the answer line. `reply` is `None` if the node stopped before it could answer.
 pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
     let problem = match (asked, reply) {
         (LineRequest::Read(key), Some(Response::GetReply(reply))) => {

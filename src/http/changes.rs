@@ -1,6 +1,7 @@
 //! Plans and changes of the ring, as HTTP clients write them.
 //!
-//! Invariant: the same changes mean the same in a plan and when they are applied, and the same as on the command line.
+//! Invariant: a list of changes has the same meaning in a plan, when it is applied, and on the
+//! command line.
 
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -72,7 +73,8 @@ fn one() -> u32 {
     1
 }
 
-/// A whole number, also as `2.0`: to JSON that is the same, and some languages write it so.
+/// Deserialises a whole number, also in the form `2.0`. In JSON that is the same number, and some
+/// languages write it that way.
 fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     let number = f64::deserialize(deserializer)?;
     let is_whole = number.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(&number);
@@ -128,7 +130,7 @@ fn read(body: &[u8]) -> Result<(String, Vec<ProposedChange>), Problem> {
     ))
 }
 
-/// The question for a plan, and its changes.
+/// Parses the body of a plan request into its question and its changes.
 pub(crate) fn plan(body: &[u8]) -> Result<(Question, Vec<ProposedChange>), Problem> {
     let (plan, changes) = read(body)?;
     if !plan.is_empty() {
@@ -138,7 +140,7 @@ pub(crate) fn plan(body: &[u8]) -> Result<(Question, Vec<ProposedChange>), Probl
     Ok((Question::Plan { changes: changes.clone() }, changes))
 }
 
-/// The question that makes a change.
+/// Parses the body of an apply request into the question that makes the change.
 pub(crate) fn apply(body: &[u8]) -> Result<Question, Problem> {
     let (plan, changes) = read(body)?;
     let basis = basis_of(&plan, &changes).map(str::to_owned).ok_or_else(|| {

@@ -1,9 +1,10 @@
 //! Checks that the body of a request is the whole content, without any coding.
 //!
-//! A node decodes nothing but chunks, and has no partial writes. To ignore a header that says otherwise would store
-//! compressed bytes, or a part of a value, in place of the value.
+//! A node decodes only the chunked transfer coding, and has no partial writes. Ignoring a header
+//! that asks for more would store compressed bytes, or part of a value, in place of the value.
 //!
-//! Invariant: a request is refused before its body is read, except for its trailers. Not here: where a body ends (hyper).
+//! Invariant: a request is refused before its body is read, except for its trailers. Not here:
+//! where a body ends (hyper).
 
 use hyper::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, EXPECT, HeaderName,
@@ -33,7 +34,8 @@ pub(crate) fn check(head: &Parts) -> Result<(), Problem> {
     if !matches!(head.method, Method::PUT | Method::POST) {
         return Ok(());
     }
-    // Such a client may mean to end the body by closing the connection. hyper takes the body to be empty.
+    // Such a client may mean to end the body by closing the connection. hyper takes the body to be
+    // empty.
     if head.version == Version::HTTP_10 && !head.headers.contains_key(CONTENT_LENGTH) {
         return Err(Problem::new(
             StatusCode::LENGTH_REQUIRED,
@@ -46,7 +48,7 @@ pub(crate) fn check(head: &Parts) -> Result<(), Problem> {
     check_content_coding(&head.headers)
 }
 
-/// Refuses trailers that would have changed the meaning of the request as headers.
+/// Refuses trailers that, as headers, would have changed the meaning of the request.
 pub(crate) fn check_trailers(trailers: &HeaderMap) -> Result<(), Problem> {
     let matters = |name: &&HeaderName| {
         [CONTENT_RANGE, CONTENT_ENCODING, headers::IDEMPOTENCY_KEY].contains(name)
@@ -61,7 +63,7 @@ pub(crate) fn check_trailers(trailers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// Whether the client sends its body only after `100 Continue`. In HTTP/1.0 it cannot get one.
+/// Whether the client sends its body only after `100 Continue`, which does not exist in HTTP/1.0.
 pub(crate) fn waits_for_continue(head: &Parts) -> bool {
     head.version == Version::HTTP_11 && head.headers.get_all(EXPECT).iter().any(is_continue)
 }
@@ -88,7 +90,8 @@ fn check_expectation(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// hyper looks only at the last transfer coding, and removes one layer of chunks.
+/// Refuses every transfer coding but a single `chunked`. hyper looks only at the last coding, and
+/// removes one layer of chunks.
 fn check_transfer_coding(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = elements(headers, &TRANSFER_ENCODING);
     codings.retain(|coding| coding != "identity");

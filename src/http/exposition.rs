@@ -1,9 +1,10 @@
-//! The text format in which Prometheus reads metrics.
+//! The Prometheus text exposition format.
 //!
-//! The counters here are read when a page is asked for, and belong to the threads that raise them. The client libraries of
-//! Prometheus want to own their counters, so this small writer is used instead.
+//! The counters belong to the threads that increment them, and are read at each scrape. The
+//! Prometheus client libraries want to own their counters, so this small writer is used instead.
 //!
-//! Invariant: each metric has its help and type once, before all its samples, and no sample comes twice.
+//! Invariant: each metric has its help and type once, before all its samples, and no sample appears
+//! twice.
 
 use std::fmt::{Display, Write as _};
 
@@ -18,13 +19,13 @@ pub(crate) type Labels<'a> = &'a [(&'a str, &'a str)];
 pub(crate) struct Page(String);
 
 impl Page {
-    /// A number that only grows. Its name ends in `_total`.
+    /// Adds a counter, whose name ends in `_total`.
     pub(crate) fn counter(&mut self, name: &str, help: &str, samples: &[(Labels<'_>, u64)]) {
         self.head(name, help, "counter");
         samples.iter().for_each(|(labels, value)| self.sample(name, "", labels, value));
     }
 
-    /// A number that goes up and down.
+    /// Adds a gauge.
     pub(crate) fn gauge<N: Display>(
         &mut self,
         name: &str,
@@ -40,7 +41,8 @@ impl Page {
         self.head(name, help, "histogram");
     }
 
-    /// The samples of a histogram: how many values were at most as large as each bound, how many there were, their sum.
+    /// Adds the samples of a histogram: the cumulative count for each bound, the sum and the total
+    /// count. `counts` has one more entry than `bounds`, for `+Inf`.
     pub(crate) fn buckets(
         &mut self,
         name: &str,

@@ -1,14 +1,17 @@
-//! Keeps web pages from using a node on the reader's own machine or network.
+//! Protection against cross-site requests (CSRF) and DNS rebinding, so that web pages cannot use a
+//! node on their visitor's machine or network.
 //!
-//! A browser lets any page send requests to `http://127.0.0.1:7400`. It hides the answers from the page, but a write would
-//! have happened. Such a request names the page's site in `Origin`, so a foreign one is refused.
+//! A browser lets any page send requests to `http://127.0.0.1:7400`. It hides the responses from
+//! the page, but a write would have happened. Such a request names the page's site in `Origin`, so
+//! a foreign one is refused.
 //!
-//! With *DNS rebinding* a page gets around that: `evil.example` first has the address of the attacker's server, which
-//! sends the page, and a moment later that of the node. To the browser both are the same site, so the page may even read
-//! the answers. But the browser still sends `Host: evil.example`. So a node answers only to names that nobody else can
-//! give it: IP addresses, `localhost`, and the names in its own configuration.
+//! *DNS rebinding* gets around that check. `evil.example` first resolves to the attacker's server,
+//! which sends the page, and a moment later to the node. To the browser both are the same site, so
+//! the page may even read the responses. But the browser still sends `Host: evil.example`. So a
+//! node accepts only names that an attacker cannot point at it: IP addresses, `localhost`, and the
+//! names in its own configuration.
 //!
-//! Invariant: a request that passes is from no page of another site. Not here: access control.
+//! Invariant: no request from a page of another site passes. Not here: access control.
 
 use std::net::IpAddr;
 
@@ -19,7 +22,8 @@ use hyper::{HeaderMap, StatusCode, Uri, Version};
 use super::headers::one;
 use super::problem::Problem;
 
-/// Refuses a request that names this node by a foreign name, or that comes from a page of another site.
+/// Refuses a request that names this node by a foreign name, or that comes from a page of another
+/// site.
 pub(crate) fn check(
     (uri, version, headers): (&Uri, Version, &HeaderMap),
     names: &[String],
@@ -41,7 +45,8 @@ pub(crate) fn check(
         }
         None => None,
     };
-    // A request to a proxy has the host in its first line, too, and HTTP says that this one counts.
+    // A request in proxy form also has a host in its request line, and HTTP gives that one
+    // precedence.
     let host = uri.authority().or(host.as_ref());
     if let Some(host) = host
         && !is_own(host, names)
@@ -68,13 +73,14 @@ pub(crate) fn check(
     ))
 }
 
-/// `Authority` takes any text behind the colon, and HTTP only digits.
+/// Whether the port consists of digits, as HTTP demands. `Authority` accepts any text after the
+/// colon.
 fn has_valid_port(host: &Authority) -> bool {
     let port = host.as_str().rsplit_once(':').map_or("", |(_, port)| port);
     port.ends_with(']') || port.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Whether a host is this node, whatever the DNS says.
+/// Whether `host` is a name that this node accepts. DNS is not consulted.
 fn is_own(host: &Authority, names: &[String]) -> bool {
     let name = host.host().trim_end_matches('.');
     let address = name.trim_start_matches('[').trim_end_matches(']');

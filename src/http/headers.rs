@@ -1,6 +1,7 @@
 //! Headers of requests and responses.
 //!
-//! Invariant: a header that has one value is refused when it comes twice. A proxy in front may have looked at the other one.
+//! Invariant: a single-valued header is refused if it appears twice, because a proxy in front may
+//! have used the other value.
 
 use hyper::header::{
     AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
@@ -11,23 +12,25 @@ use hyper::{HeaderMap, StatusCode};
 use super::percent;
 use super::problem::Problem;
 
-/// The context: with a write, the values that it replaces; with an answer, those that it has.
+/// The causal context. In a write it covers the values to replace, and in a response the values
+/// that were shown.
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("ringdove-context");
-/// A context that the answer to a read must have seen.
+/// A causal context that the result of a read must include.
 pub(super) const FLOOR: HeaderName = HeaderName::from_static("ringdove-floor");
 /// The client's name for itself.
 pub(super) const WRITER: HeaderName = HeaderName::from_static("ringdove-writer");
-/// How long the value of a write lives.
+/// The TTL of the written value.
 pub(super) const TTL: HeaderName = HeaderName::from_static("ringdove-ttl");
 /// When the value of a write, or of an answer, expires.
 pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("ringdove-expires-at");
-/// The name of a write, the same for every attempt.
+/// Identifies a write, and is the same in every retry.
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// The headers of this product that a request may have.
+/// The `ringdove-` headers that a request may have.
 const KNOWN: [HeaderName; 5] = [CONTEXT, EXPIRES_AT, FLOOR, TTL, WRITER];
 
-/// Refuses a mistyped header of ours: without its context, a write would replace other values than the client means.
+/// Refuses an unknown `ringdove-` header. If a mistyped context were ignored, a write would replace
+/// other values than the client means to.
 pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
     let ours = |name: &&HeaderName| name.as_str().starts_with("ringdove-");
     match headers.keys().filter(ours).find(|name| !KNOWN.contains(name)) {
@@ -39,7 +42,7 @@ pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// Refuses a write that must happen only under a condition. To ignore the condition would replace what it protects.
+/// Refuses a conditional write. Ignoring the condition would replace the value that it protects.
 pub(crate) fn check_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
     let conditions = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE];
     match conditions.iter().find(|name| headers.contains_key(*name)) {
@@ -56,7 +59,7 @@ pub(crate) fn check_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// The value of a header that may come once.
+/// The value of a header that may appear only once.
 pub(super) fn one<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
@@ -71,7 +74,8 @@ pub(super) fn one<'a>(
     }
 }
 
-/// The elements of a comma-separated list, from all lines of a header, in lower case. Empty elements are left out.
+/// The elements of a comma-separated list, from all lines of a header, in lower case. Empty
+/// elements are left out.
 pub(super) fn elements(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
     let mut all = Vec::new();
     for value in headers.get_all(name) {
@@ -83,7 +87,7 @@ pub(super) fn elements(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
     all
 }
 
-/// The trimmed parts of a text between separators that are outside of quoted strings.
+/// Splits a text at the separators that are outside of quoted strings, and trims the parts.
 pub(super) fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let (mut quoted, mut escaped) = (false, false);
     let separates = move |c: char| {
@@ -112,8 +116,10 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     }
 }
 
-/// Refuses a body of another type than these. A page of another site can send them only after a question that this node
-/// refuses, so this holds even where a browser leaves out `origin`.
+/// Refuses a body whose content type is not one of `types`.
+///
+/// A page of another site can send these types only after a CORS preflight, which this node
+/// refuses. So this protects the node even where a browser leaves out `origin`.
 pub(crate) fn check_type(headers: &HeaderMap, types: &[&str]) -> Result<(), Problem> {
     let given = one(headers, &CONTENT_TYPE)?.and_then(|value| value.to_str().ok());
     let given = without_parameters(given.unwrap_or_default());
@@ -128,7 +134,7 @@ pub(crate) fn check_type(headers: &HeaderMap, types: &[&str]) -> Result<(), Prob
     ))
 }
 
-/// The text in a header, in which other characters than visible ASCII may be percent-encoded.
+/// The text in a header, in which characters other than visible ASCII may be percent-encoded.
 pub(super) fn text(headers: &HeaderMap, name: &HeaderName) -> Result<Option<String>, Problem> {
     let Some(value) = one(headers, name)? else { return Ok(None) };
     let decoded = percent::decode(value.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
@@ -137,13 +143,13 @@ pub(super) fn text(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Stri
     })
 }
 
-/// The bytes in a header as base64url.
+/// The bytes of a header whose value is base64url.
 pub(super) fn base64(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Vec<u8>>, Problem> {
     let Some(value) = one(headers, name)? else { return Ok(None) };
     context(value.as_bytes()).map(Some)
 }
 
-/// A context as it was given out.
+/// Decodes a causal context from the base64url in which responses carry it.
 pub(super) fn context(text: &[u8]) -> Result<Vec<u8>, Problem> {
     match data_encoding::BASE64URL_NOPAD.decode(text) {
         Ok(bytes) if !bytes.is_empty() => Ok(bytes),

@@ -1,25 +1,27 @@
-//! The HTTP front without its sockets: requests become messages, and replies become responses.
+//! The HTTP front without its sockets: HTTP requests become the node's requests, and its replies
+//! become HTTP responses.
 //!
 //! ```text
-//! head ─▶ guard ─▶ route ─▶ reads, writes, lines, changes ─▶ Message ══ the node ══▶ reply ─▶ the same ─▶ Response
+//! head ─▶ guard ─▶ route ─▶ reads, writes, batch_lines, changes ─▶ the node ─▶ response
 //! ```
 //!
 //! | file | holds |
 //! |---|---|
-//! | `guard` | which web pages may ask: none but the node's own |
+//! | `guard` | protection against requests from foreign web pages |
 //! | `route` | paths and methods |
-//! | `content` | which bodies are taken: whole ones, without a coding |
-//! | `negotiation` | the forms that a reader accepts, and its preconditions |
+//! | `content` | which bodies are accepted: whole ones, without a coding |
+//! | `negotiation` | content negotiation, and the preconditions of reads |
 //! | `query`, `headers`, `percent` | parameters, each given at most once |
 //! | `reads`, `writes` | requests for one key |
-//! | `lines` | the same in a batch, a line for each |
+//! | `batch_lines` | requests in a batch, one per line |
 //! | `changes` | plans and changes of the ring |
-//! | `problem` | the one form of all errors |
+//! | `problem` | the common form of all errors |
 //! | `exposition` | the text format of Prometheus |
-//! | `openapi` | the description of all this |
+//! | `openapi` | the OpenAPI description of the front |
 //!
-//! Invariant: an unknown parameter is an error, because a mistyped context would replace other values than the client
-//! meant. Nothing here waits. Not here: sockets and limits of time (`server`), and the JSON of answers (`show`).
+//! Invariant: an unknown parameter is an error, because a write with a mistyped context would
+//! replace other values than the client meant. Nothing here waits. Not here: sockets and timeouts
+//! (`server`), and the JSON of answers (`render`).
 
 pub(crate) mod batch_lines;
 pub(crate) mod changes;
@@ -43,7 +45,8 @@ use hyper::{Response, StatusCode};
 /// A response with all of its body.
 pub(crate) type FullResponse = Response<Bytes>;
 
-/// A response of this content type. No cache may keep it, because the next read may have another answer.
+/// A response with this content type. No cache may store it, because the next read may have another
+/// result.
 pub(crate) fn respond(
     status: StatusCode,
     content: &'static str,

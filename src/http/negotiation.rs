@@ -1,7 +1,9 @@
-//! What a reader accepts: media types and codings with their weights, and the preconditions of GET and HEAD.
+//! Content negotiation: the media types and codings that a client accepts, and the preconditions of
+//! GET and HEAD.
 //!
-//! Invariant: a response never has a form to which the client gave the weight 0. A form that the client did not mention
-//! may be sent, as RFC 9110 allows. Not here: preconditions of writes, which are refused (`headers`).
+//! Invariant: a response never has a form to which the client gave the weight (`q`) 0. A form that
+//! the client did not mention may be sent, as RFC 9110 allows. Not here: preconditions of writes,
+//! which are refused (`headers`).
 
 use hyper::header::{
     ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, HeaderName, IF_MATCH, IF_NONE_MATCH, VARY,
@@ -17,7 +19,8 @@ use super::problem::Problem;
 pub(crate) struct Preferences(Vec<(String, f32)>);
 
 impl Preferences {
-    /// Reads all lines of a header. A choice whose weight is not a number from 0 to 1 has the default weight, 1.
+    /// Reads all lines of a header. A choice whose weight is not a number from 0 to 1 has the
+    /// default weight, 1.
     pub(crate) fn of(headers: &HeaderMap, name: &HeaderName) -> Self {
         let choice = |element: &String| {
             let weight = split_unquoted(element, ';').skip(1).find_map(|parameter| {
@@ -43,8 +46,8 @@ impl Preferences {
     }
 }
 
-/// The response to a GET or HEAD, or the one that the request's `accept`, `accept-encoding` and preconditions ask for
-/// instead. Errors stay as they are.
+/// Applies the request's `accept`, `accept-encoding` and preconditions to the response of a GET or
+/// HEAD. An error response is returned unchanged.
 pub(crate) fn select(
     request: &HeaderMap,
     mut response: FullResponse,
@@ -53,7 +56,8 @@ pub(crate) fn select(
         return Ok(response);
     }
     check_acceptable(request, response.headers())?;
-    // No response has an entity tag, so only `*` matches. None has a modification date, so conditions on dates are ignored.
+    // No response has an entity tag, so only `*` matches. None has a modification date, so
+    // conditions on dates are ignored.
     let matches = |name| elements(request, &name).iter().any(|tag| tag == "*");
     if request.contains_key(IF_MATCH) && !matches(IF_MATCH) {
         return Err(Problem::new(

@@ -1,7 +1,8 @@
-//! The description of the HTTP front, for programs.
+//! The OpenAPI description of the HTTP front.
 //!
-//! Invariant: `openapi.json` has every path, method and field that there is, and no others. The tests here compare it with
-//! the routes and with real answers; `tests/openapi` has a tool send requests that follow from it.
+//! Invariant: `openapi.json` has every path, method and field that exists, and no others. The tests
+//! here compare it with the routes and with real answers, and `tests/server/openapi.rs` has a tool
+//! send requests that are generated from it.
 
 /// The description, as JSON.
 pub(crate) fn document() -> &'static str {
@@ -34,7 +35,7 @@ mod tests {
             let route = Route::of(&named).unwrap_or_else(|_| panic!("{path} is no route"));
             for method in [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE] {
                 let told = item.get(method.as_str().to_lowercase()).is_some();
-                // HEAD goes wherever GET does, and is told where it is of use.
+                // HEAD works wherever GET does, but is documented only where it is useful.
                 let takes = route.allows_method(&method) && (method != Method::HEAD || told);
                 assert_eq!(told, takes, "{method} {path}");
             }
@@ -43,7 +44,7 @@ mod tests {
         assert_eq!(count, 16, "a new route needs a path here, and a line in this test");
     }
 
-    /// The expression for all numbers up to a largest one, which has 20 digits.
+    /// A regular expression for all numbers up to `largest`, which has 20 digits.
     fn up_to(largest: u64) -> String {
         let digits = largest.to_string();
         let mut all = vec!["[0-9]{0,19}".to_owned()];

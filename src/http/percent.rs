@@ -1,6 +1,7 @@
-//! Percent-encoding, for bytes of every kind in paths, parameters and headers.
+//! Percent-encoding of arbitrary bytes in paths, parameters and headers.
 //!
-//! Invariant: `decode(encode(bytes)) == bytes`, and an incomplete escape is an error instead of text.
+//! Invariant: `decode(encode(bytes)) == bytes`. An incomplete escape is an error, and is never
+//! passed through as text.
 
 /// The bytes that a text stands for; `None` if a `%` is not followed by two hexadecimal digits.
 pub(super) fn decode(text: &[u8]) -> Option<Vec<u8>> {
@@ -19,7 +20,7 @@ fn digit(byte: u8) -> Option<u8> {
     char::from(byte).to_digit(16).map(|digit| digit as u8)
 }
 
-/// Visible ASCII as it is, except `%`; every other byte escaped.
+/// Escapes `%` and every byte that is not visible ASCII.
 pub(crate) fn encode(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for byte in bytes {

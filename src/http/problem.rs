@@ -1,6 +1,7 @@
-//! Errors: one object for all, and the status that suits HTTP clients and proxies.
+//! HTTP errors: one JSON form for all of them, and status codes that suit HTTP clients and proxies.
 //!
-//! Invariant: a write that may have happened is told as `partly_written`, and its status is 504, see [`Problem::unknown`].
+//! Invariant: a write that may have happened is reported with `partly_written` and the status 504.
+//! See [`Problem::unknown`].
 
 use hyper::header::{ACCEPT_ENCODING, ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{Method, StatusCode};
@@ -14,20 +15,20 @@ use crate::wire::{FailureCode, FailureReason};
 /// The code of the error for a body with a content coding.
 pub(super) const UNSUPPORTED_ENCODING: &str = "unsupported_encoding";
 
-/// The reason why a request has no regular answer.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Problem {
     /// The status of the response.
     pub(crate) status: StatusCode,
-    /// The kind, for programs.
+    /// The machine-readable error code.
     pub(crate) code: &'static str,
     /// The fact and its effect.
     pub(crate) message: String,
-    /// Whether the same request may well succeed later, or at another node, and does no harm there.
+    /// Whether a retry is safe, and may well succeed later or at another node.
     pub(crate) retryable: bool,
     /// Whether some replicas may have the write.
     pub(crate) partly_written: bool,
-    /// The next step.
+    /// What the client should do next.
     pub(crate) hint: String,
 }
 
@@ -42,7 +43,7 @@ pub(crate) struct ProblemJson<'a> {
 }
 
 impl Problem {
-    /// A request that had no effect, and will have none however often it is repeated.
+    /// An error for a request that had no effect, and that a retry would not help.
     pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
@@ -53,39 +54,39 @@ impl Problem {
         Problem { status, code, message, retryable: false, partly_written: false, hint }
     }
 
-    /// The request itself is wrong.
+    /// The error for an invalid request.
     pub(crate) fn invalid(message: impl Into<String>, hint: impl Into<String>) -> Self {
         Problem::new(StatusCode::BAD_REQUEST, "invalid", message, hint)
     }
 
-    /// The client has shown no token, or a wrong one.
+    /// The error for a missing or invalid token.
     pub(crate) fn unauthorized(message: impl Into<String>) -> Self {
         let hint = "send the header authorization: Bearer TOKEN, with a token from `ringdove token new --role write`";
         Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message, hint)
     }
 
-    /// The client's token does not allow this.
+    /// The error for a request that the client's token does not allow.
     pub(crate) fn forbidden(message: impl Into<String>) -> Self {
         let hint = "use a token with the role that is needed";
         Problem::new(StatusCode::FORBIDDEN, "forbidden", message, hint)
     }
 
-    /// The outcome of a change is unknown.
+    /// The error for a change whose outcome is unknown.
     ///
-    /// The status is 504. A 202 would be more exact, but clients take every 2xx for a success, and a write that was lost
-    /// would seem acknowledged. With 504 no client does, and those that repeat a PUT or DELETE by themselves do what HTTP
-    /// allows for these methods.
+    /// The status is 504. A 202 would be more exact, but clients take every 2xx for a success, so a
+    /// lost write would seem acknowledged. No client takes 504 for a success, and those that retry
+    /// a PUT or DELETE automatically do what HTTP allows for these methods.
     pub(crate) fn unknown(code: &'static str, message: String, hint: String) -> Self {
         let problem = Problem::new(StatusCode::GATEWAY_TIMEOUT, code, message, hint);
         Problem { partly_written: true, ..problem }
     }
 
-    /// The node is stopping, or stopped before it could answer.
+    /// The error of a node that is stopping, or that stopped before it could answer.
     pub(crate) fn stopping() -> Self {
         FailureReason::Stopped.into()
     }
 
-    /// A part of the node did not answer a request that changes nothing.
+    /// The error when a thread of the node did not answer a request that changes nothing.
     pub(crate) fn stalled() -> Self {
         let message = "a thread of this node does not answer, perhaps because its disk hangs; nothing was done";
         let hint = "use another node, and run `ringdove doctor` there";
@@ -93,7 +94,7 @@ impl Problem {
         Problem { retryable: true, ..problem }
     }
 
-    /// The node answered another question than the one that it was asked.
+    /// The error for a reply whose kind does not match the request, which is a bug.
     pub(crate) fn wrong_answer() -> Self {
         Problem::new(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -103,7 +104,7 @@ impl Problem {
         )
     }
 
-    /// As JSON.
+    /// The problem in its serialisable form.
     pub(crate) fn form(&self) -> ProblemJson<'_> {
         ProblemJson {
             code: self.code,
@@ -123,12 +124,12 @@ impl Problem {
         json_line(&Document { error: self.form() })
     }
 
-    /// The response.
+    /// The HTTP response for this problem.
     pub(crate) fn response(&self) -> FullResponse {
         self.with_body(self.document())
     }
 
-    /// The response with a body that has more than the error.
+    /// The HTTP response for this problem, with a body that contains more than the error.
     pub(crate) fn with_body(&self, body: String) -> FullResponse {
         let mut response = respond(self.status, "application/json", body);
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
@@ -145,7 +146,8 @@ impl Problem {
     }
 }
 
-/// Refuses a method that is not one of HTTP's for resources. The other methods are refused path by path.
+/// Refuses a method that is not a standard HTTP method for resources. Standard methods are refused
+/// per route.
 pub(crate) fn check_method(method: &Method) -> Result<(), Problem> {
     let known = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH", "TRACE", "QUERY"];
     if known.contains(&method.as_str()) {
@@ -159,7 +161,7 @@ pub(crate) fn check_method(method: &Method) -> Result<(), Problem> {
     ))
 }
 
-/// The response to a method that a path does not have.
+/// The response to a method that a path does not support.
 pub(crate) fn wrong_method(method: &Method, allowed: &'static str) -> FullResponse {
     let problem = Problem::new(
         StatusCode::METHOD_NOT_ALLOWED,

@@ -1,6 +1,6 @@
-//! The parameters behind the `?` of a path.
+//! The query parameters of a request.
 //!
-//! Invariant: each is known, and comes once.
+//! Invariant: an unknown or repeated parameter is an error.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use super::problem::Problem;
 use crate::render::words::parse_time_span;
 use crate::wire::Level;
 
-/// The time that a node may take if the client names none.
+/// The timeout of a request whose client names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The parameters of a request that were not looked at yet.
+/// The parameters of a request that have not been consumed yet.
 #[derive(Debug, Default)]
 pub(crate) struct Query(BTreeMap<String, String>);
 
 impl Query {
-    /// Reads the part of an address behind its `?`. As in forms, `+` is a blank.
+    /// Parses a query string. As in HTML forms, `+` stands for a space.
     pub(crate) fn of(text: Option<&str>) -> Result<Self, Problem> {
         let mut all = BTreeMap::new();
         for pair in text.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
@@ -31,7 +31,7 @@ impl Query {
         Ok(Query(all))
     }
 
-    /// All of them, by name.
+    /// All remaining parameters, ordered by name.
     #[cfg(feature = "fuzzing")]
     pub(crate) fn into_all(self) -> Vec<(String, String)> {
         self.0.into_iter().collect()
@@ -42,7 +42,7 @@ impl Query {
         self.0.remove(name)
     }
 
-    /// Takes a switch: on when it is there, unless it says no.
+    /// Takes a boolean parameter. It is true if it is present, unless its value is `false` or `0`.
     pub(crate) fn switch(&mut self, name: &str) -> Result<bool, Problem> {
         match self.take(name).as_deref() {
             None | Some("false" | "0") => Ok(false),
@@ -64,7 +64,7 @@ impl Query {
         text.parse().map_err(|_| wrong(name, &format!("{text:?} is not a number from 0")))
     }
 
-    /// Takes the time that the node may take, in milliseconds.
+    /// Takes the request's timeout, in milliseconds.
     pub(crate) fn timeout(&mut self) -> Result<u32, Problem> {
         let time = self.take("timeout").map(|text| parse_time_span(&text));
         let time =
@@ -72,7 +72,7 @@ impl Query {
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// Refuses parameters that nothing has taken.
+    /// Fails if any parameter has not been consumed.
     pub(crate) fn end(self) -> Result<(), Problem> {
         match self.0.keys().next() {
             Some(name) => Err(Problem::invalid(

@@ -1,6 +1,7 @@
 //! Reads of one key: their parameters, and the forms of their answers.
 //!
-//! Invariant: one value is sent as its bytes, several only to clients that take JSON; others get an error that lists them.
+//! Invariant: a single value is sent as its raw bytes. Siblings are a successful response only for
+//! clients that accept JSON, and all others get an error that lists them.
 
 use hyper::header::ACCEPT;
 use hyper::{HeaderMap, StatusCode};
@@ -20,24 +21,25 @@ use crate::wire::{Get, GetReply, KeyPage, Question, SiblingList, Source};
 const OCTET_STREAM: &str = "application/octet-stream";
 /// How many keys are listed if the client names no number.
 const DEFAULT_KEYS_LIMIT: u32 = 1_000;
-/// A list with so many keys, or so many bytes of keys, is long enough whatever its client asks for.
+/// The most keys in one response, whatever limit the client asks for.
 const MAX_KEYS_PER_RESPONSE: u32 = 10_000;
+/// A response takes no further page once its keys have this many bytes.
 const MAX_KEY_BYTES_PER_RESPONSE: usize = 1 << 20;
 
-/// The forms in which a client takes the values of a key.
+/// The forms in which a client accepts the values of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     /// The bytes of one value.
     Raw,
     /// The bytes of one value, or several as JSON.
     Either,
-    /// JSON, whatever there is.
+    /// JSON, however many values there are.
     Json,
 }
 
 impl Form {
-    /// The forms that the header `accept` prefers. A wildcard alone does not ask for JSON, because a client that expects
-    /// bytes would take it for the value.
+    /// The form that the header `accept` prefers. A wildcard alone does not select JSON, because a
+    /// client that expects bytes would mistake the JSON for the value.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let accepted = Preferences::of(headers, &ACCEPT);
         let bytes = accepted.media_type(OCTET_STREAM);
@@ -56,7 +58,7 @@ impl Form {
     }
 }
 
-/// The read of a key.
+/// Builds the read request for a key from the query and the headers.
 pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get, Problem> {
     headers::check_known(headers)?;
     if headers.contains_key(CONTEXT) {
@@ -72,7 +74,7 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get
     Ok(Get { key, floor, level, timeout_ms, forwarded: false })
 }
 
-/// The answer to a read.
+/// Renders the reply to a read.
 pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullResponse {
     let get_response = GetResponse::from(reply);
     let count = get_response.values.len() + usize::from(get_response.omitted);
@@ -85,7 +87,7 @@ pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullRespon
             let (dot, value) = &get_response.values[0];
             let bytes = value.bytes.clone();
             let mut response = respond(StatusCode::OK, OCTET_STREAM, bytes);
-            // A browser must not take a value for a page of this node.
+            // A browser must not interpret a value as a web page of this node.
             set(response.headers_mut(), "x-content-type-options", "nosniff");
             set(response.headers_mut(), "accept-ranges", "none");
             // hyper leaves the length 0 out of the answer to a HEAD.
@@ -116,7 +118,7 @@ pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullRespon
     response
 }
 
-/// The list of keys with conflicting values. Headers say whether it has all of them.
+/// Renders the list of keys with siblings. Headers say whether the list is complete.
 pub(crate) fn siblings(list: &SiblingList) -> FullResponse {
     let mut response = json(render::siblings_json(list));
     set(response.headers_mut(), "ringdove-more", list.more);
@@ -126,7 +128,7 @@ pub(crate) fn siblings(list: &SiblingList) -> FullResponse {
     response
 }
 
-/// The list of a bucket's keys that a client asks for.
+/// Builds the question that lists a bucket's keys.
 pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem> {
     let question = Question::Keys {
         bucket: Some(bucket),
@@ -138,8 +140,8 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem
     Ok(question)
 }
 
-/// The question for the rest of a list that has fewer keys than its client asked for; `None` if it is complete or long
-/// enough.
+/// The question for the next page of a list that has fewer keys than its client asked for. `None`
+/// if the list is complete or long enough.
 pub(crate) fn next_page(asked: &Question, list: &KeyPage) -> Option<Question> {
     let (bucket, prefix, limit) = match asked {
         Question::Keys { bucket, prefix, limit, .. } => (bucket, prefix, limit),
@@ -179,7 +181,8 @@ fn source(source: Source) -> &'static str {
     }
 }
 
-/// When the last of the values expires. `None` if one of them stays, or may stay.
+/// When the last of the values expires. `None` if one of them has no TTL, or was omitted from the
+/// reply.
 fn last_expiry(get_response: &GetResponse) -> Option<u64> {
     let all: Option<Vec<u64>> =
         get_response.values.iter().map(|(_, value)| value.meta.expires_at()).collect();

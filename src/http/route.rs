@@ -1,6 +1,6 @@
-//! Paths, and the methods that each one takes.
+//! The routes of the HTTP front, and the methods that each one supports.
 //!
-//! Invariant: every path of the description in `openapi` is here, and no other; a test compares them.
+//! Invariant: the routes are exactly the paths in the OpenAPI description. A test compares them.
 
 use hyper::Method;
 use hyper::StatusCode;
@@ -9,10 +9,10 @@ use super::percent;
 use super::problem::Problem;
 use crate::key::Key;
 
-/// The thing that a path names.
+/// The resource that a path names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// Which node this is, and how the cluster is.
+    /// The front page, with this node's name and the cluster's status.
     Front,
     /// One key.
     Key(Key),
@@ -28,9 +28,9 @@ pub(crate) enum Route {
     Apply,
     /// The health of this node or the cluster.
     Health(Health),
-    /// Counters for Prometheus.
+    /// The metrics for Prometheus.
     Metrics,
-    /// The description of all paths.
+    /// The OpenAPI description.
     OpenApi,
 }
 
@@ -41,27 +41,28 @@ pub(crate) enum View {
     Siblings,
     /// The state of the cluster.
     Status,
-    /// Its members.
+    /// The members of the cluster.
     Members,
-    /// Its partitions.
+    /// The partitions of the ring.
     Ring,
-    /// Its problems.
+    /// The problems of the cluster.
     Doctor,
 }
 
-/// A check for probes.
+/// A health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Health {
-    /// Whether this process works.
+    /// Whether this process is responsive (liveness).
     Live,
-    /// Whether this node can take requests.
+    /// Whether this node can serve requests (readiness).
     Ready,
-    /// Whether the cluster can.
+    /// Whether the cluster can serve requests.
     Cluster,
 }
 
 impl Route {
-    /// What a path names, still percent-encoded. A key may have any bytes; `/` and `%2F` are the same in it.
+    /// The route of a percent-encoded path. A key may contain any bytes, and `/` and `%2F` are the
+    /// same in it.
     pub(crate) fn of(path: &str) -> Result<Route, Problem> {
         let view = |view| Ok(Route::Cluster(view));
         let health = |health| Ok(Route::Health(health));
@@ -100,7 +101,7 @@ impl Route {
         ))
     }
 
-    /// The methods that it takes, as in the header `allow`. HEAD goes wherever GET does.
+    /// The supported methods, as the value of the header `allow`. HEAD works wherever GET does.
     pub(crate) fn allow_header(&self) -> &'static str {
         match self {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
@@ -115,12 +116,13 @@ impl Route {
         }
     }
 
-    /// Whether everybody may ask for it: probes and programs that read the description have no token.
+    /// Whether the route needs no token. Probes, and programs that read the API description, have
+    /// none.
     pub(crate) fn is_public(&self) -> bool {
         matches!(self, Route::Health(Health::Live | Health::Ready) | Route::OpenApi)
     }
 
-    /// Whether it takes this method.
+    /// Whether the route supports this method.
     pub(crate) fn allows_method(&self, method: &Method) -> bool {
         self.allow_header().split(", ").any(|allowed| allowed == method.as_str())
     }

@@ -1,7 +1,7 @@
 //! Writes of one key: their parameters, and their outcomes.
 //!
-//! Invariant: a write whose outcome is unknown is told as that. Not here: the body of a PUT, which is read once the rest of
-//! the request is known to be right.
+//! Invariant: a write whose outcome is unknown is reported as unknown. Not here: the body of a PUT,
+//! which is read only after the rest of the request has been validated.
 
 use std::hash::Hasher;
 
@@ -27,7 +27,7 @@ const WRITER_UNNAMED: &str = "http";
 /// The most bytes of an idempotency key.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
-/// The write or delete of a key, still without its value.
+/// Builds the write or delete of a key from the query and the headers, still without its value.
 pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put, Problem> {
     headers::check_known(headers)?;
     headers::check_unconditional(headers)?;
@@ -49,7 +49,8 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put
         level: query.level("w")?,
         strict: query.switch("strict")?,
         operation: operation.unwrap_or_else(rand::random),
-        // HTTP clients do not say which attempt it is, so each one looks for an earlier one.
+        // HTTP clients do not say whether a request is a retry, so every request with a key looks
+        // for an earlier attempt.
         again: operation.is_some(),
         writer: writer(headers)?,
         timeout_ms: query.timeout()?,
@@ -59,13 +60,14 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put
     with_ttl_header(put, headers::text(headers, &TTL)?)
 }
 
-/// The write with the lifetime of its value, if it has one.
+/// Applies the text of a TTL to a write, if there is one.
 pub(super) fn with_ttl_header(put: Put, ttl: Option<String>) -> Result<Put, Problem> {
     let Some(text) = ttl else { return Ok(put) };
     with_ttl_ms(put, ttl_ms(&text)?)
 }
 
-/// The time at which the value of a write is to expire, in milliseconds since 1970, if the client names one.
+/// The time at which the value of a write is to expire, in milliseconds since 1970, if the client
+/// names one.
 pub(crate) fn expiry(method: &Method, headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     let (has_ttl, at) = (headers.contains_key(TTL), headers::text(headers, &EXPIRES_AT)?);
     if method == Method::DELETE && (has_ttl || at.is_some()) {
@@ -79,7 +81,7 @@ pub(crate) fn expiry(method: &Method, headers: &HeaderMap) -> Result<Option<u64>
         let message = "the write has ringdove-ttl and ringdove-expires-at; nothing was written";
         return Err(Problem::invalid(message, "leave out one of the two"));
     }
-    // A time that overflows is read as the largest one.
+    // `parse_time` saturates, so the largest value means an overflow.
     words::parse_time(&text).filter(|at_ms| *at_ms < u64::MAX).map(Some).ok_or_else(|| {
         Problem::invalid(
             format!("ringdove-expires-at {text:?} is not a time; nothing was written"),
@@ -88,7 +90,8 @@ pub(crate) fn expiry(method: &Method, headers: &HeaderMap) -> Result<Option<u64>
     })
 }
 
-/// The write with the TTL that is left until its [`expiry`]. Call it last, because waiting would lengthen the TTL.
+/// Gives a write the TTL that is left until its [`expiry`]. Call it last, because any wait after it
+/// would postpone the expiry.
 pub(crate) fn with_expiry(put: Put, at_ms: Option<u64>, now_ms: u64) -> Result<Put, Problem> {
     match at_ms {
         None => Ok(put),
@@ -141,7 +144,7 @@ impl BatchTtl {
         Ok(BatchTtl(ttl))
     }
 
-    /// The request of a line, with the TTL if it needs one.
+    /// Applies the batch's TTL to a line's request, if that is a put without a TTL of its own.
     pub(crate) fn apply(&self, message: Request) -> Result<Request, Problem> {
         match message {
             Request::Put(put) if put.value.is_some() && ttl_of(&put).is_none() => {
@@ -154,7 +157,7 @@ impl BatchTtl {
     }
 }
 
-/// The values that a write replaces.
+/// Which values a write replaces: those of its context, none (blind), or all (overwrite).
 pub(super) fn basis(context: Option<Vec<u8>>, blind: bool) -> Result<Basis, Problem> {
     match (context, blind) {
         (Some(_), true) => Err(Problem::invalid(
@@ -179,7 +182,8 @@ pub(crate) fn writer(headers: &HeaderMap) -> Result<String, Problem> {
     Ok(writer)
 }
 
-/// The operation ID that an idempotency key stands for: 32 hexadecimal digits are the ID itself, as an answer names it.
+/// The operation ID for an idempotency key. A key of 32 hexadecimal digits is the ID itself, in the
+/// form that responses show. Any other key is hashed.
 pub(super) fn operation_of(text: &str) -> Result<u128, Problem> {
     if text.is_empty() || text.len() > IDEMPOTENCY_KEY_BYTES_MAX {
         let message = format!(
@@ -197,7 +201,7 @@ pub(super) fn operation_of(text: &str) -> Result<u128, Problem> {
     Ok(hasher.finish128().as_u128())
 }
 
-/// The facts about a write that its answer needs.
+/// What must be remembered of a write in order to render its response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WriteSummary {
     operation: u128,
@@ -208,7 +212,7 @@ pub(crate) struct WriteSummary {
 }
 
 impl WriteSummary {
-    /// Those of this write.
+    /// Summarises a write before it is sent.
     pub(crate) fn of(put: &Put) -> Self {
         let repeatable = put.basis != Basis::Overwrite;
         let (has_value, ttl_ms) = (put.value.is_some(), ttl_of(put));
@@ -220,14 +224,14 @@ impl WriteSummary {
         (reply, self.operation).into()
     }
 
-    /// The error when the node stopped before it could tell the outcome.
+    /// The error when the node stopped before it could report the outcome.
     pub(crate) fn node_stopped(self) -> Problem {
         self.unknown(
             "the node stopped before it could answer; the write may have happened".to_owned(),
         )
     }
 
-    /// The error when too few replicas confirmed it in time.
+    /// The error when too few replicas acknowledged the write in time.
     pub(super) fn timed_out(self, reply: &PutReply) -> Problem {
         let (who, said) = match self.strict {
             true => ("replicas", reply.owners),
@@ -243,7 +247,7 @@ impl WriteSummary {
         outcome_unknown(self.operation, self.repeatable, message)
     }
 
-    /// The answer to a write.
+    /// Renders the reply to a write.
     pub(crate) fn answer(self, reply: PutReply) -> FullResponse {
         let mut response = match reply.outcome {
             Outcome::Ok => json(render::put_json(&self.done(reply.clone()), None)),
@@ -258,7 +262,8 @@ impl WriteSummary {
         set(headers, "ringdove-fallbacks", reply.fallbacks);
         set(headers, "ringdove-needed", reply.needed);
         set(headers, "ringdove-siblings", reply.siblings);
-        // A write does not inherit the TTL of the values that it replaces, so the answer says what it has.
+        // A write does not inherit the TTL of the values that it replaces, so the answer says what
+        // it has.
         if self.has_value {
             let ttl = self.ttl_ms.map_or_else(|| "none".to_owned(), |ms| format!("{ms}ms"));
             set(headers, "ringdove-ttl", ttl);
@@ -372,7 +377,7 @@ mod tests {
                 .unwrap()
                 .ends_with("idempotency-key: 000000000000000000000000000000ff")
         );
-        // To repeat an overwrite may replace what came since.
+        // Retrying an overwrite may replace values that were written since.
         assert_eq!(overwrite["retryable"], false);
     }
 

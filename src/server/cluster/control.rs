@@ -34,7 +34,7 @@ use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{Answer, FailureReason, LogStats, ProposedChange, Question, Response};
 
-/// Plans that are worked out at the same time.
+/// The most plans that are computed at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;
 
 /// The next input of the loop.
@@ -56,9 +56,9 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) context: Arc<NodeContext>,
     pub(in crate::server) clock: Clock,
     pub(in crate::server) dialler: Dialler,
-    /// Its connections to other control machines.
+    /// The TCP connections to the control machines of other nodes.
     pub(in crate::server) control_links: ControlLinks,
-    /// The synced end of each shard's log.
+    /// The last durable batch of each shard's log.
     pub(in crate::server) positions: Vec<Arc<AtomicU64>>,
     /// The lanes to each member.
     pub(in crate::server) lanes: BTreeMap<MemberNumber, MemberLanes>,
@@ -70,12 +70,14 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) growth: LogGrowth,
 }
 
-/// Clients that wait for the outcome of a request.
+/// The clients that wait for the outcome of a ring change, by the request number that the machine
+/// knows.
 #[derive(Debug, Default)]
 pub(in crate::server) struct WaitingClients {
     next: u64,
     origins: BTreeMap<u64, Origin>,
-    /// Held by each plan that is being worked out.
+    /// Cloned by each plan that is being computed, so its reference count is the number of plans
+    /// plus one.
     plan: Arc<()>,
 }
 
@@ -87,11 +89,11 @@ impl WaitingClients {
     }
 }
 
-/// The lanes between this node and a member, those of all its drivers.
+/// The lanes between this node and one member, over all drivers.
 #[derive(Debug)]
 pub(in crate::server) struct MemberLanes {
     open: BTreeSet<u16>,
-    /// The number that there will be once all are open.
+    /// The number of lanes once all are open.
     count: u16,
 }
 
@@ -143,12 +145,16 @@ impl ControlLoop {
                 self.count_requests();
                 self.renew_secrets();
                 self.probe_silent_nodes();
+                // Heartbeats carry the durable log positions, so that peers can notice if this
+                // node's disk is rolled back.
                 let now: Vec<u64> =
                     self.positions.iter().map(|at| at.load(Ordering::Acquire)).collect();
                 if now != positions {
                     positions.clone_from(&now);
                     self.step(Event::LogPosition(now)).await;
                 }
+                // The timer is checked after every input, so a steady stream of inputs cannot delay
+                // it.
                 if self.control.next_deadline() <= self.clock.now().elapsed {
                     self.step(Event::Tick).await;
                 }
@@ -156,10 +162,11 @@ impl ControlLoop {
         });
     }
 
-    /// Uses the secrets that are in force by now.
+    /// Switches to the current secrets if they have changed.
     fn renew_secrets(&mut self) {
         if self.datagrams.renew(&self.context.secrets) {
             self.control.set_secrecy(self.datagrams.secrecy());
+            // Connections that were authenticated under a removed secret must not outlive it.
             self.control_links.close();
             for driver in self.context.drivers.iter() {
                 driver.complete(Completion::SecretsChanged);
@@ -167,7 +174,7 @@ impl ControlLoop {
         }
     }
 
-    /// Tells the machine, now and then, which silent nodes have another secret.
+    /// Periodically tells the machine which unresponsive nodes have another secret.
     fn probe_silent_nodes(&mut self) {
         let now = self.clock.now().elapsed;
         if self.secret_probes.is_due(now) {
@@ -176,14 +183,14 @@ impl ControlLoop {
         }
     }
 
-    /// Tells the machine, now and then, how long the free space of the disk lasts.
+    /// Periodically tells the machine how long the free space of the disk will last.
     fn forecast_disk_space(&mut self) {
         let now = self.clock.now().elapsed;
         if !self.growth.is_due(now) {
             return;
         }
         let logs = || self.context.drivers.iter().map(Mailbox::stats).map(|books| books.log);
-        // A shard that has not begun yet has told nothing, and would seem to grow.
+        // A shard that has not published its size yet would later seem to have grown from nothing.
         if logs().any(|log| log.bytes == 0) {
             return;
         }
@@ -224,7 +231,7 @@ impl ControlLoop {
                 Err(_) => Input::Stop { orderly: false },
             }
         };
-        // Time first: the machine keeps its deadlines however much comes in.
+        // The timer has priority, so that the machine keeps its deadlines however much comes in.
         time.or(news.or(said.or(datagram.or(ask)))).await
     }
 
@@ -235,6 +242,8 @@ impl ControlLoop {
                 let lanes = self.lanes.entry(member);
                 let lanes = lanes.or_insert(MemberLanes { open: BTreeSet::new(), count });
                 lanes.open.insert(number);
+                // Each slot travels in one particular lane, so the member is usable only with all
+                // of them.
                 if lanes.all_open() {
                     self.step(Event::Lane(member, true)).await;
                 }
@@ -267,7 +276,7 @@ impl ControlLoop {
         }
     }
 
-    /// Steps the machine, carries out its effects, and steps it with the results.
+    /// Steps the machine, applies its effects, and feeds it the events that result from them.
     async fn step(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -292,6 +301,8 @@ impl ControlLoop {
                 self.control_links.send(&self.context, to, at, &message)
             }
             Effect::Persist(number, state) => {
+                // This blocks until the fsync is done, because a vote must be durable before it is
+                // sent.
                 events.push_back(match self.directory.save_control(&state) {
                     Ok(()) => {
                         self.context.set_id(state.id);
@@ -304,6 +315,7 @@ impl ControlLoop {
                 });
             }
             Effect::Resolve(seed) => {
+                // DNS may take seconds, and heartbeats must not wait for it.
                 let control = self.context.control.clone();
                 let resolve = async move {
                     let addrs = rt::resolve(&seed).await.unwrap_or_else(|error| {
@@ -323,7 +335,8 @@ impl ControlLoop {
                 for driver in self.context.drivers.iter() {
                     driver.publish(view.clone());
                 }
-                // The driver receives the view before any client that is let in now.
+                // The view is published first, so that each driver has it before any client that is
+                // admitted now.
                 if reaches_quorums(&view) && !self.control.is_behind() {
                     self.context.startup_gate.connections();
                 }
@@ -395,20 +408,20 @@ impl ControlLoop {
         self.reply(origin, message);
     }
 
-    /// Starts a change of the ring. It is answered once it is decided or refused.
+    /// Starts a ring change. The client is answered once the change is decided or refused.
     async fn change_ring(&mut self, origin: Origin, change: Ask) {
         let id = self.waiting.add(origin);
         self.step(Event::Asked(id, change)).await;
     }
 
-    /// Works out the plan of a change on another thread, and answers from there.
+    /// Computes the plan of a change on another thread, and answers from there.
     fn plan(&self, origin: Origin, changes: &[ProposedChange]) {
         let (held, context) = (Arc::clone(&self.waiting.plan), Arc::clone(&self.context));
         if Arc::strong_count(&held) > MAX_CONCURRENT_PLANS + 1 {
             return self.reply(origin, Response::Failure(FailureReason::PlannerBusy));
         }
         let draft = self.control.draft(changes);
-        // Heartbeats do not wait for the plan.
+        // Planning runs on another thread, so that heartbeats do not wait for it.
         let plan = async move {
             let plan = rt::blocking(|| draft?.work_out()).await;
             drop(held);

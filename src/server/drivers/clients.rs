@@ -1,8 +1,11 @@
-//! The client side of a driver: it checks requests, passes them to the right shard, and passes the replies back.
+//! The client side of a driver's slow path: it validates requests, routes them to the right shard,
+//! and passes the replies back.
 //!
-//! A client's header is not trusted: slot and token are computed from the key, and only a node may mark a request as
-//! forwarded. Invariant: a client that sends an invalid request is told the reason and disconnected; other clients do
-//! not notice. Not here: the effect of requests (`shard`).
+//! A client's frame header is not trusted: the slot and the ring token are computed from the key,
+//! and only a node may mark a request as forwarded.
+//!
+//! Invariant: a client that sends an invalid request is told the reason and disconnected, and other
+//! clients are not affected. Not here: the effect of requests (`shard`).
 
 use bytes::BytesMut;
 
@@ -19,11 +22,12 @@ use crate::storage::Disk;
 use crate::wire::{self, FailureReason, Frame, Request, Response};
 
 impl<D: Disk> Driver<D> {
-    /// A whole frame came in from a client.
+    /// Handles a complete frame from a client that the fast path did not take.
     pub(in crate::server) fn client_frame(&mut self, at: usize, mut bytes: BytesMut) {
         self.context.counters.client_frames.add_single_writer(1);
         let len = bytes.len();
-        // If only the body is invalid, the header can be read, and the client can be told which request failed.
+        // If only the body is invalid, the header can be read, and the client can be told which
+        // request failed.
         let request = wire::peek(&bytes).ok().flatten().map_or(0, |header| header.request);
         let frame = match Frame::<Request>::split(&mut bytes) {
             Ok(Some(frame)) => frame,
@@ -41,6 +45,8 @@ impl<D: Disk> Driver<D> {
         };
         let spec = frame.message.spec();
         let allowed = access.check(&spec, self.now.wall_ms);
+        // The request is registered before any refusal, because `reply` expects every request to be
+        // in flight.
         let begun = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed };
         if !waiting.begin(request, begun) {
             let why = format!("request {request} is under way on this connection already");
@@ -57,7 +63,7 @@ impl<D: Disk> Driver<D> {
             audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
         }
         match validate(request, frame.message) {
-            // It was not usual.
+            // The fast path has already declined this frame, so it is not tried again.
             Ok(Destination::Key(frame)) if frame.slot.shard(self.shards) == self.context.number => {
                 self.step(Event::Client(origin, frame));
             }
@@ -96,6 +102,8 @@ impl<D: Disk> Driver<D> {
 
     /// Passes a reply to the driver that received the request, and from there to the client.
     pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame<Response>) {
+        // Replies are queued, not sent: nothing may leave before the append at the end of the
+        // round.
         if origin.connection == LOCAL_CONNECTION {
             return self.local_replies.push((origin.request, frame.message));
         }
@@ -114,6 +122,8 @@ impl<D: Disk> Driver<D> {
         }
         let Role::Client(waiting) = &mut connection.role else { return };
         let begun = waiting.end(origin.request).expect("a request has one reply");
+        // The requests in flight cannot be taken back, so dropping large replies is the only way to
+        // bound the memory of a client that does not read.
         let frame = if connection.overfull() && frame.message.spec().is_large {
             frame_of(0, Response::Failure(FailureReason::UnreadReplies))
         } else {
@@ -131,7 +141,7 @@ impl<D: Disk> Driver<D> {
         self.answered(at);
     }
 
-    /// An answer to a client's request is in its buffer.
+    /// Does the bookkeeping after a reply has been queued on a client's connection.
     pub(in crate::server) fn answered(&mut self, at: usize) {
         self.sockets.account_memory(at);
         self.context.counters.frames_out.add_single_writer(1);
@@ -140,7 +150,8 @@ impl<D: Disk> Driver<D> {
         self.report_drained();
     }
 
-    /// Tells a client why its frame is invalid, and closes the connection. A member's connection is just closed.
+    /// Tells a client why its frame is invalid, and closes the connection. A member's connection is
+    /// closed without a message.
     pub(in crate::server) fn malformed(&mut self, at: usize, request: u64, why: &str) {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         if matches!(connection.role, Role::Lane(_)) {
@@ -160,7 +171,8 @@ impl<D: Disk> Driver<D> {
         self.report_drained();
     }
 
-    /// When stopping, drops `quiet` once no client waits for an answer, which tells the thread that stops the node.
+    /// While stopping, drops the drain guard once no client waits for a reply. That wakes the
+    /// thread that is stopping the node.
     pub(in crate::server) fn report_drained(&mut self) {
         if self.drain_guard.is_none() {
             return;

@@ -1,8 +1,8 @@
-//! One socket of a driver: bytes in, whole frames out, and the bytes that wait to be written.
+//! One socket of a driver, with its read and write buffers.
 //!
-//! Invariant: frames leave in the order in which they were queued, each whole or not at all; the
-//! bytes of an incomplete frame are kept in memory only as they arrive, whatever length its header
-//! promises. Not here: the meaning of frames, and which side may send which.
+//! Invariant: frames leave in the order in which they were queued, each one whole or not at all. An
+//! incomplete frame takes memory only as its bytes arrive, whatever length its header announces.
+//! Not here: the meaning of frames, and which side may send which.
 
 use std::io::{self, ErrorKind};
 
@@ -19,24 +19,27 @@ use crate::server::metrics::metrics::Counters;
 use crate::server::queues::inbox::{LaneGuard, NewClient, NewLane};
 use crate::wire::{self, Content, Frame, WireError};
 
-/// The size of the buffer for reading; frames up to this size are parsed in place.
+/// The size of the driver's read buffer. Frames up to this size are parsed in place.
 pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;
-/// Bytes of unread replies, with those to requests already under way. Beyond it, an error replaces
-/// replies with values.
+/// The most bytes of unsent replies for one client, including replies to requests that were already
+/// in flight. Beyond it, an error replaces each reply that carries values.
 const CLIENT_UNREAD_BYTES: usize = 64 << 20;
-/// Bytes that may wait for one lane. With more, the member counts as down.
+/// The most bytes that may wait in one lane. Beyond it the lane is closed, and the member counts as
+/// down.
 const LANE_BYTES: usize = 64 << 20;
-/// With more than this waiting, bulk frames are dropped, so that all other frames still have room.
+/// Bulk frames are dropped when more bytes than this wait in a lane, so that all other frames still
+/// have room.
 const LANE_BULK_BYTES: usize = LANE_BYTES / 2;
-/// The buffer of a lane that grew beyond this is freed once it is empty.
+/// The capacity that an empty buffer of a lane keeps.
 const LANE_KEEP_BYTES: usize = 1 << 20;
-/// The same for a client. It is smaller because there are many clients.
+/// The capacity that an empty buffer of a client keeps. It is smaller than a lane's, because there
+/// are many clients.
 const CLIENT_KEEP_BYTES: usize = 8 << 10;
 
 /// The other end of a connection.
 #[derive(Debug)]
 pub(in crate::server) enum Role {
-    /// A client, and its requests under way.
+    /// A native client, with its requests in flight.
     Client(InFlightRequests),
     /// A client that speaks the Redis protocol.
     Redis(Box<RedisClient>),
@@ -44,14 +47,14 @@ pub(in crate::server) enum Role {
     Lane(Lane),
 }
 
-/// Whether the frames of a lane count.
+/// Whether a lane's connection still delivers frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum LaneState {
-    /// They do.
+    /// Frames are delivered.
     Intact,
-    /// A frame was lost in it: it only waits to be closed.
+    /// A frame was lost, so the connection only waits to be closed.
     Lossy,
-    /// Another connection carries the lane now. Frames that are still in this one are lost.
+    /// Another connection carries the lane now. Frames that are still in this one are dropped.
     Replaced,
 }
 
@@ -62,29 +65,31 @@ pub(in crate::server) struct Lane {
     pub(in crate::server) member: MemberNumber,
     /// The lane's number.
     pub(in crate::server) number: u16,
-    /// Whether its frames count.
+    /// Whether the connection still delivers frames.
     pub(in crate::server) state: LaneState,
-    /// Dropped with the connection, which tells the task that dialled.
+    /// Dropped with the connection, which tells the dialling task to dial again.
     _guard: Option<LaneGuard>,
 }
 
 /// The result of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum Filled {
-    /// This many bytes stand at the front of the buffer; `more` may be there to read.
+    /// The buffer begins with `len` bytes to parse.
     Bytes {
         /// The number of bytes.
         len: usize,
         /// Whether the socket may have more.
         more: bool,
     },
-    /// A large frame is complete in the connection's own memory: see [`Connection::large`].
+    /// A large frame is complete in the connection's own memory: see
+    /// [`Connection::take_large_frame`].
     Large,
-    /// The socket has nothing new. The bytes that were kept stand at the front of the buffer.
+    /// The socket has nothing new. The buffer begins with the `len` bytes that were kept from
+    /// before.
     Kept {
         /// The number of bytes.
         len: usize,
-        /// Whether the other end sends nothing more.
+        /// Whether the other end has closed its side.
         ended: bool,
     },
 }
@@ -94,35 +99,36 @@ pub(in crate::server) enum Filled {
 pub(in crate::server) struct Connection {
     /// The socket, non-blocking.
     pub(in crate::server) socket: TcpStream,
-    /// Its TLS, if it has any.
+    /// The TLS state, if the connection uses TLS.
     tls: Option<Box<Tls>>,
     /// The other end.
     pub(in crate::server) role: Role,
     /// The version of the native protocol that both ends speak. It means nothing for a Redis
     /// client.
     pub(in crate::server) protocol: u16,
-    /// The secret that its ends have proved to each other, if the caller named one.
+    /// The secret under which the TLS handshake was made, if the caller named one.
     secret: Option<SecretId>,
     /// The rights of a client.
     pub(in crate::server) access: Access,
     /// Bytes read and not yet parsed.
     unparsed: Vec<u8>,
-    /// Bytes to write; those before `sent` are written.
+    /// The bytes to write. Those before `sent` have been written.
     out: Vec<u8>,
     sent: usize,
-    /// No more frames are taken from it, and when all is written the connection closes.
+    /// Whether the connection is closing: no more frames are read, and it closes once all output is
+    /// written.
     pub(in crate::server) closing: bool,
-    /// All was written to a closing connection; bytes that the other end still sends are discarded
-    /// until it closes, too. (Closing with unread bytes would reset the connection, and the other
-    /// end might never read the reason.)
+    /// Whether a closing connection has written all its output, and now discards input until the
+    /// other end closes, too. Closing with unread bytes would reset the connection, and the other
+    /// end might never read the reason.
     pub(in crate::server) lingers: bool,
-    /// Whether it was left unread because there was no room.
+    /// Whether backpressure has left the connection unread.
     pub(in crate::server) stalled: bool,
-    /// Whether it is on the driver's list of connections to write.
+    /// Whether the connection is on the driver's list of connections to write.
     pub(in crate::server) dirty: bool,
-    /// Whether it is on the driver's list of connections to read again.
+    /// Whether the connection is on the driver's list of connections to read again.
     pub(in crate::server) read_scheduled: bool,
-    /// The part of [`Connection::held`] that the driver has counted.
+    /// The part of [`Connection::buffer_memory`] that the driver has counted.
     pub(in crate::server) accounted_memory: usize,
 }
 
@@ -173,20 +179,20 @@ impl Connection {
         }
     }
 
-    /// The secret that its ends have proved to each other, if the caller named one.
+    /// The secret under which the TLS handshake was made, if the caller named one.
     pub(in crate::server) fn secret(&self) -> Option<SecretId> {
         self.secret
     }
 
-    /// Whether it would still be let in under these secrets.
+    /// Whether the connection would still be accepted under the current secrets and revocations.
     pub(in crate::server) fn is_valid(&self, secrets: &NodeSecrets) -> bool {
         let proved = [self.secret, self.access.secret()];
         let taken = secrets.current().is_none_or(|it| it.still_accepts(self.tls.is_some(), proved));
         taken && !self.access.token().is_some_and(|number| secrets.is_revoked(number))
     }
 
-    /// The memory that a client's buffers use beyond what they always keep. Each lane has its own
-    /// limit instead.
+    /// The memory that a client's buffers use beyond the capacity that they always keep. It is 0
+    /// for a lane, which has its own limit.
     pub(in crate::server) fn buffer_memory(&self) -> usize {
         let buffers = [self.unparsed.capacity(), self.out.capacity()];
         let beyond = |buffers: [usize; 2]| -> usize {
@@ -206,37 +212,40 @@ impl Connection {
         }
     }
 
-    /// Whether its client has as many requests under way as it may. Those of Redis clients await
-    /// their turn anyway.
+    /// Whether a native client has reached its limit of requests in flight. Redis clients have no
+    /// such limit, because their commands wait their turn.
     pub(in crate::server) fn is_at_request_limit(&self) -> bool {
         matches!(&self.role, Role::Client(waiting) if waiting.is_at_limit())
     }
 
-    /// Whether its client has a request with this ID under way.
+    /// Whether a native client has a request with this ID in flight.
     pub(in crate::server) fn is_in_flight(&self, request: u64) -> bool {
         matches!(&self.role, Role::Client(waiting) if waiting.contains(request))
     }
 
-    /// Whether it must stay unread for now. When memory is scarce, that holds for every client with
-    /// unread answers. When the node is overloaded, requests beyond those that may be under way are
-    /// read, to be refused.
+    /// Whether the connection must stay unread for now (backpressure).
+    ///
+    /// When memory is scarce, that holds for every client with unsent replies. When the node is
+    /// overloaded, requests beyond the in-flight limit are still read, so that they can be shed.
     pub(in crate::server) fn paused(&self, pressure: Pressure) -> bool {
         match &self.role {
             _ if self.closing => !self.lingers,
             Role::Client(waiting) => {
                 waiting.is_full(pressure) || self.unsent() >= pressure.unsent_max()
             }
-            // One that takes no commands may have to be read all the same: see `redis.rs`.
+            // A client whose commands must wait may still have to be read: see `redis_client.rs`.
             Role::Redis(redis) => {
                 !self.accepts_commands(pressure)
                     && !self.is_backed_up(pressure)
                     && !redis.session.is_closing()
             }
+            // Lanes carry the replies that end requests, so pausing them could never relieve
+            // anything.
             Role::Lane(_) => false,
         }
     }
 
-    /// Whether it is a Redis client whose next command may begin.
+    /// Whether this is a Redis client whose next command may begin.
     pub(in crate::server) fn accepts_commands(&self, pressure: Pressure) -> bool {
         let Role::Redis(redis) = &self.role else { return false };
         let buffer_memory = self.unsent() + redis.session.held();
@@ -245,15 +254,15 @@ impl Connection {
         !self.closing && !redis.is_busy() && buffer_memory + expected < redis.window(pressure)
     }
 
-    /// Whether it is a Redis client with too many unsent replies, whose socket takes no more.
+    /// Whether this is a Redis client with too many unsent replies, whose socket is full.
     pub(in crate::server) fn is_backed_up(&self, pressure: Pressure) -> bool {
         let Role::Redis(redis) = &self.role else { return false };
-        // One that is not dirty was written to as far as it goes.
+        // A connection that is not dirty has been written until the socket was full.
         !self.dirty && self.unsent() >= redis.window(pressure)
     }
 
     /// Reads once from a Redis client into its input, through `buffer`. Returns whether the socket
-    /// may have more; with `dry`, that is so until a read finds nothing.
+    /// may have more. With `until_empty`, that is assumed until a read finds nothing.
     pub(in crate::server) fn receive_commands(
         &mut self,
         buffer: &mut [u8],
@@ -278,7 +287,8 @@ impl Connection {
         }
     }
 
-    /// Reads frames once. `buffer` has [`BUFFER_BYTES`].
+    /// Reads once into `buffer`, which has [`BUFFER_BYTES`], after the bytes that were kept from
+    /// the last read.
     pub(in crate::server) fn fill(
         &mut self,
         buffer: &mut [u8],
@@ -312,7 +322,7 @@ impl Connection {
         }
     }
 
-    /// The size of the frame that `rest` begins with, if it does not fit into the buffer.
+    /// The size of the frame that `unparsed` begins with, if it does not fit into the read buffer.
     fn large_frame(&self) -> Option<usize> {
         // Invalid frames are detected later, where frames are parsed.
         frame_len(&self.unparsed).ok().flatten().filter(|whole| *whole > BUFFER_BYTES)
@@ -320,7 +330,8 @@ impl Connection {
 
     fn fill_large(&mut self, whole: usize, counters: &Counters) -> io::Result<Filled> {
         let have = self.unparsed.len();
-        // The buffer doubles, because a header alone does not justify megabytes of memory.
+        // The buffer only doubles, because a header alone must not make the node allocate
+        // megabytes.
         self.unparsed.resize(whole.min(have * 2), 0);
         counters.reads.increment();
         let received = receive(&mut self.socket, &mut self.tls, &mut self.unparsed[have..]);
@@ -342,7 +353,7 @@ impl Connection {
         }
     }
 
-    /// Takes the large frame that is complete.
+    /// Takes the large frame once it is complete.
     pub(in crate::server) fn take_large_frame(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.unparsed)
     }
@@ -363,8 +374,8 @@ impl Connection {
         Ok((self.out.len() - before) as u64)
     }
 
-    /// Whether frames can be copied to it as a shard writes them. An earlier release of a member
-    /// reads some otherwise.
+    /// Whether frames can be copied to the connection as the shard encodes them. Members of an
+    /// earlier release need some frames in another encoding.
     pub(in crate::server) fn accepts_raw_frames(&self) -> bool {
         match &self.role {
             Role::Lane(_) => self.protocol >= wire::PROTOCOL_STORED_BESIDE,
@@ -373,7 +384,7 @@ impl Connection {
         }
     }
 
-    /// Queues a frame that is ready.
+    /// Queues a frame that is already encoded.
     pub(in crate::server) fn push(&mut self, frame: &[u8]) {
         self.out.extend_from_slice(frame);
     }
@@ -393,7 +404,7 @@ impl Connection {
         &mut self.out
     }
 
-    /// A client of the Redis protocol, and the buffer for its replies.
+    /// The Redis client and its output buffer, if this is a Redis connection.
     pub(in crate::server) fn as_redis(&mut self) -> Option<(&mut RedisClient, &mut Vec<u8>)> {
         match &mut self.role {
             Role::Redis(redis) => Some((redis, &mut self.out)),
@@ -401,22 +412,23 @@ impl Connection {
         }
     }
 
-    /// Whether so many bytes wait for a client that it gets an error instead of further values.
+    /// Whether so many bytes wait for a client that further replies with values are replaced by an
+    /// error.
     pub(in crate::server) fn overfull(&self) -> bool {
         self.unsent() >= CLIENT_UNREAD_BYTES
     }
 
-    /// Whether a lane has no room for more.
+    /// Whether a lane has no room for more frames.
     pub(in crate::server) fn full(&self) -> bool {
         self.unsent() >= LANE_BYTES
     }
 
-    /// Whether a lane has no room for more bulk.
+    /// Whether a lane has no room for more bulk frames.
     pub(in crate::server) fn full_for_bulk(&self) -> bool {
         self.unsent() >= LANE_BULK_BYTES
     }
 
-    /// Closes this side of a closing connection.
+    /// Shuts down the writing side of a closing connection.
     pub(in crate::server) fn shutdown_write(&mut self) {
         self.lingers = true;
         self.unparsed = Vec::new();
@@ -428,7 +440,8 @@ impl Connection {
         }
     }
 
-    /// Bytes that wait to be written.
+    /// The number of bytes that wait to be written. Output that is buffered inside TLS counts as
+    /// one byte.
     pub(in crate::server) fn unsent(&self) -> usize {
         self.out.len() - self.sent + usize::from(self.is_encrypting())
     }
@@ -438,7 +451,7 @@ impl Connection {
         self.tls.as_ref().is_some_and(|tls| tls.is_writing())
     }
 
-    /// Writes waiting bytes until the socket takes no more.
+    /// Writes waiting bytes until all are written or the socket is full.
     pub(in crate::server) fn write(&mut self, counters: &Counters) -> io::Result<()> {
         while self.unsent() > 0 {
             counters.writes.increment();
@@ -458,6 +471,7 @@ impl Connection {
             self.out.clear();
             self.out.shrink_to(self.keep_bytes());
         } else if self.sent > self.out.len() / 2 {
+            // Compacting only after more than half is written keeps the cost of copying linear.
             self.out.drain(..self.sent);
             self.out.shrink_to(2 * self.out.len());
             self.sent = 0;
@@ -466,7 +480,7 @@ impl Connection {
     }
 }
 
-/// The size of the frame that begins here, once enough bytes are there to tell.
+/// The size of the frame that `bytes` begins with. `None` until the header is complete.
 pub(in crate::server) fn frame_len(bytes: &[u8]) -> Result<Option<usize>, WireError> {
     Ok(wire::peek(bytes)?.map(|header| header.frame_bytes()))
 }

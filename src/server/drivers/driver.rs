@@ -1,15 +1,23 @@
-//! The loop that drives one shard: one thread, its sockets, its inbox, its store.
+//! The event loop that drives one shard: one thread with its sockets, its inbox and its store.
 //!
-//! A round: wait for sockets, inbox or a deadline; read all waiting bytes into one shared buffer and step the shard for
-//! each frame; drain the inbox; fire timers; append once, and hand that to the syncer; write once to each socket that
-//! has waiting bytes. So the more requests there are, the more of them share one append, one write and one sync
+//! Each round does the following:
+//!
+//! 1. Wait for the sockets, the inbox or a deadline.
+//! 2. Read the waiting bytes into one shared buffer, and step the shard for each frame.
+//! 3. Drain the inbox, and fire the timers.
+//! 4. Append to the log once, and hand the batch to the syncer.
+//! 5. Write once to each socket that has output.
+//!
+//! So the more requests there are, the more of them share one append, one write and one fsync
 //! (*request batch*).
 //!
-//! Invariant: only this thread touches the shard. Nothing in a round waits but the poll, and reads of values that
-//! are no longer in memory. Nothing leaves, through a
-//! socket or to another driver, before the append and the update of the restore-detection file. Not here: the effect of
-//! a frame (`shard`), the sockets (`sockets.rs`), the shard's log (`appending.rs`), clients (`clients.rs`), members
-//! (`members.rs`), questions over several shards (`gather.rs`), handshakes (`accept.rs`).
+//! Invariant: only this thread touches the shard. Nothing in a round blocks except the poll, and
+//! reads of values that are no longer in memory. Nothing leaves, through a socket or to another
+//! driver, before the append and the update of the restore-detection file.
+//!
+//! Not here: the effect of a frame (`shard`), the sockets (`sockets.rs`), the shard's log
+//! (`log_appender.rs`), clients (`clients.rs`), members (`members.rs`), questions to several shards
+//! (`gather.rs`), and handshakes (`listener`).
 
 use std::collections::VecDeque;
 use std::io;
@@ -33,9 +41,9 @@ use crate::shard::{Shard, ShardConfig};
 use crate::storage::{Disk, Store};
 use crate::wire::Response;
 
-/// The most letters that one round takes from the inbox.
+/// The most items that one round takes from the inbox.
 const MAX_INBOX_ITEMS_PER_ROUND: usize = 4096;
-/// The end of the log that is kept in memory, because what was written lately is often read.
+/// How much of the end of the log is cached in memory, because recent writes are often read.
 const TAIL_BYTES: usize = 32 << 20;
 const INBOX_TOKEN: Token = Token(usize::MAX);
 
@@ -55,9 +63,9 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) lanes: Lanes,
     pub(in crate::server) gathers: Gathers,
     pub(in crate::server) now: Now,
-    /// Whether requests are refused because the node is about to end.
+    /// Whether requests are refused because the node is stopping.
     pub(in crate::server) stopping: bool,
-    /// Dropped once no client waits for an answer.
+    /// While the node is stopping, this is dropped once no client waits for a reply.
     pub(in crate::server) drain_guard: Option<DrainGuard>,
     inbox: Inbox,
     log: LogAppender<D>,
@@ -66,11 +74,12 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) effects: Vec<Effect>,
     /// Messages for other drivers, sent at the end of the round.
     pub(in crate::server) outbox: Vec<(u16, Completion)>,
-    /// Requests of the Redis front, with the IDs of their connections. They are sent as soon as the shard is free.
+    /// Requests of the Redis front, with the IDs of their connections. They are dispatched as soon
+    /// as the shard has finished its step.
     pub(in crate::server) redis_requests: VecDeque<(u64, Request)>,
-    /// Answers for the node's desk, sent at the same time.
+    /// Replies to in-process requests, sent at the end of the round.
     pub(in crate::server) local_replies: Vec<(u64, Response)>,
-    /// When it closes the lanes that are outdated.
+    /// When the lanes that were opened under a removed secret are closed.
     pub(in crate::server) lanes_expire: Option<Duration>,
     end: Option<End>,
 }
@@ -82,7 +91,7 @@ enum End {
 }
 
 impl<D: Disk> Driver<D> {
-    /// A driver over an open store. Starts its syncer and its maker of segments.
+    /// Creates a driver for an open store, and starts its syncer and its segment worker.
     pub(in crate::server) fn new(
         context: DriverContext,
         (poll, inbox): (Poll, Inbox),
@@ -117,7 +126,7 @@ impl<D: Disk> Driver<D> {
     /// Drives the shard until the node stops.
     pub(in crate::server) fn run(mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
-        // Makes the first segment of a new log before any request waits for it.
+        // Create the first segment of a new log before any request waits for it.
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
         self.publish_stats();
         let end = loop {
@@ -157,6 +166,7 @@ impl<D: Disk> Driver<D> {
         let until = if self.sockets.busy() { Some(Duration::ZERO) } else { self.next_deadline() };
         let elapsed = self.context.clock.now().elapsed;
         let left = std::mem::take(&mut self.sockets.has_unread_requests);
+        // Load shedding depends on how long rounds take, and on whether requests were left unread.
         self.shard.worked(elapsed.saturating_sub(self.now.elapsed), left);
         let timeout = until.map(|until| until.saturating_sub(elapsed));
         self.context.counters.rounds.increment();
@@ -179,6 +189,7 @@ impl<D: Disk> Driver<D> {
     fn round(&mut self, events: &Events) -> io::Result<()> {
         self.now = self.context.clock.now();
         self.sockets.overloaded = self.shard.is_overloaded();
+        // The poll is edge-triggered, so it does not report again what was left unread earlier.
         for at in self.sockets.take_to_read(self.now.elapsed) {
             self.on_readable(at, true);
         }
@@ -198,12 +209,15 @@ impl<D: Disk> Driver<D> {
         self.fire_timers();
         self.dispatch_redis_requests();
         self.evict_largest_clients();
+        // Closing a lane steps the shard, so it comes before the append.
         self.close_scheduled();
         self.append();
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
         self.log.record_log_end(&self.shard)?;
         self.log.report_disk_state(&self.shard);
         self.publish_stats();
+        // Only now may anything leave: every dot of this round is in the log, or the
+        // restore-detection file says that it may be missing.
         for (driver, completion) in self.outbox.drain(..) {
             self.context.drivers[usize::from(driver)].complete(completion);
         }
@@ -227,7 +241,8 @@ impl<D: Disk> Driver<D> {
     /// Appends the batch that the round staged.
     fn append(&mut self) {
         if self.log.may_append(self.now.elapsed) {
-            // Without waiting for syncs, the report "appended" may stage more data: a second append takes them.
+            // In modes that do not wait for fsync, the `Appended` event may stage more data. A
+            // second append takes it.
             for _ in 0..2 {
                 let Some(event) = self.log.append(&mut self.shard) else { break };
                 self.step(event);
@@ -247,7 +262,8 @@ impl<D: Disk> Driver<D> {
                 None => return,
             }
         }
-        // Sockets get their turn before the remaining letters.
+        // The sockets get their turn before the remaining items. The wake-up keeps the next poll
+        // from blocking.
         self.context.drivers[usize::from(self.context.number)].wake();
     }
 
@@ -278,6 +294,7 @@ impl<D: Disk> Driver<D> {
                 let _ = reply_to.try_send(self.gauges());
             }
             Completion::Stop(drain_guard) => self.on_stop(drain_guard),
+            // A kill that came first is not turned into an orderly stop.
             Completion::End => self.end = self.end.or(Some(End::Orderly)),
             Completion::Kill => self.end = Some(End::Killed),
         }

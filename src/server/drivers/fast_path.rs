@@ -1,8 +1,9 @@
-//! The quick way through a driver: usual frames are handled where they lie in the buffer, and their answers are copied to
-//! the sockets as bytes.
+//! The driver's side of the fast path: common frames are handled in place in the read buffer, and
+//! their replies are copied to the sockets as encoded bytes.
 //!
-//! Invariant: all that is checked of other frames is checked here, too. A frame that is not usual has no effect here, and
-//! goes the general way (`frames.rs`). Not here: which frames are usual (`shard`).
+//! Invariant: everything that the slow path checks is checked here, too. A frame that does not
+//! qualify has no effect here, and takes the slow path (`frames.rs`). Not here: which frames
+//! qualify (`shard`).
 
 use bytes::Bytes;
 
@@ -20,13 +21,16 @@ use crate::storage::Disk;
 use crate::wire::{self, Content, Frame, Header, HeaderSpec, Request, RequestOutcome};
 
 impl<D: Disk> Driver<D> {
-    /// Handles a whole frame if it is usual. Its answers leave with [`Driver::send_posts`].
+    /// Tries to handle a complete frame on the fast path, and returns whether it did. Its replies
+    /// are queued by [`Driver::flush_send_buffer`].
     pub(in crate::server) fn fast_frame(
         &mut self,
         at: usize,
         header: &Header,
         frame: &[u8],
     ) -> bool {
+        // Every refusal here only returns `false`. The slow path repeats the check, and produces
+        // the error.
         if !header.kind.may_take_fast_path() || !wire::is_intact(header, frame) {
             return false;
         }
@@ -54,6 +58,7 @@ impl<D: Disk> Driver<D> {
                 } else if let Some(Connection { role: Role::Client(waiting), .. }) =
                     self.sockets.connections.get_mut(at)
                 {
+                    // The slow path registers the request again, and would take it for a duplicate.
                     waiting.end(request);
                 }
                 taken
@@ -75,11 +80,12 @@ impl<D: Disk> Driver<D> {
         self.shard.try_fast_path(self.now, from, header, &frame[wire::HEADER_BYTES..])
     }
 
-    /// Copies the frames that the shard has written to the buffers of their sockets.
+    /// Copies the frames in the shard's send buffer to the output buffers of their sockets.
     pub(in crate::server) fn flush_send_buffer(&mut self) {
         if self.shard.posts().is_empty() {
             return;
         }
+        // The buffer is taken out and put back, so that its allocation is reused.
         let mut posts = std::mem::take(self.shard.posts());
         posts.iter().for_each(|(to, frame, _)| self.deliver_frame(to, frame));
         posts.clear();
@@ -119,6 +125,7 @@ impl<D: Disk> Driver<D> {
         let Role::Client(waiting) = &mut connection.role else {
             return self.reply(origin, as_message(frame));
         };
+        // The slow path decides whether this reply must be replaced by an error.
         if full {
             return self.reply(origin, as_message(frame));
         }
@@ -136,13 +143,16 @@ impl<D: Disk> Driver<D> {
         self.answered(at);
     }
 
-    /// Steps the shard and carries out its effects.
+    /// Steps the shard and applies its effects.
     pub(in crate::server) fn step(&mut self, event: Event) {
+        // Frames from earlier fast-path requests go first, so that each lane keeps its order.
         self.flush_send_buffer();
         let mut effects = std::mem::take(&mut self.effects);
         self.shard.handle(self.now, event, &mut effects);
         let mut posts = std::mem::take(self.shard.posts());
         let mut posted = posts.iter().peekable();
+        // A step yields both effects and encoded frames. They are merged in the order in which the
+        // shard produced them.
         for (index, effect) in effects.drain(..).enumerate() {
             while let Some((to, frame, _)) = posted.next_if(|(_, _, after)| *after <= index) {
                 self.deliver_frame(to, frame);
@@ -151,13 +161,14 @@ impl<D: Disk> Driver<D> {
         }
         posted.for_each(|(to, frame, _)| self.deliver_frame(to, frame));
         posts.clear();
-        // `reply` and `send` queue bytes and never step, so both buffers are still free.
+        // `reply` and `send` only queue bytes and never step the shard, so both buffers are still
+        // empty.
         assert!(self.effects.is_empty() && self.shard.posts().is_empty());
         self.effects = effects;
         *self.shard.posts() = posts;
     }
 
-    /// Gives the shard a client's request that came as a message.
+    /// Gives the shard a client's request that is already decoded. It may still take the fast path.
     pub(in crate::server) fn step_request(&mut self, origin: Origin, frame: Frame<Request>) {
         let event = Event::Client(origin, frame);
         if self.shard.take_event(self.now, &event) {
@@ -186,7 +197,8 @@ impl<D: Disk> Driver<D> {
     }
 }
 
-/// For receivers that need a message: of an earlier release, of another protocol, or of another thread.
+/// Decodes a frame for a receiver that cannot take the encoded bytes: an earlier release, another
+/// protocol, or another thread.
 fn as_message<M: Content>(frame: &[u8]) -> Frame<M> {
     let header = wire::peek(frame).ok().flatten().expect("a shard writes whole frames");
     let body = Bytes::copy_from_slice(&frame[wire::HEADER_BYTES..]);

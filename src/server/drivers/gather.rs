@@ -1,7 +1,8 @@
-//! Questions that need more than one shard to answer: the driver that was asked gathers the parts.
+//! Scatter-gather for questions that involve all shards: the driver that was asked collects the
+//! parts.
 //!
-//! Invariant: a question is answered exactly once, at the latest when its time is over. Not here: the parts
-//! (`gathers.rs`), and how a shard asks the other members for its part.
+//! Invariant: a question is answered exactly once, at the latest at its deadline. Not here: merging
+//! the parts (`requests/gathers.rs`), and how a shard asks the other members for its part.
 
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
 use crate::wire::{FailureReason, LogStats, Question, Request, Response};
 
-/// Shards answer earlier than this even when members do not, so only a stuck node lets it pass.
+/// The deadline of a question. Shards answer sooner even when other members do not, so only a stuck
+/// node reaches it.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
-    /// Asks all shards of this node, and then the control machine, if it has a part in the answer.
+    /// Asks all shards of this node, and afterwards the control machine if the answer needs it.
     pub(in crate::server) fn gather(&mut self, reply_to: Origin, question: Question, parts: Parts) {
         let (due, missing) = (self.now.elapsed + GATHER_TIMEOUT, usize::from(self.shards));
         let id = self.gathers.begin(reply_to, due, missing, parts, &question);
@@ -32,13 +34,13 @@ impl<D: Disk> Driver<D> {
         self.step(Event::Client(origin, frame));
     }
 
-    /// A part of an answer, from a shard or the control machine.
+    /// Handles a part of an answer from a shard or the control machine.
     pub(in crate::server) fn gather_reply(&mut self, origin: Origin, message: Response) {
         let then = self.gathers.add(origin.request, message);
         self.advance_gather(origin.request, then);
     }
 
-    /// A shard's part of a status.
+    /// Handles a shard's counts for a status, or passes them to the driver that gathers them.
     pub(in crate::server) fn gathered(&mut self, origin: Origin, part: Gathered) {
         if origin.driver != self.context.number {
             let other = &self.context.drivers[usize::from(origin.driver)];
@@ -65,7 +67,7 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Gives up on questions whose time is over.
+    /// Fails the questions whose deadline has passed.
     pub(in crate::server) fn close_overdue_gathers(&mut self) {
         while let Some(id) = self.gathers.overdue(self.now.elapsed) {
             self.close_gather(id, Some(FailureReason::ShardsTimedOut));

@@ -1,6 +1,8 @@
-//! The requests that an overloaded driver has no time for: they are refused where they lie, many in one go.
+//! Load shedding: an overloaded driver refuses excess requests straight from the read buffer, many
+//! at a time, without decoding them.
 //!
-//! Invariant: a refused request has no effect, and gets one reply. Not here: when a shard is overloaded (`shard::core::overload`).
+//! Invariant: a shed request has no effect, and gets one reply. Not here: when a shard is
+//! overloaded (`overload.rs` in `shard`).
 
 use std::time::Duration;
 
@@ -10,7 +12,8 @@ use crate::storage::Disk;
 use crate::wire::{self, HeaderSpec, RequestOutcome};
 
 impl<D: Disk> Driver<D> {
-    /// Refuses the reads and writes at the front of a client's bytes, unless there is room for the first. Returns the other bytes.
+    /// Sheds the reads and writes at the start of a client's bytes, unless there is room for the
+    /// first one. Returns the remaining bytes.
     pub(in crate::server) fn shed_excess_requests<'a>(
         &mut self,
         at: usize,
@@ -28,6 +31,8 @@ impl<D: Disk> Driver<D> {
         }
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let (mut bytes, protocol) = (all, connection.protocol);
+        // Any other frame ends the run. Invalid frames and duplicate IDs must get their errors from
+        // the slow path.
         while let Ok(Some(header)) = wire::peek(bytes)
             && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
             && let Some(spec) = HeaderSpec::of(header.kind)

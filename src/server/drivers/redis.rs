@@ -1,7 +1,7 @@
 //! The Redis front of a driver: bytes to commands, commands to requests, answers to replies.
 //!
-//! A command's requests go the same way as those of any client. They are sent once the shard has finished its step,
-//! because an answer may call for the next request.
+//! A command's requests are routed like those of any client. They are queued until the shard has
+//! finished its step, because an answer may cause the next request, and steps must not nest.
 //!
 //! Invariant: each request is answered once. Not here: the commands (`resp`).
 
@@ -26,12 +26,12 @@ use crate::shard::event::Origin;
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Response};
 
-/// Pipelined commands whose keys are fetched from memory together.
+/// The number of pipelined commands whose index entries are prefetched together.
 const PREFETCH_COMMANDS: usize = 16;
-/// The longest command of a client that has yet to log in.
+/// The longest command of a client that has not logged in yet.
 const MAX_UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
 
-/// What the node tells of itself.
+/// The node's statistics, as Redis clients see them.
 fn figures(context: &DriverContext, uptime: Duration) -> NodeStats {
     let sum = |count: fn(&Counters) -> u64| -> u64 {
         context.drivers.iter().map(|driver| count(driver.counters())).sum()
@@ -46,7 +46,7 @@ fn figures(context: &DriverContext, uptime: Duration) -> NodeStats {
 }
 
 impl<D: Disk> Driver<D> {
-    /// A client has connected.
+    /// Adds the connection of a new Redis client.
     pub(in crate::server) fn on_redis(&mut self, client: NewClient, id: u64) {
         let must = client.access.is_unauthenticated();
         let login = if must { Login::Needed } else { Login::NotNeeded };
@@ -58,7 +58,7 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Changes what a client may do, if this command asks for that.
+    /// Changes a client's rights if the command logs in or out.
     fn change_login(&mut self, at: usize, arguments: &Arguments) {
         let Some(change) = Change::of(arguments) else { return };
         let secrets = &self.context.secrets;
@@ -73,7 +73,7 @@ impl<D: Disk> Driver<D> {
                 .grant(&String::from_utf8_lossy(token), self.now.wall_ms)
                 .map(|access| (access, Login::Done)),
         };
-        // After a wrong token the client keeps none that it had.
+        // After a wrong token the client also loses the rights that it had before.
         let refused = |why: TokenError| (Access::Unauthenticated, Login::Refused(why.to_string()));
         let (access, login) = granted.unwrap_or_else(refused);
         connection.access = access;
@@ -82,8 +82,8 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// Runs the commands that a client has sent, and reads more: once, or with `dry` until nothing
-    /// is left (in either case a limited number of times).
+    /// Runs the commands that a client has sent, and reads more: until a short read or, with
+    /// `until_empty`, until a read finds nothing. In both cases the number of reads is limited.
     pub(in crate::server) fn read_commands(&mut self, at: usize, dry: bool) {
         let mut more = true;
         for turn in 0.. {
@@ -91,7 +91,7 @@ impl<D: Disk> Driver<D> {
             if !self.wants_input(at) || !more {
                 break;
             }
-            // A node that is short of time must get on with what it has accepted.
+            // An overloaded node must first finish what it has accepted.
             if turn == if self.sockets.overloaded { 1 } else { MAX_READS_PER_ROUND } {
                 self.sockets.schedule_read(at);
                 break;
@@ -105,8 +105,8 @@ impl<D: Disk> Driver<D> {
         self.sockets.account_memory(at);
     }
 
-    /// Whether to read from the socket, now that all commands that can run have begun. Ends the
-    /// connection if it is time for that.
+    /// Whether to read from the socket, now that all commands that can run have begun. Also closes
+    /// the connection if its session has ended.
     fn wants_input(&mut self, at: usize) -> bool {
         let (pressure, now) = (self.sockets.pressure(), self.now.elapsed);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
@@ -118,12 +118,14 @@ impl<D: Disk> Driver<D> {
         let Some((redis, _)) = connection.as_redis() else { return false };
         let ended = redis.input.ended;
         if takes && ended {
-            // It may have closed only its own side, as `nc -N` does, and gets all its replies.
+            // The client may have only half-closed, as `nc -N` does, so it still gets all its
+            // replies.
             redis.session.finish();
             return self.wants_input(at);
         }
         if redis.session.is_closing() {
-            // A client that is still sending would never get to read its last replies.
+            // Input is read and discarded, or a client that is still sending would never get to
+            // read its last replies.
             redis.input.discard();
             if unsent == 0 && !was_dismissed {
                 self.sockets.close_after_replies(at, now);
@@ -137,6 +139,7 @@ impl<D: Disk> Driver<D> {
             return takes;
         }
         match redis.read_ahead(now, unsent) {
+            // Reading ahead takes memory, which a client without a token does not get.
             ReadAhead::Now if is_stranger => self.close(at, "it neither logs in nor reads"),
             ReadAhead::Now => return true,
             ReadAhead::At(due) => self.sockets.read_at(at, due),
@@ -145,9 +148,9 @@ impl<D: Disk> Driver<D> {
         false
     }
 
-    /// Takes the commands that are complete, as many as may be in flight.
+    /// Runs the complete commands in the input, as many as may be in flight.
     fn run_commands(&mut self, at: usize) {
-        // The first command needs no preparation: it may be the only one, or make the others wait.
+        // The first command is not prefetched: it may be the only one, or make the others wait.
         let mut prepared = 1;
         loop {
             let pressure = self.sockets.pressure();
@@ -211,7 +214,8 @@ impl<D: Disk> Driver<D> {
         self.dispatch_redis_requests();
     }
 
-    /// Sends the requests of commands, and those that follow from answers that come at once.
+    /// Dispatches the queued requests of commands, including those that result from immediate
+    /// answers.
     pub(in crate::server) fn dispatch_redis_requests(&mut self) {
         while let Some((connection, (request, message))) = self.redis_requests.pop_front() {
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
@@ -239,7 +243,7 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    /// The answer to a request. It may complete a reply, or call for the next request.
+    /// Handles the answer to a request. It may complete a reply, or cause the next request.
     pub(in crate::server) fn redis_answer(&mut self, at: usize, request: u64, answer: Response) {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
@@ -255,7 +259,7 @@ impl<D: Disk> Driver<D> {
         self.report_drained();
     }
 
-    /// Has replies written, and the connection read again if it has room now.
+    /// Schedules the writing of replies, and resumes reading if the connection has room again.
     pub(in crate::server) fn replied(&mut self, at: usize) {
         self.sockets.account_memory(at);
         self.sockets.account_expected_replies(at);

@@ -1,9 +1,10 @@
-//! The admission of a caller, and the handing over of its connection to the part that serves it.
+//! Admits a caller, and hands its connection to the part of the node that serves it.
 //!
-//! Clients and members connect to the same port; the hello says what a connection is for.
+//! Clients and members connect to the same port. The hello says what a connection is for.
 //!
-//! Invariant: no driver sees a socket before its handshake is done. A refused caller is told the reason in its own language.
-//! Not here: which first bytes mean what (`fronts`), and what a client may do (`access`).
+//! Invariant: no driver sees a socket before its handshake is done. A refused caller gets the
+//! reason in its own protocol. Not here: protocol detection (`fronts`), and what a client may do
+//! (`access`).
 
 use std::io;
 use std::net::Shutdown;
@@ -23,12 +24,12 @@ use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::wire::{Denial, Greeting, Hello, Purpose, Refusal, Refused, Welcome};
 
-/// The answers of a front that is closed.
+/// The error messages for protocols that are turned off.
 const HTTP_CLOSED: &str =
     "this node does not speak HTTP; open it with the setting fronts, or use the ringdove command";
 const REDIS_CLOSED: &str = "this node does not speak the Redis protocol; open it with the setting fronts, or use the ringdove command";
 const NATIVE_CLOSED: &str = "this node takes no clients of the native protocol; open it with the setting fronts, or ask another node";
-/// The answer to a node that has no certificate.
+/// The error message for a node that presents no certificate.
 const NO_MEMBER: &str =
     "only nodes with the cluster's secret are members; start this one with --secret-file";
 
@@ -39,20 +40,20 @@ pub(in crate::server) struct Caller {
     pub(in crate::server) access: Access,
 }
 
-/// Why a caller is turned away, for callers that get no frame.
+/// Why a caller is rejected before any greeting.
 #[derive(Debug, Clone, Copy)]
 enum Reason {
-    /// It may not do this.
+    /// The caller is not allowed to connect in this way.
     Forbidden,
-    /// There is no room.
+    /// The limit of clients is reached.
     Busy,
-    /// This program cannot do this.
+    /// This build does not support the caller's protocol.
     #[cfg(not(feature = "http"))]
     Missing,
 }
 
 impl Caller {
-    /// Refuses it in its own language.
+    /// Rejects the caller in its own protocol.
     async fn reject(self, reason: Reason, words: &str) -> io::Result<()> {
         let (why, status) = match reason {
             Reason::Forbidden => (Refusal::Other, "403 Forbidden"),
@@ -62,7 +63,7 @@ impl Caller {
         };
         match self.front {
             Front::Native | Front::Tls => refuse(self.stream, Refused::new(why, words)).await,
-            // Client libraries match this text of Redis, and try again.
+            // Client libraries match this exact text of Redis, and retry.
             Front::Redis if matches!(reason, Reason::Busy) => {
                 write_and_close(self.stream, "-ERR max number of clients reached\r\n").await
             }
@@ -71,12 +72,12 @@ impl Caller {
         }
     }
 
-    /// Refuses it because it does not speak TLS.
+    /// Rejects the caller because it does not use TLS.
     pub(in crate::server) async fn refuse_plain(self) -> io::Result<()> {
         self.reject(Reason::Forbidden, NEEDS_TLS).await
     }
 
-    /// Lets it in, or tells it why not.
+    /// Admits the caller, or tells it why not.
     pub(in crate::server) async fn admit(
         self,
         context: &Arc<NodeContext>,
@@ -101,7 +102,7 @@ impl Caller {
         self.serve(context, (number, place)).await
     }
 
-    /// Serves a client that speaks another protocol than the native one.
+    /// Serves an HTTP or Redis client.
     async fn serve(
         self,
         context: &Arc<NodeContext>,
@@ -141,7 +142,7 @@ fn too_many(clients_max: usize) -> String {
     format!("{clients_max} clients are connected; try another node")
 }
 
-/// Hears a hello, and answers it.
+/// Reads the hello of a native caller, and answers it.
 async fn greet(
     caller: Caller,
     context: &Arc<NodeContext>,
@@ -161,12 +162,12 @@ async fn greet(
         Err(error) => return Err(error),
     };
     if let Purpose::Lane { from, .. } | Purpose::Control { from } = &hello.purpose {
-        // Whatever it says of itself.
+        // Only the certificate proves membership, whatever the hello claims.
         if access.is_unauthenticated() && !stream.is_member() {
             return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await;
         }
         if !context.is_link_open(from.node) {
-            // A cut drops everything, even a refusal.
+            // A simulated network partition drops everything, even a refusal.
             return Ok(());
         }
     }
@@ -213,7 +214,7 @@ async fn greet(
     }
 }
 
-/// The rights that the token in a hello gives.
+/// The rights of a native client, from the token in its hello.
 fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Access, Refused> {
     if !context.fronts.native {
         return Err(Refused::new(Refusal::Other, NATIVE_CLOSED));
@@ -247,7 +248,7 @@ async fn admit_client(
     Ok(())
 }
 
-/// An answer in HTTP, for a client that is not let in.
+/// The HTTP response for a rejected client.
 fn http_refusal(status: &str, words: &str) -> String {
     let len = words.len() + 1;
     format!(
@@ -255,7 +256,7 @@ fn http_refusal(status: &str, words: &str) -> String {
     )
 }
 
-/// Tells a caller something, and closes the connection.
+/// Writes `words` to a caller, and closes the connection.
 async fn write_and_close(mut stream: Stream, words: &str) -> io::Result<()> {
     stream.write_all(words.as_bytes()).await?;
     close_gracefully(stream).await
@@ -268,11 +269,12 @@ async fn refuse(mut stream: Stream, refused: Refused) -> io::Result<()> {
     close_gracefully(stream).await
 }
 
-/// Closes this side of a connection, and waits until the other end has read everything and closes, too.
+/// Closes this side of a connection, and waits until the other end closes, too. Closing with unread
+/// bytes would reset the connection, and the caller might never read the reason.
 async fn close_gracefully(mut stream: Stream) -> io::Result<()> {
     stream.close().await?;
     let mut socket = stream.socket().clone();
-    // Under TLS that says goodbye; a plain socket is closed by it already.
+    // Under TLS, `close` has only sent `close_notify`. A plain socket is shut down already.
     let _ = socket.shutdown(Shutdown::Write);
     let mut thrown_away = [0; 1024];
     while socket.read(&mut thrown_away).await? > 0 {}

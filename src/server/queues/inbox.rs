@@ -1,12 +1,17 @@
 //! A driver's inbox: everything that reaches a shard other than through its own sockets, in one
 //! queue (the *singular update queue*), so that one thread alone touches the shard.
 //!
-//! Invariant: a request may be refused when there is no room, a completion never is. The queue of completions is
-//! bounded by their causes: a reply answers a request that its driver counted when it came in, a syncer has one report
-//! under way, sockets are limited where they are accepted, the actors that the ring will list come every few seconds, a
-//! few hundred at a time, and a shard retires its actor ID at most once per view. Of views only the newest is kept. The
-//! sender of a letter may rely on the view published before: clients are let in when a view shows the members that they
-//! need.
+//! Invariant: a request may be refused when the queue is full, but a completion never is. Only the
+//! newest view is kept. An item is delivered after every view that was published before it was
+//! sent, because clients are admitted when a view shows the members that they need.
+//!
+//! The queue of completions has no fixed capacity, but each of their causes is bounded:
+//!
+//! - A reply answers a request that its driver counted when it came in.
+//! - A syncer has one report in flight.
+//! - Sockets are limited where they are accepted.
+//! - Actor IDs to fence come every few seconds, a few hundred at a time.
+//! - A shard retires its own actor ID at most once per view.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -27,61 +32,62 @@ use crate::shard::event::{Gathered, Origin};
 use crate::storage::{Batch, SegmentJobResult};
 use crate::wire::{Frame, HintStats, LogStats, Question, Request, Response};
 
-/// Requests from other drivers that may wait for this one.
+/// The most requests from other drivers that may be queued for this one.
 const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
 
-/// An event that completes something under way, or that changes the driver's connections.
+/// An event that completes something in flight, or that changes the driver's connections.
 #[derive(Debug)]
 pub(in crate::server) enum Completion {
     /// The answer to a request that came in at this driver.
     Reply(Origin, Box<Frame<Response>>),
-    /// A question of the node's desk to all shards.
+    /// A question from the local client that goes to all shards.
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP front asks one"))]
     Gather(Origin, Box<(Question, Parts)>),
     /// All batches up to this one are durable.
     Synced(Batch),
-    /// A sync failed.
+    /// An fsync failed.
     SyncFailed(String),
-    /// The ring will list these actors as retired.
+    /// The ring is about to list these actor IDs as retired, so the shard must refuse their new
+    /// writes.
     FenceActors(Vec<Actor>),
-    /// Another shard of this node gave up the first actor for the second.
+    /// Another shard of this node has replaced the first actor ID by the second.
     ActorRetired(Actor, Actor),
-    /// The outcome of a request for a segment.
+    /// The result of a job of the segment worker.
     Segment(SegmentJobResult),
     /// A shard's part of a status that this driver gathers.
     Gathered(Origin, Gathered),
     /// A client of the native protocol, and the protocol version that the handshake agreed on.
     Client(NewClient, u16),
-    /// A client of the Redis protocol has connected. The number tells it from others.
+    /// A Redis client has connected. The number is its client ID.
     Redis(NewClient, u64),
-    /// Other secrets are in force.
+    /// The active secrets have changed.
     SecretsChanged,
-    /// A member has shaken hands for one of this shard's lanes.
+    /// A member has completed the handshake for one of this shard's lanes.
     Lane(NewLane),
-    /// Tell the shard's figures. An answer also shows that the driver works.
+    /// Report the shard's gauges. An answer also shows that the driver is responsive.
     #[cfg(feature = "http")]
     ReportGauges(async_channel::Sender<ShardGauges>),
-    /// Take no more requests, and drop this once all accepted requests are answered.
+    /// Accept no more requests, and drop the guard once all accepted ones are answered.
     Stop(DrainGuard),
-    /// Make everything durable, then end.
+    /// Make everything durable, then stop.
     End,
-    /// End at once, as if the process had been killed.
+    /// Stop at once, as if the process had been killed.
     Kill,
 }
 
-/// A client that was let in.
+/// A client that has been admitted.
 #[derive(Debug)]
 pub(in crate::server) struct NewClient {
     /// The connection.
     pub(in crate::server) link: DetachedStream,
-    /// Its rights.
+    /// The client's rights.
     pub(in crate::server) access: Access,
-    /// Its place among the node's clients.
+    /// Counts the client against the node's limit.
     pub(in crate::server) permit: Permit,
 }
 
 impl NewClient {
-    /// Takes its connection away from the runtime.
+    /// Takes the client's connection out of the async runtime.
     pub(in crate::server) fn new(
         stream: Stream,
         access: Access,
@@ -104,7 +110,7 @@ pub(in crate::server) struct NewLane {
     pub(in crate::server) protocol: u16,
     /// The connection.
     pub(in crate::server) link: DetachedStream,
-    /// Dropped with the lane, which tells the task that dialled.
+    /// Dropped with the lane, which tells the dialling task to dial again.
     pub(in crate::server) guard: Option<LaneGuard>,
 }
 
@@ -116,10 +122,11 @@ pub(in crate::server) type DrainGuard = crossbeam_channel::Sender<std::convert::
 pub(in crate::server) struct Permit(Arc<AtomicUsize>);
 
 impl Permit {
-    /// A place among `limit`, if one is free.
+    /// Acquires one of `limit` permits, if one is free.
     pub(in crate::server) fn try_acquire(taken: &Arc<AtomicUsize>, limit: usize) -> Option<Self> {
         let permit = Permit(Arc::clone(taken));
-        // Counted first, so that two at once cannot both take the last place.
+        // Count first, so that two threads cannot both take the last permit. On failure, dropping
+        // `permit` undoes the count.
         (taken.fetch_add(1, Ordering::AcqRel) < limit).then_some(permit)
     }
 }
@@ -130,7 +137,7 @@ impl Drop for Permit {
     }
 }
 
-/// Held while a lane is open. Nothing is ever sent through it; the other end only notices the drop.
+/// Held while a lane is open. Nothing is ever sent through it: the other end only notices the drop.
 pub(in crate::server) type LaneGuard = async_channel::Sender<std::convert::Infallible>;
 
 /// The sending end of a driver's inbox, for other threads.
@@ -141,14 +148,14 @@ pub(in crate::server) struct Mailbox {
     shared: Arc<InboxState>,
 }
 
-/// The counts of a shard that its node is asked for.
+/// The statistics that a shard publishes after each round, for other threads.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::server) struct ShardStats {
     pub(in crate::server) hints: HintStats,
-    /// The number of bytes that it has copied from other members.
+    /// The number of bytes that the shard has copied from other members.
     pub(in crate::server) copied: u64,
     pub(in crate::server) log: LogStats,
-    /// The number of frames of reads and writes that it has handled.
+    /// The number of read and write frames that the shard has handled.
     pub(in crate::server) frames: u64,
 }
 
@@ -156,7 +163,7 @@ pub(in crate::server) struct ShardStats {
 struct InboxState {
     view: Mutex<Option<View>>,
     stats: Mutex<ShardStats>,
-    /// Whether the driver was woken since it last looked.
+    /// Whether the driver has been woken since it last read its inbox.
     woken: AtomicBool,
     waker: mio::Waker,
     counters: Arc<Counters>,
@@ -171,7 +178,7 @@ struct InboxState {
     reason = "it is taken apart at once, and a box would cost an allocation"
 )]
 pub(in crate::server) enum InboxItem {
-    /// The newest view, once.
+    /// The newest view. Each view is delivered at most once.
     View(View),
     /// A completed event, or a change of the driver's connections.
     Completion(Completion),
@@ -184,7 +191,7 @@ pub(in crate::server) enum InboxItem {
 pub(in crate::server) struct Inbox {
     requests: Receiver<(Origin, Frame<Request>)>,
     completions: Receiver<Completion>,
-    /// A letter that has to wait for the view published before it.
+    /// An item that must wait for the view that was published before it.
     deferred: Option<InboxItem>,
     shared: Arc<InboxState>,
 }
@@ -214,7 +221,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
 }
 
 impl Mailbox {
-    /// Hands over a client's request. `false` when there is no room for it.
+    /// Hands over a client's request. Returns `false` if the queue is full.
     #[must_use]
     pub(in crate::server) fn request(&self, origin: Origin, frame: Frame<Request>) -> bool {
         let taken = self.requests.try_send((origin, frame)).is_ok();
@@ -224,7 +231,8 @@ impl Mailbox {
         taken
     }
 
-    /// Hands over a completion. It is lost if the driver has ended, which no longer needs it.
+    /// Hands over a completion. If the driver has stopped, it is dropped, because it is no longer
+    /// needed.
     pub(in crate::server) fn complete(&self, completion: Completion) {
         if self.completions.send(completion).is_ok() {
             self.wake();
@@ -237,7 +245,7 @@ impl Mailbox {
         self.wake();
     }
 
-    /// The counts of the driver's shard, as of its last round.
+    /// The statistics of the driver's shard, as of its last round.
     pub(in crate::server) fn stats(&self) -> ShardStats {
         *self.shared.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -247,18 +255,19 @@ impl Mailbox {
         &self.shared.counters
     }
 
-    /// The requests of clients that are connected to the driver.
+    /// The request statistics of the driver's native clients.
     pub(in crate::server) fn timings(&self) -> &Timings {
         &self.shared.timings
     }
 
-    /// The same for clients of the Redis protocol.
+    /// The request statistics of the driver's Redis clients.
     pub(in crate::server) fn redis_timings(&self) -> &Timings {
         &self.shared.redis_timings
     }
 
-    /// Makes the driver look into its inbox.
+    /// Wakes the driver, so that it reads its inbox.
     pub(in crate::server) fn wake(&self) {
+        // Waking costs a system call, and one is enough until the driver rearms.
         if self.shared.woken.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -270,22 +279,24 @@ impl Mailbox {
 }
 
 impl Inbox {
-    /// Call this before looking: from now on, new letters wake the driver again.
+    /// Lets new items wake the driver again. Call it before reading the inbox, so that no wake-up
+    /// is lost.
     pub(in crate::server) fn rearm(&self) {
-        // A swap, not a store: it acquires everything that was handed over before the flag was last raised.
+        // A swap, not a store: it acquires everything that was handed over before the flag was last
+        // raised.
         self.shared.woken.swap(false, Ordering::AcqRel);
     }
 
-    /// Publishes the shard's counts.
+    /// Publishes the shard's statistics.
     pub(in crate::server) fn publish_stats(&self, stats: ShardStats) {
         *self.shared.stats.lock().unwrap_or_else(PoisonError::into_inner) = stats;
     }
 
-    /// The next letter, completions first. A view comes before all letters that were sent after it was published,
-    /// however long the driver has been reading.
+    /// The next item, completions first. A view comes before all items that were sent after it was
+    /// published, however long the driver has been reading.
     pub(in crate::server) fn next(&mut self) -> Option<InboxItem> {
         let letter = self.deferred.take().or_else(|| self.pop());
-        // Read after the letter: the view may have been published, and the letter sent, since the last call.
+        // The view is read after the item, because both may have arrived since the last call.
         let view = self.shared.view.lock().unwrap_or_else(PoisonError::into_inner).take();
         match view {
             Some(view) => {
@@ -331,7 +342,7 @@ mod tests {
         let question = Request::Question(Question::Status);
         mailbox.complete(Completion::Synced(Batch(1)));
         assert!(matches!(inbox.next(), Some(InboxItem::Completion(Completion::Synced(_)))));
-        // The driver is still reading when a view is published and lets a client in.
+        // The driver is still reading when a view is published and a client is admitted.
         assert!(mailbox.request(origin, frame_of(0, question)));
         mailbox.publish(view(1));
         mailbox.publish(view(2));

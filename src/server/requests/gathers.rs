@@ -1,6 +1,6 @@
-//! The questions that one driver gathers answers to, and the parts that have arrived.
+//! The state of scatter-gather questions: the partial answers that one driver has received so far.
 //!
-//! Not here: asking (`gather.rs`).
+//! Not here: sending the questions (`drivers/gather.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,17 +13,18 @@ use crate::wire::{
     Response, SiblingInfo, SiblingList, Status,
 };
 
-/// The connection number that marks parts of an answer; no real connection has it.
+/// The connection ID that marks partial answers. No real connection has it.
 pub(in crate::server) const GATHER_CONNECTION: u64 = u64::MAX;
 
-/// The answers that one driver is gathering. Bounded by the requests that clients have under way.
+/// The questions for which one driver is gathering answers. Their number is bounded by the clients'
+/// requests in flight.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Gathers {
     last: u64,
     open: BTreeMap<u64, Gather>,
 }
 
-/// A question under way.
+/// One question in flight.
 #[derive(Debug)]
 struct Gather {
     reply_to: Origin,
@@ -31,22 +32,23 @@ struct Gather {
     /// The number of parts that are still missing.
     missing: usize,
     parts: Parts,
-    /// The question to the control thread, once the shards have answered, because it needs their answers.
+    /// The question for the control thread. It is asked after the shards, because it needs their
+    /// answers.
     control_question: Option<Question>,
 }
 
-/// What follows from a part.
+/// What the driver must do after a part has arrived.
 #[derive(Debug)]
 pub(in crate::server) enum NextStep {
-    /// Others are still missing.
+    /// Wait, because other parts are still missing.
     Wait,
-    /// The control thread must be asked, and told how much the members miss that are catching up.
+    /// Ask the control thread, and pass on the progress of the members that are catching up.
     Ask(Box<Question>, BTreeMap<MemberNumber, RecoveryState>),
-    /// The answer is complete, or cannot be given.
+    /// Reply, because the answer is complete or has failed.
     Finish(Option<FailureReason>),
 }
 
-/// What the node knows that no shard does alone.
+/// The node-wide values that no single shard knows.
 #[derive(Debug)]
 pub(in crate::server) struct NodeSums<'a> {
     pub(in crate::server) hints: HintStats,
@@ -56,7 +58,7 @@ pub(in crate::server) struct NodeSums<'a> {
 }
 
 impl Gathers {
-    /// Begins to gather the parts of an answer, `missing` in number.
+    /// Begins to gather an answer that has `missing` parts. Returns its ID.
     pub(in crate::server) fn begin(
         &mut self,
         reply_to: Origin,
@@ -73,7 +75,7 @@ impl Gathers {
         self.last
     }
 
-    /// Whether an answer can be given although this many shards were too busy to be asked.
+    /// Whether an answer can be given although `busy` shards were too busy to be asked.
     pub(in crate::server) fn tolerates_missing(&mut self, id: u64, busy: usize) -> bool {
         match self.open.get_mut(&id) {
             // Problems are reported even if some shards are too busy to add theirs.
@@ -102,7 +104,7 @@ impl Gathers {
         gather.advance()
     }
 
-    /// Ends a question: who asked, and the parts that have arrived.
+    /// Removes a question, and returns where its reply goes and the parts that have arrived.
     pub(in crate::server) fn end(&mut self, id: u64) -> Option<(Origin, Parts)> {
         self.open.remove(&id).map(|gather| (gather.reply_to, gather.parts))
     }
@@ -112,7 +114,7 @@ impl Gathers {
         self.open.first_key_value().map(|(_, gather)| gather.deadline)
     }
 
-    /// The oldest question, if its time is over.
+    /// The ID of the oldest question, if its deadline has passed.
     pub(in crate::server) fn overdue(&self, now: Duration) -> Option<u64> {
         self.open.first_key_value().filter(|(_, gather)| gather.deadline <= now).map(|(id, _)| *id)
     }
@@ -165,7 +167,8 @@ impl Parts {
 }
 
 impl Parts {
-    /// Adds a part that a shard or the control machine has sent, or returns why there is none.
+    /// Adds a part that a shard or the control machine has sent. Returns the failure if the part
+    /// makes the whole answer fail.
     pub(in crate::server) fn add(&mut self, message: Response) -> Option<FailureReason> {
         match (message, self) {
             (Response::Answer(Answer::Siblings(part)), Parts::Siblings { list, lines, .. }) => {
@@ -186,7 +189,8 @@ impl Parts {
                 *findings = Some(part);
                 None
             }
-            // Without a ring shards count nothing, but the status still says why the node is waiting.
+            // Without a ring the shards count nothing, but the status can still say what the node
+            // is waiting for.
             (Response::Failure(_), Parts::Status { .. } | Parts::Doctor { .. }) => None,
             (Response::Failure(failure), Parts::Siblings { .. } | Parts::Keys { .. }) => {
                 Some(failure)
@@ -219,7 +223,7 @@ impl Parts {
         }
     }
 
-    /// The whole answer.
+    /// Merges the parts into the final answer.
     pub(in crate::server) fn finish(self, node: NodeSums<'_>) -> Result<Answer, FailureReason> {
         match self {
             Parts::Siblings { limit, mut list, lines } => {

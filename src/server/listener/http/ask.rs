@@ -1,4 +1,5 @@
-//! The way of a request from the front to the node's desk.
+//! Passes a request from the HTTP front to the node's [`LocalClient`], with access control and a
+//! deadline.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -21,7 +22,7 @@ const DEADLINE_GRACE: Duration = Duration::from_secs(10);
 /// How long the front waits for the answer to a question about the cluster.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The node, and what the client of a request may do.
+/// The node, and the rights of the client that sent a request.
 #[derive(Clone)]
 pub(super) struct RequestContext {
     pub(super) context: Arc<NodeContext>,
@@ -31,8 +32,8 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
-    /// Why the client's credentials have ended since its request began, if they have. A body or a
-    /// batch may take long to arrive.
+    /// The error if the client's credentials have become invalid since its request began. A body or
+    /// a batch may take long to arrive.
     pub(super) fn credentials_error(&self) -> Option<Problem> {
         let secrets = &self.secrets;
         let why = match &self.access {
@@ -55,10 +56,11 @@ impl Deref for RequestContext {
     }
 }
 
-/// When the front gives up a request that a stalled thread does not answer.
+/// The time at which the front gives up on a request that a stalled thread does not answer.
 ///
-/// Shards enforce timeouts themselves, but not while their disk hangs. A client that has left looks like one that has closed
-/// only its side, so without this limit its connection would stay for as long as the disk hangs.
+/// Shards enforce timeouts themselves, but not while their disk hangs. A client that has gone away
+/// looks like one that has only half-closed its connection, so without this limit the connection
+/// would stay open for as long as the disk hangs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadline {
     at: Instant,
@@ -75,7 +77,8 @@ impl Deadline {
         Deadline { at: Instant::now() + time, effect: spec.effect }
     }
 
-    /// Waits for a reply until the deadline. The error says whether the request may still take effect.
+    /// Waits for a reply until the deadline. The error says whether the request may still take
+    /// effect.
     pub(super) async fn wait<T>(self, reply: impl Future<Output = T>) -> Result<T, Problem> {
         let left = self.at.saturating_duration_since(Instant::now());
         rt::timeout(left, reply).await.map_err(|_| match self.effect {
@@ -90,8 +93,8 @@ impl Deadline {
     }
 }
 
-/// Sends a request to the desk, and counts it. An error without a problem means that the node stopped before it could
-/// answer.
+/// Authorises a request, sends it through the local client, and records its outcome and latency.
+/// `Err(None)` means that the node stopped before it could answer.
 pub(super) async fn ask(
     context: &RequestContext,
     message: Request,

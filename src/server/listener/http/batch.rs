@@ -1,11 +1,12 @@
-//! Batches: a request in each line, several under way, and their answers in the same order.
+//! Batches: one request per line, pipelined, with the answers in the same order.
 //!
 //! ```text
-//! body ─▶ lines ─▶ window (at most 64 requests, 16 MiB) ─▶ desk ─▶ first answer out
+//! body ─▶ lines ─▶ window (at most 64 requests, 16 MiB) ─▶ local client ─▶ oldest answer out
 //! ```
 //!
-//! Invariant: the node reads no further than it can work ahead, so a batch of any length takes the same memory. Lines with
-//! the same key take effect one after another. Not here: what a line means ([`crate::http::lines`]).
+//! Invariant: the node reads no further ahead than its window, so memory does not grow with the
+//! length of a batch (backpressure). Lines with the same key take effect one after another. Not
+//! here: what a line means ([`crate::http::batch_lines`]).
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -33,20 +34,21 @@ use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
 use crate::wire::{self, MetricLabel, Request, RequestOutcome};
 
-/// The content types of lines of JSON.
+/// The content types of newline-delimited JSON.
 const CONTENT_TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];
 /// The most bytes of a line: a value of 8 MiB in base64, and its key.
 const LINE_BYTES: usize = 12 << 20;
-/// The most requests of one batch under way.
+/// The most requests of one batch in flight.
 const WINDOW: usize = 64;
-/// How many there are at first; each answer lets in one more. So large values are noticed before many come at once.
+/// The initial size of the window. Each answer enlarges it by one, so large values are noticed
+/// before many of them arrive at once.
 const INITIAL_WINDOW: usize = 4;
-/// The most bytes of lines, or of answers, that a batch has under way.
+/// The most bytes of lines, or of answers, that a batch has in flight.
 const WINDOW_BYTES: usize = 16 << 20;
-/// How long a client may send nothing while no request of it is under way.
+/// How long a client may send nothing while none of its requests is in flight.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Answers a batch. The answer begins before the whole batch is there.
+/// Answers a batch. The response begins before the whole batch has arrived.
 pub(super) async fn answer(
     context: &RequestContext,
     bucket: String,
@@ -88,22 +90,23 @@ pub(super) async fn answer(
     Ok(response)
 }
 
-/// A batch under way.
+/// The state of a batch that is being processed.
 struct Batch {
     context: RequestContext,
     shared: BatchParameters,
     ttl: BatchTtl,
-    /// `None` once all is read.
+    /// The request body. `None` once all of it is read.
     body: Option<Incoming>,
     text: BatchText,
-    /// Bytes that were read and are in no request yet; the first `searched` of them have no end of a line.
+    /// Bytes that were read and are not parsed yet. The first `searched` of them contain no line
+    /// end.
     unread: BytesMut,
     searched: usize,
     reservation: Reservation,
     /// A request that waits for an earlier one with the same key.
     next: Option<(Request, LineRequest, usize)>,
     in_flight: VecDeque<PendingLine>,
-    /// The bytes of the lines under way.
+    /// The bytes of the lines in flight.
     bytes: usize,
     window: usize,
     /// The size of the largest answer so far.
@@ -112,9 +115,9 @@ struct Batch {
     final_error: Option<Problem>,
 }
 
-/// One line, until its answer is out.
+/// One line of the batch, until its answer has been sent.
 enum PendingLine {
-    /// It is under way.
+    /// The line's request is in flight.
     InFlight {
         key: Key,
         asked: LineRequest,
@@ -124,7 +127,7 @@ enum PendingLine {
         pending: PendingReply,
         deadline: Deadline,
     },
-    /// It had no effect, and this is its answer.
+    /// The line had no effect, and this error is its answer.
     Rejected(Problem),
 }
 
@@ -137,7 +140,7 @@ enum BatchEvent {
     /// The outer error is for a shard that did not answer.
     Reply(Result<Result<wire::Response, Stopped>, Problem>),
     Body(Option<Result<Frame<Bytes>, hyper::Error>>),
-    /// The client's credentials have ended.
+    /// The client's credentials have become invalid.
     CredentialsEnded(Problem),
     IdleTimeout,
 }
@@ -186,7 +189,7 @@ impl Batch {
         None
     }
 
-    /// Waits for the first answer, or for more of the body.
+    /// Waits for the answer to the oldest request or, if `reads`, for more of the body.
     async fn wait(&mut self, reads: bool) -> BatchEvent {
         let Batch { body, in_flight, context, .. } = self;
         let reply = in_flight.front().and_then(|turn| match turn {
@@ -216,11 +219,12 @@ impl Batch {
 
     /// Whether another request may be started.
     fn may_start(&self) -> bool {
+        // Assume that every answer in flight is as large as the largest one so far.
         let most = self.window.min(WINDOW_BYTES / self.largest).max(1);
         self.next.is_none() && self.in_flight.len() < most && self.bytes < WINDOW_BYTES
     }
 
-    /// Starts requests as far as there are lines and room.
+    /// Starts requests while there are complete lines and the window has room.
     fn start_all(&mut self) {
         if let Some((message, asked, bytes)) = self.next.take() {
             self.start(message, asked, bytes);
@@ -244,6 +248,7 @@ impl Batch {
     fn start(&mut self, message: Request, asked: LineRequest, bytes: usize) {
         let Some(key) = message.spec().keyed().map(|keyed| keyed.key.clone()) else { return };
         let same = |turn: &PendingLine| matches!(turn, PendingLine::InFlight { key: other, .. } if *other == key);
+        // Two requests for one key could otherwise overtake each other.
         if self.in_flight.iter().any(same) {
             self.next = Some((message, asked, bytes));
             return;
@@ -315,7 +320,7 @@ impl Batch {
         self.final_error.get_or_insert(problem);
     }
 
-    /// The line for the reply to the first request under way.
+    /// The answer line for the reply to the oldest request in flight.
     fn line(&mut self, reply: Result<Result<wire::Response, Stopped>, Problem>) -> Bytes {
         let Some(PendingLine::InFlight { asked, kind, began, bytes, .. }) =
             self.in_flight.pop_front()

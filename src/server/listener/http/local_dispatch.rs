@@ -1,6 +1,6 @@
-//! Sending requests from inside the node on their way: to the shard of their key, to all shards, or to the control machine.
+//! Routes in-process requests: to the shard of their key, to all shards, or to the control machine.
 //!
-//! Not here: the requests under way, and their replies (`desk`).
+//! Not here: tracking the requests in flight, and their replies (`queues/local_client.rs`).
 
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, PendingReply, Stopped};
@@ -12,7 +12,7 @@ use crate::wire::Question;
 use crate::wire::{FailureReason, Request, Response};
 
 impl LocalClient {
-    /// Sends a `Put`, `Get` or `Question` on its way, and waits for the reply.
+    /// Sends a request, and waits for the reply.
     pub(in crate::server) async fn ask(
         context: &NodeContext,
         message: Request,
@@ -20,7 +20,7 @@ impl LocalClient {
         LocalClient::start(context, message)?.reply().await
     }
 
-    /// Sends a request on its way. The node works on it whether or not the reply is awaited.
+    /// Sends a request. The node works on it whether or not the reply is awaited.
     pub(in crate::server) fn start(
         context: &NodeContext,
         message: Request,
@@ -33,8 +33,8 @@ impl LocalClient {
         Ok(answer)
     }
 
-    /// Asks the control machine alone, which answers from what it knows. The status lacks what the shards of all members
-    /// count.
+    /// Asks only the control machine, which answers from its own state. A status from it lacks the
+    /// counts that the shards of all members provide.
     #[cfg(feature = "http")]
     pub(in crate::server) async fn ask_control(
         context: &NodeContext,

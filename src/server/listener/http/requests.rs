@@ -1,6 +1,7 @@
-//! One request: it is checked, waits until the node can take it, and goes to the node's desk.
+//! Handles one HTTP request: checks it, waits until the node can take it, and passes it to the
+//! local client.
 //!
-//! Invariant: every request gets one response, and every error the same object.
+//! Invariant: every request gets one response, and all errors have the same JSON form.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ pub(super) async fn answer(
     let response = respond(&mut reply_to, &head, &mut body).await;
     let mut response = response
         .unwrap_or_else(|problem| body::sized(&context.http.body_budget, problem.response()));
-    // hyper closes a connection whose body is unread. A client that is not told would send its next request there.
+    // hyper closes a connection whose body is unread. Without this header the client would send its
+    // next request on it.
     if !body.finish().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -77,12 +79,12 @@ async fn respond(
     Ok(body::sized(room, response))
 }
 
-/// Finds out what a request names, and what its client may do. Nothing of the body is read before.
+/// Determines a request's route and its client's rights, before any of the body is read.
 fn route_and_authenticate(reply_to: &mut RequestContext, head: &Parts) -> Result<Route, Problem> {
     guard::check((&head.uri, head.version, &head.headers), &reply_to.http.names)?;
     check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
-    // The connection may be older than the secret.
+    // The connection may have been opened before plaintext was turned off.
     if matches!(reply_to.access, Access::Unrestricted) && !reply_to.secrets.accepts_plaintext() {
         return Err(Problem::forbidden(NEEDS_TLS));
     }
@@ -203,7 +205,7 @@ async fn cluster(
         View::Siblings => {
             let (bucket, limit) =
                 (query.take("bucket"), query.number("limit", DEFAULT_SIBLINGS_LIMIT)?);
-            // Any key shows whether the name is one.
+            // Building a key in the bucket validates the bucket's name.
             bucket.as_ref().map(|bucket| Key::new(bucket, b"k")).transpose()?;
             Question::Siblings { bucket, limit }
         }
@@ -250,7 +252,7 @@ async fn apply(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Pr
     }
 }
 
-/// Reads a whole body, unless the client's credentials end while it arrives.
+/// Reads a whole body, unless the client's credentials become invalid while it arrives.
 async fn read_body(
     context: &RequestContext,
     body: &mut Upload,

@@ -1,4 +1,4 @@
-//! The memory for bodies of requests and responses.
+//! The memory budget for the bodies of HTTP requests and responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,14 +9,14 @@ use crate::wire::FailureReason;
 /// Bodies up to this size are not counted.
 const UNCOUNTED_BODY_BYTES: usize = 16 * 1024;
 
-/// The memory for bodies, in bytes.
+/// The memory that all bodies together may use, in bytes.
 #[derive(Debug)]
 pub(in crate::server) struct BodyBudget {
     used: Arc<AtomicU64>,
     limit: u64,
 }
 
-/// A part of the memory; given back when it is dropped.
+/// A share of the budget. It is released when it is dropped.
 #[derive(Debug)]
 pub(in crate::server) struct Reservation {
     used: Arc<AtomicU64>,
@@ -24,16 +24,17 @@ pub(in crate::server) struct Reservation {
 }
 
 impl BodyBudget {
-    /// Room for so many bytes in all.
+    /// A budget of `limit` bytes.
     pub(in crate::server) fn new(limit: u64) -> Self {
         BodyBudget { used: Arc::default(), limit }
     }
 
-    /// Room for so many bytes, if there is any.
+    /// Reserves `bytes`, or fails if the budget is used up.
     pub(in crate::server) fn try_reserve(&self, bytes: usize) -> Result<Reservation, Problem> {
         let bytes = if bytes <= UNCOUNTED_BODY_BYTES { 0 } else { bytes as u64 };
         let held = Reservation { used: Arc::clone(&self.used), bytes };
-        // Counted first, so that two at once cannot both take the last bytes.
+        // Count first, so that two tasks cannot both take the last bytes. On failure, dropping the
+        // reservation undoes the count.
         if self.used.fetch_add(bytes, Ordering::AcqRel) + bytes > self.limit && bytes > 0 {
             return Err(FailureReason::TooManyLargeBodies.into());
         }
