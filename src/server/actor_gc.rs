@@ -41,7 +41,8 @@ pub(super) fn retirement_notices(
     others.map(move |driver| (driver, Completion::ActorRetired(old, new)))
 }
 
-/// Fences, in the logs of a detached backup, the actors that were retired while the backup was made.
+/// Fences, in the logs of a detached backup, the actors that were retired while the backup was
+/// made.
 ///
 /// A shard that first learned of these actors from the ring would empty its slots, in order to copy
 /// them from replicas that the detached cluster does not have.

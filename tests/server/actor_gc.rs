@@ -1,4 +1,4 @@
-//! Retired actor IDs leave clocks and tokens by themselves.
+//! Retired actor IDs are garbage-collected from clocks and causal contexts.
 
 use std::fs;
 
@@ -8,7 +8,8 @@ use ringdove::wire::{Answer, Level, Question};
 use super::{Cluster, eventually, get, key, values};
 
 impl Cluster {
-    /// All nodes lose power, data in memory and restore-detection files.
+    /// Simulates a power loss on all nodes: they lose their memory and their restore-detection
+    /// files.
     fn reboot(&mut self) {
         for node in &mut self.nodes {
             node.take().unwrap().kill();

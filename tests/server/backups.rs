@@ -1,4 +1,5 @@
-//! Backups of running nodes, and what becomes of a cluster when one node, or all of them, are restored from them.
+//! Backups of running nodes, and what happens to a cluster when one node, or all of them, are
+//! restored from backups.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ impl Cluster {
         assert_eq!(verify(&backup).unwrap().damage, []);
     }
 
-    /// Replaces the data directory of a node that does not run.
+    /// Replaces the data directory of a stopped node by its backup.
     fn restore(&self, node: usize) {
         let data = self.path(&format!("n{node}"));
         fs::remove_dir_all(&data).unwrap();
@@ -39,7 +40,8 @@ impl Cluster {
         values(&got)
     }
 
-    /// The settings of a node on this directory at a new address, with the seeds of the cluster. It becomes the last node.
+    /// The configuration of a node on this directory, at a new address and with the cluster's
+    /// seeds. It becomes the last node.
     fn beside(&mut self, data: &str) -> NodeConfig {
         let config = NodeConfig { data: self.path(data), shards: None, ..self.config(0) };
         let listen = free_addr();
@@ -47,7 +49,7 @@ impl Cluster {
         NodeConfig { listen, name: Some("trial".to_owned()), ..config }
     }
 
-    /// A place for restore-detection files, as on another machine.
+    /// Another directory for restore-detection files, as on another machine.
     fn other_machine(&self) -> Option<PathBuf> {
         fs::create_dir_all(self.path("elsewhere")).unwrap();
         Some(self.path("elsewhere"))
@@ -82,7 +84,8 @@ fn a_node_restored_while_the_others_run_loses_nothing_and_brings_nothing_back() 
     let before = cluster.id(1);
     cluster.nodes[1].take().unwrap().stop();
     cluster.restore(1);
-    // Without the restore-detection file, as on another machine, only the mark tells.
+    // Without the restore-detection file, as on another machine, only the mark in `node.note` shows
+    // the restore.
     let elsewhere = cluster.path("elsewhere");
     fs::create_dir(&elsewhere).unwrap();
     let start = |cluster: &mut Cluster| {
@@ -132,7 +135,7 @@ fn a_restore_that_did_not_finish_is_no_data_directory() {
     cluster.back_up(0);
     cluster.nodes[0].take().unwrap().stop();
     cluster.restore(0);
-    // The node's note comes last.
+    // A restore writes `node.note` last.
     let note = cluster.path("n0/node.note");
     let last = fs::read(&note).unwrap();
     fs::remove_file(&note).unwrap();
@@ -172,7 +175,8 @@ fn a_restored_trial_leaves_its_predecessor_alone_until_it_is_told_to_join() {
 
 #[test]
 fn a_plain_copy_does_not_take_the_place_of_its_running_original() {
-    // The copy has another address, or advertises that of the original; or only the other members reach the original.
+    // The copy has another address, or advertises that of the original; or only the other members
+    // reach the original.
     for (same_address, cut_off) in [(false, false), (true, false), (false, true)] {
         let mut cluster = Cluster::start(&[1, 1, 1]);
         put(&cluster.client(0), "cart", "tea", Level::All);
@@ -201,7 +205,8 @@ fn a_detached_backup_is_a_cluster_of_its_own_whatever_its_seeds() {
         restore_detached(&cluster.path("backup-0"), &cluster.path("trial")).unwrap();
     let (_, coverage) = restored.unwrap();
     assert_eq!((coverage.share, coverage.catching_up), (1.0, false));
-    // It has the live seeds, and the same place for restore-detection files.
+    // The detached node has the seeds of the live cluster, and the same directory for
+    // restore-detection files.
     let config = cluster.beside("trial");
     let trial = Node::start(config.clone()).unwrap();
     cluster.wait_for(3, |status| status.members == 1 && status.health == "degraded");
@@ -210,7 +215,7 @@ fn a_detached_backup_is_a_cluster_of_its_own_whatever_its_seeds() {
     cluster.is_untouched();
     trial.stop();
 
-    // At the address of the member that it was, the live members reach it.
+    // At the address of the member that it was made from, the live members reach it.
     cluster.nodes[0].take().unwrap().stop();
     let config = NodeConfig { listen: cluster.addrs[0], name: Some("n0".to_owned()), ..config };
     let trial =
@@ -273,7 +278,7 @@ fn incomplete_copies_are_damaged() {
     assert_eq!(damaged("part"), ["backup.manifest"]);
     fs::write(cluster.path("part/lock"), "").unwrap();
     assert_eq!(damaged("part"), ["backup.manifest"], "its note has a mark");
-    // In backups of earlier releases, the note is that of the data directory.
+    // In backups of earlier releases, `node.note` is a plain copy of the data directory's.
     fs::remove_file(cluster.path("part/lock")).unwrap();
     fs::copy(cluster.path("n0/node.note"), cluster.path("part/node.note")).unwrap();
     assert_eq!(damaged("part"), ["backup.manifest"]);
@@ -300,7 +305,8 @@ fn a_backup_that_is_copied_into_place_by_hand_counts_as_restored() {
     assert_eq!(verify(&cluster.path("copy")).unwrap().damage, []);
 }
 
-/// A backup copies the logs first and the ring last, so its ring may list retired actors that its logs still use.
+/// A backup copies the logs first and the ring last, so its ring may list retired actors that its
+/// logs still use.
 #[test]
 fn a_detached_backup_keeps_the_values_of_actors_that_were_retired_while_it_was_made() {
     let mut cluster = Cluster::start(&[1]);

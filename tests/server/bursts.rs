@@ -1,4 +1,4 @@
-//! Many large values for one node at once: more than may wait for it.
+//! Many large values for one node at once: more than its lanes can buffer.
 
 use ringdove::client::Client;
 use ringdove::rt;
@@ -6,7 +6,7 @@ use ringdove::wire::{Answer, Level, Question, Status};
 
 use super::{Cluster, eventually, key};
 
-/// Values, each of nearly the largest size, and each in its own slot.
+/// The number of values. Each has nearly the maximum size, and its own slot.
 const VALUES: usize = 16;
 const VALUE_BYTES: usize = 7 << 20;
 

@@ -1,4 +1,5 @@
-//! Restarts that keep the previous actor ID, or do not: real processes, killed and copied.
+//! Which restarts keep the previous actor ID, tested with real processes that are killed and
+//! copied.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -41,7 +42,7 @@ impl Peer {
         Peer { child, client }
     }
 
-    /// Writes, and gives the dot that was minted for it.
+    /// Writes a key, and returns the dot that was minted for the write.
     fn put(&self, name: &str) -> Dot {
         let key = key(name);
         eventually("a put succeeds", || {
@@ -55,7 +56,7 @@ impl Peer {
         self.child.wait().unwrap();
     }
 
-    /// Asks it to stop, and waits until it has.
+    /// Asks the node to stop, and waits until it has.
     fn stop(mut self) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
         assert!(self.child.wait().unwrap().success());
@@ -64,7 +65,7 @@ impl Peer {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        // It may have ended in the course of a test.
+        // The process may already have ended during the test.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

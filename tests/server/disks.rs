@@ -1,4 +1,5 @@
-//! Directories and disks that are in use, slow or damaged: what a node refuses, and how it comes back.
+//! Directories and disks that are in use, slow or damaged: what a node refuses, and how it
+//! recovers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -76,7 +77,8 @@ fn acknowledgements_wait_for_the_disk_only_where_they_are_told_to() {
             rt::block_on(client.put(&name, "v").send()).unwrap();
         }
         let spent = node.metrics().since(&before);
-        // One client waits for each answer: an append each, and a sync each in mode `Always`.
+        // One client waits for each reply, so each write costs an append, and in mode `Always` an
+        // fsync.
         assert_eq!(spent.appends, 20);
         assert_eq!(spent.syncs, if sync == SyncMode::Always { 20 } else { 0 });
         node.stop();
@@ -101,7 +103,7 @@ fn a_damaged_log_comes_back_from_the_peers_once_it_is_moved_aside() {
     let shard = cluster.directory.path().join("n2/shard-0");
     let segment = shard.join("00000001.seg");
     let mut bytes = std::fs::read(&segment).unwrap();
-    // In the body of the first batch, which later ones say was synced.
+    // The damage is in the body of the first batch, which later batches record as durable.
     bytes[60] ^= 1;
     std::fs::write(&segment, &bytes).unwrap();
     std::fs::rename(&shard, cluster.directory.path().join("moved")).unwrap();
@@ -123,7 +125,7 @@ fn a_damaged_log_comes_back_from_the_peers_once_it_is_moved_aside() {
         }
         Ok(())
     });
-    // The restore-detection file shows a loss: the copy counts once it has caught up.
+    // The restore-detection file shows a loss, so this replica counts only once it has caught up.
     eventually("the copy counts again", || {
         let got = get(&back, "k7", Level::All).map_err(|error| error.to_string())?;
         if values(&got) == ["v7"] { Ok(()) } else { Err(format!("{got:?}")) }

@@ -1,4 +1,4 @@
-//! The first moments of a restarted member: which clients it accepts, and its answers.
+//! The startup gate: when a restarted member admits clients, and how it answers the first ones.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn the_first_client_of_a_restarted_member_is_served() {
     let mut cluster = Cluster::start(&[1, 2, 1]);
     for actor_nonce in 0..5 {
         cluster.nodes[2].take().unwrap().stop();
-        // Its first messages are lost, so it knows its ring for a moment, and no live member.
+        // The node's first messages are lost, so for a moment it knows its ring but no live member.
         cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
         cluster.start_node(2);
         eventually("it has its ring", || {

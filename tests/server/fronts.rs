@@ -1,5 +1,5 @@
-//! One table of stories for all fronts: each must end alike for clients of the native protocol, of HTTP and of Redis, and for all
-//! three in turns.
+//! One table of scenarios for all fronts. Each must have the same result for native, HTTP and Redis
+//! clients, and when the three take turns.
 
 use std::net::SocketAddr;
 
@@ -17,22 +17,22 @@ use super::redis::{Redis, Reply};
 /// The values that a write replaces.
 #[derive(Debug, Clone, Copy)]
 enum Over {
-    /// All that can be seen.
+    /// All values that the coordinator can see (an overwrite).
     Seen,
-    /// None.
+    /// No value (a blind write).
     Nothing,
-    /// Those of the last read.
+    /// The values of the last read.
     Read,
 }
 
-/// One request, and what must come of it.
+/// One request, and its expected result.
 #[derive(Debug, Clone, Copy)]
 enum Does {
-    /// Writes a value; then the key has so many.
+    /// Writes a value, and expects this number of siblings afterwards.
     Put(&'static str, Over, Level, Result<u16, &'static str>),
-    /// Deletes; then the key has so many.
+    /// Deletes, and expects this number of values afterwards.
     Delete(Over, Result<u16, &'static str>),
-    /// Reads all values, in order.
+    /// Reads, and expects these values, in order.
     Get(&'static [&'static str]),
 }
 
@@ -94,7 +94,8 @@ const STORIES: [(&str, &[Does]); 7] = [
     ),
 ];
 
-/// A client of some protocol. A write returns how many values the key has then, or the kind of refusal.
+/// A client of some protocol. A write returns how many values the key has then, or the kind of
+/// refusal.
 trait Front {
     fn put(
         &mut self,
@@ -265,7 +266,7 @@ fn fronts(addr: SocketAddr) -> [(&'static str, Box<dyn Front>); 3] {
     ]
 }
 
-/// Takes one step of a story.
+/// Runs one step of a scenario.
 fn play(front: &mut dyn Front, key: &str, does: Does) {
     let told = |result: Result<u16, &str>| result.map_err(str::to_owned);
     match does {
@@ -288,7 +289,7 @@ fn all_fronts_tell_the_same_stories() {
             println!("{name}: {title}");
             steps.iter().for_each(|does| play(&mut **front, &format!("{name}{story}"), *does));
         }
-        // Each request by the next front, which takes over the context.
+        // Each request goes through the next front, which takes over the causal context.
         for first in 0..fronts.len() {
             println!("in turns from {first}: {title}");
             let (key, mut context) = (format!("turns{first}-{story}"), String::new());

@@ -52,8 +52,8 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     let refused = loop {
         let name = key(&format!("k{written}"));
         match rt::block_on(client.put(&name, "x".repeat(50_000)).send()) {
-            // A write staged before the thread finds the disk full waits for space: its outcome is reported as unknown,
-            // and it is there once there is space.
+            // A write staged before the thread finds the disk full waits for space: its outcome is
+            // reported as unknown, and it is there once there is space.
             Ok(_) => written += 1,
             Err(ClientError::Unknown(_)) => (written, waits) = (written + 1, true),
             Err(ClientError::Refused(failure)) => break failure,
@@ -123,8 +123,8 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
     };
     let node = Node::start(config).unwrap();
     let file = elsewhere.path().join("lines.tsv");
-    // More than twice what there is room for, in values so small that those under way fit into the reserve: a node looks
-    // at its free space beside its writes.
+    // More than twice what fits. The values are so small that those in flight fit into the reserve,
+    // because a node checks its free space concurrently with its writes.
     let value = "x".repeat(5_000);
     let all = 3_000;
     let lines: String = (1..=all).map(|line| format!("k{line}\t{value}\n")).collect();
@@ -190,7 +190,7 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
     put(&connect(), "before", "v", Level::Quorum);
     node.stop();
 
-    // The first release set no space aside for notes.
+    // The first release reserved no space for metadata files.
     for spare in ["notes.spare", "shard-0/notes.spare"] {
         std::fs::remove_file(disk.0.path().join("node").join(spare)).unwrap();
     }

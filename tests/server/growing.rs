@@ -1,8 +1,9 @@
-//! Real processes under load that is checked all the time: three nodes grow to six and shrink to four, and the leader of
-//! each change is killed -9 in the middle of it.
+//! Real processes under load that is checked all the time: three nodes grow to six and shrink to
+//! four, and the leader of each change is killed -9 in the middle of it.
 //!
-//! `RINGDOVE_TESTS=all RINGDOVE_GROW_STRICT=1 RINGDOVE_GROW_KEYS=100000 cargo test --test server growing -- --nocapture` prints balance,
-//! data moved against the minimum, and the outcomes of requests; it needs an otherwise idle machine.
+//! `RINGDOVE_TESTS=all RINGDOVE_GROW_STRICT=1 RINGDOVE_GROW_KEYS=100000 cargo test --test server
+//! growing -- --nocapture` prints balance, data moved against the minimum, and the outcomes of
+//! requests; it needs an otherwise idle machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,13 +21,14 @@ use ringdove::wire::{Level, RingInfo};
 use super::peers::Peer;
 use super::{eventually, free_addr, histories};
 
-/// Keys that are there before anything moves, unless the environment says how many.
+/// The number of keys that are loaded before any rebalancing, unless the environment overrides it.
 const KEYS: usize = 2_000;
 /// Clients that write and read all the time, and keys that each of them writes.
 const WORKERS: usize = 4;
 const OWN_KEYS: usize = 50;
-/// How long a request may take. A kill in the middle of a step costs the partitions in it their quorum until it is
-/// noticed and the new replica has pulled from the rest.
+/// How long a request may take. A kill in the middle of a rebalancing step costs the affected
+/// partitions their quorum, until the kill is detected and the new replica has copied from the
+/// others.
 const PATIENT: Duration = Duration::from_secs(30);
 /// How long rebalancing may take on a machine that is merely slow.
 const REST: Duration = Duration::from_secs(600);
@@ -42,13 +44,13 @@ struct Shared {
     done: AtomicU64,
     /// The longest request, in milliseconds.
     slowest: AtomicU64,
-    /// Requests that were on their way to or at a node that was killed.
+    /// Requests that were in flight to a node that was killed.
     of_kills: AtomicU64,
     /// All other failures.
     failed: Mutex<Vec<String>>,
 }
 
-/// One client: writes its own keys and reads them, and the keys of before.
+/// One client. It writes and reads its own keys, and reads the preloaded ones.
 struct Worker {
     shared: Arc<Shared>,
     number: usize,
@@ -89,7 +91,8 @@ impl Worker {
             if self.shared.stop.load(Ordering::Acquire) {
                 return;
             }
-            // At full speed these clients take all the CPU time that other tests could use meanwhile.
+            // At full speed these clients take all the CPU time that other tests could use
+            // meanwhile.
             if !histories::all() {
                 std::thread::sleep(Duration::from_millis(20));
             }
@@ -103,11 +106,11 @@ impl Worker {
         }
     }
 
-    /// A request failed: is it one that a kill took with it?
+    /// Records a failed request, and whether a kill explains it.
     fn not_done(&self, endpoint: SocketAddr, what: &str, error: &ClientError) {
         let told = matches!(error, ClientError::Refused(_) | ClientError::Invalid(_));
         let killed = self.shared.killed.lock().unwrap();
-        // Forwarded to another node, and lost with it: no dot is known.
+        // The request was forwarded to another node and lost with it, so no dot is known.
         let sent_on = match error {
             ClientError::Unknown(unknown) => {
                 unknown.reply.as_ref().is_some_and(|r| r.dot.is_none())
@@ -247,7 +250,8 @@ impl Farm<'_> {
         self.copied_before + self.peers.keys().map(|place| self.copied_by(*place)).sum::<u64>()
     }
 
-    /// Kills the leader once `seats` replicas have moved since `before`, and starts it again after a while.
+    /// Kills the leader once `replicas` replicas have moved since `before`, and starts it again
+    /// after a while.
     fn kill_the_leader(&mut self, before: &RingInfo, seats: usize) {
         eventually("rows are on the move", || {
             let moved = moved(before, &self.peer().ring()?);
@@ -273,7 +277,7 @@ impl Farm<'_> {
         self.shared.killed.lock().unwrap().remove(&self.addrs[leader]);
     }
 
-    /// Waits until nothing changes, and `members` are left.
+    /// Waits until the rebalancing is over, and `members` members are left.
     fn rest(&self, members: usize) -> RingInfo {
         let end = Instant::now() + REST;
         loop {
@@ -313,7 +317,7 @@ impl Farm<'_> {
         assert_eq!(ended, 0, "a client stopped: what it read was wrong");
     }
 
-    /// Outcomes of all requests.
+    /// Reports the outcomes of all requests.
     fn account(&mut self) {
         self.shared.stop.store(true, Ordering::Release);
         let doubtful: usize =
@@ -326,7 +330,8 @@ impl Farm<'_> {
             self.shared.of_kills.load(Ordering::Acquire),
             failed.len()
         );
-        // On a machine that is too busy members suspect each other, and a quorum may be out of reach for a moment.
+        // On a machine that is too busy members suspect each other, and a quorum may be out of
+        // reach for a moment.
         let done = self.shared.done.load(Ordering::Acquire) as usize;
         let allowed =
             if std::env::var_os("RINGDOVE_GROW_STRICT").is_some() { 0 } else { done / 50 };
@@ -354,8 +359,9 @@ fn seats_moved(before: &RingInfo, after: &RingInfo) -> Vec<(usize, usize)> {
     after.partitions.iter().map(new).collect()
 }
 
-/// Data moved between two rings at rest, and the minimum: what new members own, or removed ones owned. `bytes` were
-/// copied meanwhile, of keys and values that take `whole` bytes once.
+/// Reports the data moved between two stable rings, and the minimum: the share of the new members,
+/// or of the removed ones. `bytes` were copied meanwhile, and one copy of all keys and values takes
+/// `whole` bytes.
 fn told(what: &str, (before, after): (&RingInfo, &RingInfo), least: usize, bytes: u64, whole: u64) {
     let slots: usize = seats_moved(before, after).iter().map(|(_, slots)| slots).sum();
     let percent = |slots: usize| slots as f64 * 100.0 / 16_384.0;
@@ -370,7 +376,8 @@ fn told(what: &str, (before, after): (&RingInfo, &RingInfo), least: usize, bytes
         "{what}: {bytes} bytes of keys, values and clocks were copied, {ideal} of keys and values had to be ({:.2} times)",
         bytes as f64 / ideal as f64
     );
-    // For so few a plan moves only the minimum; but members may join one by one, each with a new plan.
+    // In so small a cluster a plan moves only the minimum. But members may join one by one, each
+    // with a new plan.
     assert!(slots as f64 <= least as f64 * 1.05, "{slots} slots moved, {least} had to be");
     assert!(bytes >= ideal, "{bytes} bytes were copied, {ideal} had to be");
 }

@@ -1,4 +1,4 @@
-//! A node's account of the hints that it kept for replicas that were down.
+//! The counters of hinted handoff, for replicas that were down.
 
 use ringdove::client::Client;
 use ringdove::rt;

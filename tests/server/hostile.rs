@@ -16,7 +16,7 @@ use ringdove::wire::{
 
 use super::{Cluster, PATIENCE, eventually, free_addr, get, key, put, values};
 
-/// A client by hand.
+/// A client that writes raw frames.
 struct Raw {
     stream: TcpStream,
     read: BytesMut,
@@ -39,7 +39,7 @@ impl Raw {
         raw
     }
 
-    /// More bytes; `false` at the end.
+    /// Reads more bytes. Returns `false` at the end of the stream.
     fn fill(&mut self) -> bool {
         let mut bytes = [0; 64 * 1024];
         let read = self.stream.read(&mut bytes).unwrap();
@@ -71,7 +71,8 @@ impl Raw {
 }
 
 fn encoded(request: u64, message: Message) -> Vec<u8> {
-    // A node ignores slot, epoch and token of a client: these are wrong.
+    // These values are wrong on purpose, because a node must ignore a client's slot, epoch and ring
+    // token.
     let (token, epoch) = (Token(u64::MAX), Epoch(77));
     let frame = Frame { slot: token.slot(), epoch, request, token, message };
     let mut bytes = Vec::new();
@@ -108,7 +109,7 @@ fn whoever_sends_nonsense_is_told_and_closed_and_nobody_else_notices() {
 
     let mut corrupt = get_frame(9, "k");
     corrupt[20] ^= 1;
-    // The first of the two waits for its sync when the second comes.
+    // The first of the two still waits for its fsync when the second arrives.
     let twice = [put_frame(&client, 9, "k"), put_frame(&client, 9, "k")].concat();
     for (nonsense, words) in [
         (vec![0xff; 100], "at most"),
@@ -165,7 +166,8 @@ fn what_came_in_one_write_beyond_what_may_be_under_way_is_answered() {
     let client = cluster.client(0);
     put(&client, "k", "v", Level::Quorum);
     let mut raw = Raw::connect(cluster.addrs[0]);
-    // Each waits for the disk, so more than 256 are pending at once, and no socket event follows them.
+    // Each waits for the disk, so more than 256 are pending at once, and no socket event follows
+    // them.
     let requests = 600;
     let frames: Vec<_> = (1..=requests).map(|request| put_frame(&client, request, "k")).collect();
     raw.stream.write_all(&frames.concat()).unwrap();
@@ -220,7 +222,7 @@ fn who_reads_no_answers_is_not_kept_them_all() {
     put(&client, "k", &"v".repeat(2 << 20), Level::All);
     let mut raw = Raw::connect(cluster.addrs[0]);
     let requests = 100;
-    // They wait for other nodes, so all are under way before the first is answered.
+    // The requests wait for other nodes, so all are in flight before the first is answered.
     let frames: Vec<_> =
         (1..=requests).map(|request| get_frame_at(request, "k", Level::All)).collect();
     raw.stream.write_all(&frames.concat()).unwrap();
@@ -243,7 +245,7 @@ fn who_reads_no_answers_is_not_kept_them_all() {
         }
     }
     assert!(whole > 0 && refused > 0, "{whole} answers, {refused} refused");
-    // A reader is served again.
+    // A client that reads its replies is served again.
     raw.stream.write_all(&get_frame(1, "k")).unwrap();
     assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
 }
@@ -282,7 +284,8 @@ fn halves_of_requests_take_no_more_memory_than_all_clients_may() {
     node.stop();
 }
 
-/// Without probes the connection of a machine that vanished while it was idle would keep its place for ever.
+/// Without TCP keepalive, the idle connection of a machine that has vanished would count against
+/// the client limit for ever.
 #[test]
 fn idle_clients_are_probed() {
     let cluster = Cluster::start(&[1]);
@@ -294,7 +297,7 @@ fn idle_clients_are_probed() {
         let rows = table.lines().map(|row| row.split_whitespace().collect::<Vec<_>>());
         let mut rows = rows.filter(|row| row[1].ends_with(&ends[0]) && row[2].ends_with(&ends[1]));
         let row = rows.next().ok_or("no such connection")?;
-        // `tr` of proc(5): 02 is the timer of keepalive.
+        // In the column `tr` of proc(5), 02 is the keepalive timer.
         if row[5].starts_with("02:") { Ok(()) } else { Err(format!("{row:?}")) }
     });
 }

@@ -14,7 +14,7 @@ fn a_fourth_process_joins_though_the_leader_is_killed() {
     let addrs: Vec<SocketAddr> = (0..4).map(|_| free_addr()).collect();
     let (founders, names) = (&addrs[..3], ["n0", "n1", "n2", "n3"]);
     let start = |place: usize| {
-        // With one seed it could not join while that one is dead.
+        // With only one seed, the new node could not join while that seed is down.
         Peer::start(directory.path(), names[place], addrs[place], founders)
     };
     let mut peers: Vec<Peer> = (0..3).map(start).collect();
@@ -23,7 +23,8 @@ fn a_fourth_process_joins_though_the_leader_is_killed() {
     let leader = members.iter().find(|line| line.leader).unwrap().addr.clone();
     let leader = addrs.iter().position(|addr| addr.to_string() == leader).unwrap();
 
-    // The new node is ready once a seed has answered it; the leader dies while it admits the node, or just before.
+    // The new node is ready once a seed has answered it; the leader dies while it admits the node,
+    // or just before.
     peers.push(start(3));
     eventually("the newcomer is about to join", || {
         let mut others = (0..3).filter(|place| *place != leader);
@@ -40,7 +41,7 @@ fn a_fourth_process_joins_though_the_leader_is_killed() {
         let counts: Vec<usize> = others.iter().map(|place| peers[*place].members().len()).collect();
         if counts == [4; 3] { Ok(()) } else { Err(format!("{counts:?} members")) }
     });
-    // Reads and writes go on, through the new node too, whatever it has by now.
+    // Reads and writes continue, also through the new node, however much it has copied by now.
     put(&peers[3].client(), "while", "2", Level::Quorum);
     peers[leader] = start(leader);
     let lists: Vec<Vec<MemberInfo>> = peers.iter().map(|peer| peer.wait_for(4)).collect();

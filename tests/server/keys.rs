@@ -1,4 +1,5 @@
-//! Lists of keys: each page asked of another node, while nodes lack keys, and without one of them.
+//! Key listing: with each page from another node, while some replicas lack keys, and with one node
+//! down.
 
 use ringdove::client::Client;
 use ringdove::rt;
@@ -44,7 +45,8 @@ fn any_node_continues_a_list_and_a_key_of_one_replica_is_on_it() {
     expected.remove(7);
     expected.push("only here".to_owned());
     for (clients, limit) in [(&[&a, &b, &c][..], 17), (&[&c, &b], 1_000), (&[&a], 60)] {
-        // A page goes without a member that is late, and only one member is sure to have the last key so far.
+        // A page is answered without a slow member, and so far only one member is sure to have the
+        // last key.
         eventually("the key of one replica is listed", || {
             let mut found = list(clients, "", limit);
             found.sort();

@@ -35,7 +35,7 @@ fn what_two_lost_disks_leave_of_a_row_is_made_whole_again_when_an_operator_says_
     eventually("both are to leave", || {
         change(&cluster, 1, &[leave("n3", false), leave("n4", false)])
     });
-    // Partitions with both cannot know which writes these two alone acknowledged.
+    // Partitions that had both as replicas cannot know which writes only these two acknowledged.
     eventually("the doctor says what is stuck, and what gives it up", || {
         let answer = rt::block_on(cluster.client(2).ask(Question::Doctor));
         let Ok(Answer::Doctor(findings)) = answer else { return Err(format!("{answer:?}")) };
@@ -74,7 +74,7 @@ fn who_cannot_catch_up_for_a_disk_that_is_gone_does_when_an_operator_gives_that_
     cluster.kill(1);
     cluster.kill(2);
     fs::remove_dir_all(cluster.directory.path().join("n2")).unwrap();
-    // It may have forgotten what it and n2 alone acknowledged.
+    // The node may have lost writes that only it and n2 acknowledged.
     let restored = || NodeConfig { restored: true, keep_id: true, ..cluster.config(1) };
     let restored =
         eventually("n1 starts", || Node::start(restored()).map_err(|error| error.to_string()));
@@ -149,7 +149,8 @@ fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
     eventually("it is forced", || force(&cluster));
     cluster.wait_for(1, |status| status.members == 2 && status.moves.is_empty());
     put(&cluster.client(1), "meanwhile", "v", Level::All);
-    // Data that all replicas drop is gone: they must keep it, as long as these disks may return.
+    // Data that all replicas drop is gone, so they must keep it for as long as these disks may
+    // return.
     std::thread::sleep(std::time::Duration::from_secs(5));
     for node in 2..5 {
         let config = || NodeConfig { restored: true, ..cluster.config(node) };

@@ -55,7 +55,7 @@ use tools::free_addr;
 /// Longer than anything here takes on a machine that is merely slow.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Asks until there is an answer.
+/// Retries `ask` until it succeeds, and panics after [`TIMEOUT`].
 fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -74,12 +74,12 @@ struct Cluster {
     shards: Vec<u16>,
     links: Links,
     nodes: Vec<Option<Node>>,
-    /// The file with its secrets, if it has any.
+    /// The cluster's secret file, if it has one.
     secrets: Option<PathBuf>,
 }
 
 impl Cluster {
-    /// A cluster of as many nodes as there are numbers of shards.
+    /// Starts one node for each entry of `shards`, with that number of shards.
     fn start(shards: &[u16]) -> Self {
         Cluster::start_in(shards, tempfile::tempdir().unwrap(), None)
     }
@@ -127,7 +127,7 @@ impl Cluster {
         self.nodes[node] = Some(started);
     }
 
-    /// One more, which joins by itself.
+    /// Starts one more node, which joins automatically.
     fn add_node(&mut self, shards: u16) {
         self.addrs.push(free_addr());
         self.shards.push(shards);
@@ -144,14 +144,14 @@ impl Cluster {
         rt::block_on(Client::connect_with(&endpoint, options, credentials)).unwrap()
     }
 
-    /// Until every node can reach every other one.
+    /// Waits until every node can reach every other one.
     fn wait_until_whole(&self) {
         for node in 0..self.nodes.len() {
             self.wait_for(node, |status| status.health == "healthy");
         }
     }
 
-    /// Until a node sees so many members up.
+    /// Waits until a node sees `up` members as up.
     fn wait_for_up(&self, node: usize, up: u32) {
         self.wait_for(node, |status| status.members_up == up);
     }
@@ -170,7 +170,7 @@ fn key(name: &str) -> Key {
     Key::new("default", name.as_bytes()).unwrap()
 }
 
-/// A write that is tried until it succeeds; the same write each time.
+/// Retries the same write until it succeeds.
 fn put(client: &Client, name: &str, value: &str, level: Level) {
     let key = key(name);
     eventually("a put succeeds", || {
@@ -230,7 +230,8 @@ fn every_node_answers_at_every_level_whatever_their_shards() {
                 let name = format!("{node}-{index}-{number}");
                 put(client, &name, &name, *level);
                 for other in &clients {
-                    // A value on all disks is seen at any level; one on a majority, by any majority.
+                    // A value on all replicas is visible at any level, and a value on a quorum is
+                    // visible to any quorum.
                     let reading = if *level == Level::All { Level::One } else { Level::All };
                     assert_eq!(
                         values(&get(other, &name, reading).unwrap()),
@@ -274,7 +275,7 @@ fn a_killed_node_comes_back_and_catches_up() {
             assert_eq!(values(&get(&back, &name, Level::All).unwrap()), [value]);
         }
     }
-    // Unread keys, too: slot sync copies them, until all replicas are the same.
+    // Anti-entropy also copies keys that nobody reads, until all replicas are equal.
     eventually("the copies become equal", || {
         for number in 0..50 {
             let question = Question::Explain {
@@ -348,7 +349,7 @@ fn who_is_stopped_in_order_is_known_to_be_and_comes_back() {
     }
     cluster.start_node(2);
     cluster.wait_until_whole();
-    // A kill is silent.
+    // A killed node does not announce that it is gone.
     cluster.nodes[1].take().unwrap().kill();
     cluster.wait_for_up(0, 2);
     cluster.wait_for(0, |status| {

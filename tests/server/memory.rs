@@ -1,4 +1,4 @@
-//! Memory for keys: a node that has none left says so, and so do the others.
+//! The memory limit for keys: a node that reaches it reports that, and so do the other nodes.
 
 use ringdove::client::ClientError;
 use ringdove::rt;

@@ -1,4 +1,4 @@
-//! The files in `tools/monitoring`, held against the metrics of a real node.
+//! The files in `tools/monitoring`, checked against the metrics of a real node.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! The description of the HTTP front, held against a real node by schemathesis: it sends what the description allows and what
-//! it forbids, and compares the answers with it.
+//! The OpenAPI description, checked against a real node by schemathesis. It sends requests that the
+//! description allows and forbids, and compares the responses with the description.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,8 @@ use super::http::Http;
 use super::tools::{installed, output_of};
 use super::{Cluster, free_addr};
 
-/// Texts for each parameter of a write that has a pattern, separated by `|`. Some are valid and some are not.
+/// Texts for each parameter of a write that has a pattern, separated by `|`. Some are valid and
+/// some are not.
 const TEXTS: [(&str, &str); 6] = [
     ("Timeout", "5s|1m|500ms|5000ms|1m 30s|1h30m|0.5s|0m 10s|2 days|5|s|0s|0.0s|-1s|5S|1e3s|5s,"),
     ("Ttl", "90s|10m|30days|1year 6M|1.5h|007wks|86400000ms|0s|0|30|1 fortnight|.5h|1h-5m"),
@@ -72,7 +73,7 @@ fn openapi_describes_what_a_node_does() {
     let url = format!("http://{}", node.addr());
     let examples = if super::histories::all() { "25" } else { "5" };
     let mut test = Command::new(installed("python/bin/schemathesis"));
-    // It writes what it found beside the node's data.
+    // schemathesis writes its findings beside the node's data.
     test.env("SCHEMATHESIS_HOOKS", settings.join("hooks.py")).env("PYTHONDONTWRITEBYTECODE", "1");
     test.arg("--config-file").arg(settings.join("schemathesis.toml")).arg("run");
     test.args([&format!("{url}/openapi.json"), "--url", &url]).args(["--max-examples", examples]);

@@ -1,4 +1,5 @@
-//! Writes without a context, through members that were just down: they replace values that those missed.
+//! Writes without a context, through members that were just down, also replace the values that
+//! those members missed.
 
 use ringdove::client::Client;
 use ringdove::rt;
@@ -8,7 +9,7 @@ use super::{Cluster, eventually, get, key, values};
 
 const KEYS: usize = 40;
 
-/// A plain write, tried again only while nothing of it was done.
+/// An overwrite that is retried only after errors that had no effect.
 fn overwrite(client: &Client, name: &str, value: &str) {
     let key = key(name);
     eventually("a put succeeds", || {

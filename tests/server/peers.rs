@@ -1,6 +1,7 @@
 //! Nodes in processes of their own.
 //!
-//! With `RINGDOVE_PEER_LOGS=DIRECTORY` each logs to a file there, by its name; `RINGDOVE_LOG` sets the level.
+//! With `RINGDOVE_PEER_LOGS=DIRECTORY` each logs to a file there, by its name; `RINGDOVE_LOG` sets
+//! the level.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -29,7 +30,7 @@ impl Peer {
         Peer { child: command.spawn().unwrap(), addr }
     }
 
-    /// Ends it as `kill -9` does.
+    /// Kills the process, as `kill -9` does.
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -73,7 +74,7 @@ impl Peer {
         }
     }
 
-    /// Until it sees so many members, all up and with data connections.
+    /// Waits until the node sees `count` members, all up and with data connections.
     pub fn wait_for(&self, count: usize) -> Vec<MemberInfo> {
         eventually("all members are up", || {
             let members = self.members();

@@ -1,4 +1,5 @@
-//! Programs that know nothing of Ringdove: clients and tools for Redis as they come, and the examples in other languages.
+//! Programs that know nothing of Ringdove: unmodified Redis clients and tools, and the examples in
+//! other languages.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

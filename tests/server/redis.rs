@@ -1,4 +1,4 @@
-//! The Redis front of real nodes, as programs for Redis meet it.
+//! The Redis front of real nodes, as Redis clients use it.
 
 mod differential;
 mod pipelines;
@@ -253,7 +253,7 @@ fn info_counts_as_redis_does() {
     assert_eq!(other.ask("SET k v").text(), "OK");
     let before = told(&mut redis, "total_commands_processed");
     (0..5).for_each(|_| drop(other.ask("GET k")));
-    // The five, and INFO itself.
+    // The five commands above, and INFO itself.
     assert_eq!(told(&mut redis, "total_commands_processed"), before + 6);
     assert!(told(&mut redis, "total_connections_received") >= 2);
     assert!(told(&mut redis, "connected_clients") >= 2);
@@ -337,7 +337,7 @@ fn a_conflict_reads_as_its_newest_value_and_ends_with_the_next_write() {
     let mut redis = Redis::to(cluster.addrs[2]);
     assert_eq!(redis.ask("GET k"), Reply::bulk("newer"));
     assert_eq!(redis.ask("RD.SIBLINGS"), Reply::Array(vec![Reply::bulk("k"), Reply::Number(2)]));
-    // Another lifetime is no reason to lose a value.
+    // Changing the TTL must not lose a sibling.
     assert_eq!(redis.ask("EXPIRE k 100"), Reply::Number(1));
     assert_eq!(
         (redis.ask("TTL k"), redis.ask("GET k")),
@@ -378,7 +378,7 @@ fn large_and_odd_commands_are_read_whole_or_refused() {
     redis.send(&many);
     assert_eq!(redis.reply(), Reply::Number(2_000));
 
-    // What follows cannot be read, and the replies before still come.
+    // The rest of the input is invalid, but the earlier commands still get their replies.
     redis.send(&[b"GET", b"many0"]);
     redis.send_raw(b"*2\r\n$3\r\nGET\r\n$99999999\r\n");
     assert_eq!(redis.reply(), Reply::Bulk(value));
@@ -429,7 +429,8 @@ fn a_client_that_closes_its_side_gets_all_replies() {
     let cluster = Cluster::start(&[2, 1]);
     for _ in 0..20 {
         let mut redis = Redis::to(cluster.addrs[1]);
-        // The second command waits for the first, and is read from memory when the socket has ended.
+        // The second command waits for the first, and is read from memory when the socket has
+        // ended.
         redis.send_raw(b"SET k v GET\r\nGET k\r\nPING\r\nGET");
         redis.0.get_ref().shutdown(Shutdown::Write).unwrap();
         redis.reply();

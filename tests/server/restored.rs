@@ -1,4 +1,5 @@
-//! Clusters that are put back from backups as a whole, moved between machines, or started by another user: they go on.
+//! Clusters keep working after all nodes are restored from backups, moved between machines, or
+//! started by another user.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -105,7 +106,7 @@ fn when_one_disk_is_gone_too_the_doctor_names_the_command_that_goes_on() {
     let advice = eventually("the doctor names a command", || {
         let findings = cluster.doctor(0);
         let next = findings.iter().find(|one| one.next.contains("force-epoch"));
-        // Until it has heard node 1 it waits for node 1 too.
+        // Until the node has heard from node 1, it waits for node 1, too.
         let told = next
             .filter(|one| one.what.contains("waiting for n2") && one.next.starts_with("Start n2."));
         told.map(|one| one.next.clone()).ok_or(format!("{findings:?}"))
@@ -126,7 +127,7 @@ fn when_one_disk_is_gone_too_the_doctor_names_the_command_that_goes_on() {
     assert_eq!(values(&get(&cluster.client(1), "early", Level::All).unwrap()), ["early"]);
 }
 
-/// As in containers that have a `/dev/shm` each, and on the host again.
+/// The node starts in containers that each have their own `/dev/shm`, and then on the host again.
 #[test]
 fn a_restore_detection_file_that_is_merely_old_changes_nothing() {
     let mut cluster = Cluster::start(&[1, 1, 1]);

@@ -1,4 +1,4 @@
-//! A node whose disk went back in time: what readers notice of it, and until when.
+//! A node whose disk was rolled back: what readers notice, and for how long.
 
 use std::fs;
 use std::process::Command;
@@ -15,7 +15,7 @@ impl Cluster {
         self.nodes[node].take().unwrap().kill();
     }
 
-    /// The directory of a node that does not run, and where a copy of it is put aside.
+    /// Copies one directory of the cluster to another. No node may run on either.
     pub(super) fn copy(&self, from: &str, to: &str) {
         let path = |name: &str| self.directory.path().join(name);
         let copied = Command::new("cp").arg("-a").args([path(from), path(to)]).status();
@@ -74,8 +74,8 @@ fn who_came_back_with_less_answers_no_quorum_before_it_has_heard_who_has_more() 
     });
 }
 
-/// The restore-detection file is gone, as after a reboot, so only the other nodes can tell: they have heard a later
-/// boot of it.
+/// The restore-detection file is gone, as after a reboot. So only the other nodes can detect the
+/// rollback, because they have seen a later start of the node.
 #[test]
 fn who_hears_that_its_disk_went_back_is_somebody_new_with_its_next_start() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
@@ -109,7 +109,8 @@ fn who_hears_that_its_disk_went_back_is_somebody_new_with_its_next_start() {
     assert!(number_of(&cluster, 2, "n2") > before);
 }
 
-/// A copy from when it had only asked to join lacks the votes that it gave since, even if no data were written.
+/// A copy from when the node had only asked to join lacks the votes that it has cast since, even if
+/// no data was written.
 #[test]
 fn a_copy_from_before_its_node_was_a_member_is_somebody_new() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
@@ -147,7 +148,7 @@ fn a_wiped_directory_takes_its_own_place_by_itself() {
     cluster.wait_for(2, |status| status.waiting.is_empty() && status.members == 3);
     cluster.wait_until_whole();
     assert!(number_of(&cluster, 2, "n2") > before);
-    // It has caught up: the other two may go.
+    // The node has caught up, so the other two may stop.
     cluster.kill(0);
     cluster.kill(1);
     cluster.wait_for_up(2, 1);
@@ -175,7 +176,7 @@ fn a_damaged_log_is_salvaged_when_that_is_asked_for_and_the_peers_bring_the_rest
     let shard = cluster.directory.path().join("n2/shard-0");
     let segment = shard.join("00000001.seg");
     let mut bytes = fs::read(&segment).unwrap();
-    // In the body of the first batch, which later ones say was synced.
+    // The damage is in the body of the first batch, which later batches record as durable.
     bytes[60] ^= 1;
     fs::write(&segment, &bytes).unwrap();
     let refused = Node::start(cluster.config(2)).unwrap_err();
@@ -191,7 +192,7 @@ fn a_damaged_log_is_salvaged_when_that_is_asked_for_and_the_peers_bring_the_rest
     for node in [0, 1] {
         cluster.start_node(node);
     }
-    // It replaces its old node ID, and data that only it has reaches the others.
+    // The node replaces its old node ID, and data that only it has reaches the others.
     cluster.wait_for(2, |status| status.waiting.is_empty() && status.members == 3);
     cluster.wait_until_whole();
     cluster.wait_for(1, |status| status.moves.is_empty());

@@ -1,4 +1,4 @@
-//! Nodes whose logs are damaged: which salvage them by themselves, and which wait for a person.
+//! Nodes with damaged logs: which ones salvage them automatically, and which wait for an operator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ use ringdove::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, put, values};
 
-/// Flips a bit in the body of a log's first batch, which later ones say was synced. Returns the damaged segment.
+/// Flips a bit in the body of a log's first batch, which later batches record as durable. Returns
+/// the damaged segment.
 pub(super) fn damage(data: &Path) -> Vec<u8> {
     let segment = data.join("shard-0/00000001.seg");
     let mut bytes = fs::read(&segment).unwrap();
@@ -169,7 +170,7 @@ fn replicas_that_are_all_damaged_wait_and_one_intact_replica_is_enough() {
             scope.spawn(|| assert!(refusal(config).contains("do not answer")));
         }
     });
-    // The same bit again makes one log whole.
+    // Flipping the same bit again repairs one log.
     damage(&cluster.data(0));
     (0..3).for_each(|node| cluster.start_node(node));
     (0..3).for_each(|node| cluster.is_repaired(node));
@@ -179,8 +180,8 @@ fn replicas_that_are_all_damaged_wait_and_one_intact_replica_is_enough() {
 const LAST: &str = "the last value";
 
 impl Cluster {
-    /// Writes [`LAST`], ends a node, and flips a bit of that value in its log. Returns the node's configuration after a
-    /// reboot, when no restore-detection file tells how far the log went.
+    /// Writes [`LAST`], ends a node, and flips a bit of that value in its log. Returns the node's
+    /// configuration after a reboot, when no restore-detection file tells how far the log went.
     fn damage_last_batch(&mut self, node: usize, end: fn(Node)) -> NodeConfig {
         self.fill();
         put(&self.client(0), "last", LAST, Level::All);

@@ -1,4 +1,5 @@
-//! Clusters with a secret: who gets in, what each token allows, and what the wire shows.
+//! Clusters with a secret: which callers are accepted, what each token allows, and what is visible
+//! on the wire.
 
 mod files;
 mod streams;
@@ -82,10 +83,11 @@ fn tls_to(at: SocketAddr, roots: RootCertStore, name: ServerName<'static>) -> Tl
     StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), socket)
 }
 
-/// Sends bytes, and returns the answer up to where the node closes. It is empty if the connection fails.
+/// Sends bytes, and returns the answer up to where the node closes. It is empty if the connection
+/// fails.
 fn answer(mut stream: impl Read + Write, bytes: &[u8]) -> String {
     let mut answer = Vec::new();
-    // A connection may be cut once all is said.
+    // The connection may be reset after the whole answer has arrived.
     let _ = stream.write_all(bytes).and_then(|()| stream.read_to_end(&mut answer));
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -107,7 +109,8 @@ fn status(answer: &str) -> u16 {
         .unwrap_or_else(|| panic!("{answer:?}"))
 }
 
-/// What a caller wants, and the least role for it. `None`: everybody may.
+/// The actions of a caller, each with the least role that it needs. `None` means that it needs no
+/// token.
 const WANTED: [(&str, Option<Role>); 7] = [
     ("probe", None),
     ("read a", Some(Role::Read)),
@@ -118,7 +121,7 @@ const WANTED: [(&str, Option<Role>); 7] = [
     ("change the ring", Some(Role::Admin)),
 ];
 
-/// Whether a token may do it: the role is enough, and so are the buckets.
+/// Whether a token with this role and these buckets may perform the action.
 fn may(wanted: (&str, Option<Role>), role: Option<Role>, buckets: &str) -> bool {
     let (what, needed) = wanted;
     let elsewhere = matches!(what, "read b" | "list all" | "change the ring") && buckets != "*";
@@ -322,7 +325,7 @@ fn a_secret_is_turned_on_and_changed_node_by_node() {
         }
     };
     check(&cluster, "before");
-    // Turned on: at first, nodes without it are let in, too.
+    // The secret is turned on. At first, nodes without it are still accepted.
     secrets_in(path.parent().unwrap(), &[&old], "plain");
     for node in 0..3 {
         cluster.nodes[node].take().unwrap().stop();
@@ -337,7 +340,8 @@ fn a_secret_is_turned_on_and_changed_node_by_node() {
         Some(told) if told.contains("All members have it") => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    // Connections that are open end, too, once what they were opened with is gone.
+    // Open connections are closed, too, once the way in which they authenticated is no longer
+    // accepted.
     let at = cluster.addrs[0].to_string();
     let plain = rt::block_on(Client::connect(&[at], ClientOptions::default())).unwrap();
     let with_old = connect(cluster.addrs[0], &token(&old, Role::Read, "*")).unwrap();
@@ -358,7 +362,7 @@ fn a_secret_is_turned_on_and_changed_node_by_node() {
         if said.contains("has a secret") { Ok(()) } else { Err(said) }
     });
     check(&cluster, "safe");
-    // Changed: all nodes have one file here, and read it one after the other.
+    // The secret is rotated. All nodes share one file here, and read it one after the other.
     secrets_in(path.parent().unwrap(), &[&new, &old], "");
     eventually("all have the new one", || match finding(&cluster, 0, "two-secrets")? {
         Some(told) if told.contains("All members have the newest") => Ok(()),
@@ -398,7 +402,8 @@ fn no_request_fails_while_a_node_gives_up_an_old_secret() {
     assert!(connect(cluster.addrs[0], &token(&old, Role::Read, "*")).is_err());
 }
 
-/// Three nodes, each with a file of its own, and the directories of the files. All have the secret, and these last lines.
+/// Three nodes, each with its own secret file, and the directories of those files. Each file has
+/// the secret, followed by that node's entry of `lasts`.
 fn with_a_file_each(secret: &ClusterSecret, lasts: [&str; 3]) -> (Cluster, [TempDir; 3]) {
     let homes = lasts.map(|_| tempfile::tempdir().unwrap());
     let mut cluster = Cluster {
@@ -454,7 +459,7 @@ fn let_in(at: SocketAddr, token: &Token) -> Client {
     eventually("the token is taken", || connect(at, token).map_err(|why| why.to_string()))
 }
 
-/// Passes bytes on to a node, and keeps them.
+/// A proxy to a node that records the bytes that pass through it.
 fn recorder(to: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (addr, seen) = (listener.local_addr().unwrap(), Arc::new(Mutex::new(Vec::new())));
@@ -498,7 +503,7 @@ fn the_wire_shows_no_key_no_value_and_no_token() {
         let seen = seen.lock().unwrap();
         assert!(seen.len() > 500);
         let shown = |word: &str| seen.windows(word.len()).any(|part| part == word.as_bytes());
-        // Without a secret the same look finds them.
+        // Without a secret the same search finds them.
         assert_eq!(words.map(shown), [!is_safe, !is_safe, false]);
     }
     assert!(key(words[0]).key() == words[0].as_bytes());
@@ -508,7 +513,7 @@ fn the_wire_shows_no_key_no_value_and_no_token() {
 fn a_node_that_everybody_can_use_says_so() {
     let directory = tempfile::tempdir().unwrap();
     let listen = super::free_addr();
-    // An address for documentation, which nobody has. Without seeds the node sends nothing.
+    // An address that is reserved for documentation. Without seeds the node sends nothing.
     let advertise = SocketAddr::from(([192, 0, 2, 1], listen.port()));
     let node = Node::start(NodeConfig {
         listen,
@@ -580,7 +585,7 @@ fn a_caller_without_a_token_gets_little_time_and_little_room() {
     assert!(said.contains("log in before you send a long command"), "{said}");
     let typed = answer(tls(at, &secret), b"\r\nGET cart\r\nQUIT\r\n");
     assert_eq!(typed, "-NOAUTH Authentication required.\r\n+OK\r\n");
-    // It is closed although it says something.
+    // The connection is closed although it is not idle.
     let mut idle = tls(at, &secret);
     idle.write_all(b"PING\r\n").unwrap();
     assert!(answer(&mut idle, b"").starts_with("-NOAUTH"));

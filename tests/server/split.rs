@@ -1,8 +1,9 @@
-//! Real processes in network namespaces of their own: the network splits while a node joins, or forgets connections.
+//! Real processes in their own network namespaces: the network is partitioned while a node joins,
+//! or a firewall forgets connections.
 //!
-//! Every node has an address on a bridge; in a cut, `iptables` silently drops every packet between two nodes. This
-//! needs root, as network namespaces do: `cargo test --test server -- --ignored split`. All of it is inside namespaces
-//! that the test creates and removes.
+//! Every node has an address on a bridge; in a cut, `iptables` silently drops every packet between
+//! two nodes. This needs root, as network namespaces do: `cargo test --test server -- --ignored
+//! split`. All of it is inside namespaces that the test creates and removes.
 
 use std::io::Write;
 use std::path::Path;
@@ -13,7 +14,7 @@ use serde_json::Value;
 
 use super::eventually;
 
-/// Keys that are there before, and written on each side meanwhile.
+/// The number of keys that exist before the split, and that each side writes during it.
 const KEYS: usize = 60;
 
 fn ip(words: &[&str]) {
@@ -113,7 +114,8 @@ impl Town {
         ends.map(|mut ends| (ends.next().unwrap(), ends.next().unwrap())).collect()
     }
 
-    /// Drops packets to `here` on these connections from `there`, like a firewall that has forgotten them.
+    /// Drops packets to `here` on these connections from `there`, like a firewall that has
+    /// forgotten them.
     fn forget(&self, here: usize, there: usize, flows: &[(String, String)]) {
         for (to, from) in flows {
             let rule = ["-s", &Town::addr(there), "-p", "tcp", "--sport", from, "--dport", to];

@@ -1,10 +1,12 @@
-//! The surroundings of the control machine: one thread that feeds it datagrams, time and news of
-//! lanes, and carries out its effects.
+//! The control thread: it feeds the control machine with datagrams, time and events, and applies
+//! its effects.
 //!
-//! It has its own thread because it writes decisions to the disk and waits for that. A slow disk
-//! may delay this node's heartbeats, but never those of another node in the process, and never the
-//! data plane. Invariant: state that the machine wants saved is synced before the machine goes on.
-//! Not here: its decisions (`control`).
+//! The machine has its own thread because it writes decisions to the disk and waits for the fsync.
+//! A slow disk may delay this node's heartbeats, but never those of another node in the process,
+//! and never the data plane.
+//!
+//! Invariant: state that the machine asks to persist is durable before the machine continues. Not
+//! here: the machine's decisions (`control`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -62,8 +64,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) positions: Vec<Arc<AtomicU64>>,
     /// The lanes to each member.
     pub(in crate::server) lanes: BTreeMap<MemberNumber, MemberLanes>,
-    /// Clients that wait for an answer that takes a while, by the number that the machine has for
-    /// each.
+    /// The clients that wait for the outcome of a ring change.
     pub(in crate::server) waiting: WaitingClients,
     pub(in crate::server) secret_probes: SecretProbes,
     /// How much the log grew lately.
@@ -112,8 +113,8 @@ impl ControlLoop {
             self.step(Event::Tick).await;
             loop {
                 let next = self.next().await;
-                // Before the input is handled, so that an answer has every notice that was set
-                // before its question.
+                // Notices are passed on before the input is handled, so that an answer includes
+                // every notice that was set before its question.
                 if let Some(notices) = self.context.notices.take_changed() {
                     self.control.set_notices(notices);
                 }
@@ -128,8 +129,8 @@ impl ControlLoop {
                             self.step(Event::Datagram(from, bytes)).await;
                         }
                     }
-                    // An error that an earlier datagram caused (no process listens there) does not
-                    // matter.
+                    // Such errors come from an earlier datagram to a port where no process listens,
+                    // and are harmless.
                     Input::Datagram(Err(error)) => log::debug!("UDP: {error}"),
                     Input::Event(news) => self.on_event(news).await,
                     Input::Message((from, message)) => self.step(Event::Told(from, message)).await,
@@ -383,8 +384,8 @@ impl ControlLoop {
             }
             Question::Doctor => Some(Answer::Doctor(self.control.doctor())),
             Question::Members => {
-                // The answer has no field for them, and the page of metrics asks this question
-                // first.
+                // The answer has no field for the clock offsets. The metrics page asks this
+                // question first, and then reads them from the context.
                 self.context.set_clock_offsets(self.control.clock_offsets());
                 Some(Answer::Members(self.control.members()))
             }

@@ -15,7 +15,7 @@ fn a_batch_is_answered_line_by_line() {
     for number in 0..300 {
         lines += &format!("{{\"op\":\"put\",\"key\":\"k{number}\",\"value\":\"{number}\"}}\n");
     }
-    // Lines with one key take effect in their order, and a wrong line stops no other.
+    // Lines with the same key take effect in order, and an invalid line does not stop the others.
     lines += "{\"op\":\"put\",\"key\":\"one\",\"value\":\"first\"}\n{\"op\":\"put\",\"key\":\"one\",\"value\":\"last\"}\n";
     lines += "{\"op\":\"fly\",\"key\":\"one\"}\n\n{\"op\":\"get\",\"key\":\"one\"}\n{\"op\":\"get\",\"key\":\"none\"}";
     let answer = http.ask("POST /v1/kv/default", &[ndjson], lines.as_bytes());

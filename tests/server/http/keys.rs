@@ -26,7 +26,7 @@ fn values_of_all_bytes_under_keys_of_all_bytes_come_back() {
         assert_eq!(read.header("ringdove-answered"), Some("1"));
         assert!(read.header("ringdove-written-at").unwrap().ends_with('Z'));
     }
-    // The same bytes have one path with a slash, and one with its escape.
+    // A slash in a key may be written literally or percent-encoded.
     assert_eq!(http.ask("GET /v1/kv/carts/a%2Fb", &[], b"").body, all);
     let head = http.ask("HEAD /v1/kv/carts/plain", &[], b"");
     assert_eq!((head.status, head.header("content-length")), (200, Some("256")));

@@ -23,7 +23,7 @@ fn web_pages_of_other_sites_cannot_write() {
     let rebound = write("evil.example:7400", "origin: http://evil.example:7400\r\n");
     assert_eq!((rebound.status, rebound.code().as_str()), (421, "foreign_host"));
     assert_eq!(write(&own, "ringdove-writer: a\r\nringdove-writer: b\r\n").status, 400);
-    // Two places to end a request are one too many for a proxy and a node.
+    // A request with two possible ends could be smuggled past a proxy.
     assert_eq!(write(&own, "content-length: 2\r\n").status, 400);
     let client = cluster.client(0);
     assert!(get(&client, "k", Level::One).unwrap().is_missing(), "nothing was written");

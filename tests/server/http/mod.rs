@@ -1,4 +1,4 @@
-//! The HTTP front of real nodes, as clients, proxies and web pages meet it.
+//! The HTTP front of real nodes, as clients, proxies and web pages use it.
 
 mod batches;
 mod cluster;
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::PATIENCE;
 
-/// An answer.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -115,7 +115,7 @@ impl Http {
         self.0.shutdown(Shutdown::Write).unwrap();
     }
 
-    /// Whether the node closes the connection, having sent nothing more.
+    /// Whether the node closes the connection without sending anything more.
     fn is_closed(&mut self) -> bool {
         matches!(self.0.read(&mut [0]), Ok(0) | Err(_))
     }

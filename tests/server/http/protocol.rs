@@ -1,4 +1,5 @@
-//! What RFC 9110 and RFC 9112 ask of a server: codings, ranges, expectations, negotiation, preconditions, closing.
+//! What RFC 9110 and RFC 9112 ask of a server: codings, ranges, expectations, negotiation,
+//! preconditions, closing.
 
 use std::net::SocketAddr;
 

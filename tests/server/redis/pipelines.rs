@@ -1,4 +1,4 @@
-//! Pipelines of Redis clients: their order, their errors, and how much of them a node takes.
+//! Pipelines of Redis clients: their order, their errors, and how much of them a node buffers.
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -102,7 +102,7 @@ fn pipelines_on_both_sides_of_a_split_keep_their_order_and_tell_the_truth() {
 fn a_whole_pipeline_may_be_sent_before_any_reply_is_read() {
     let cluster = Cluster::start(&[1]);
     let (mut redis, value) = with_big_value(&cluster);
-    // More replies than the node buffers, and then more commands than the sockets do.
+    // More replies than the node buffers, and then more commands than the sockets buffer.
     (0..100).for_each(|_| redis.send(&[b"GET", b"big"]));
     (0..30).for_each(|_| redis.send(&[b"ECHO", &value]));
     redis.send(&[b"DEL", b"big"]);

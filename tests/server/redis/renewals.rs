@@ -1,4 +1,5 @@
-//! Changing a TTL beside other commands, through different nodes: it never revives, copies or hides a value.
+//! Changing a TTL beside other commands, through different nodes: it never revives, copies or hides
+//! a value.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,8 @@ use ringdove::wire::Level;
 use super::{Redis, Reply};
 use crate::{Cluster, eventually, free_addr, get, values};
 
-/// Runs a command while a client at each of these nodes keeps renewing a key, and until each has renewed it once more.
+/// Runs a command while a client at each of these nodes keeps renewing a key, and until each has
+/// renewed it once more.
 fn beside_renewals(nodes: &[SocketAddr], key: &str, command: impl FnOnce()) {
     let (done, (began, all_began)) = (&AtomicBool::new(false), mpsc::channel());
     std::thread::scope(|scope| {

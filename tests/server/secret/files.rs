@@ -1,4 +1,5 @@
-//! A running node and its files: changed secrets, renewed certificates, and files that fail to load.
+//! A running node and its files: changed secrets, renewed certificates, and files that fail to
+//! load.
 
 use std::os::unix::fs::symlink;
 use std::time::SystemTime;

@@ -1,4 +1,4 @@
-//! Connections and requests that are open when their credentials end.
+//! Connections and requests that are open when their credentials become invalid.
 
 use std::io::{BufRead, BufReader};
 

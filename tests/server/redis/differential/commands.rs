@@ -1,4 +1,4 @@
-//! The random commands of the differential test. Each command that a node supports needs a row.
+//! The random commands of the differential test. Each command that a node supports needs an entry.
 //!
 //! Invariant: no reply depends on how fast the test runs. A deadline is either past, or at least a
 //! day away from now and from every other deadline.
@@ -65,7 +65,7 @@ const ROWS: &[(u32, &str)] = &[
     (1, "NOTHING $value? $key?"),
 ];
 
-/// Numbers that are wrong or past, whatever their unit.
+/// Times that are invalid or in the past, whatever their unit.
 const ODD_TIMES: [&str; 11] = [
     "0",
     "-1",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Command, Raw, name_of};
 
-/// The beginnings of the rows that never get an argument too few or too many.
+/// The beginnings of the command forms that never get an argument too few or too many.
 pub const ALWAYS_WELL_FORMED: [&str; 3] = [
     // Redis lacks these commands, so it cannot tell what is wrong with them.
     "RD.", // Redis 7.0 applies the options before a wrong one; a node applies none.
@@ -16,7 +16,7 @@ pub const ALWAYS_WELL_FORMED: [&str; 3] = [
     "EXEC",
 ];
 
-/// A command, and the two replies to it, of which neither is an error.
+/// A command, and the two servers' replies to it, neither of which is an error.
 struct Case<'a> {
     command: &'a Command,
     ours: &'a Raw,
@@ -25,7 +25,7 @@ struct Case<'a> {
     elapsed: Duration,
 }
 
-/// The commands, the reason, and what must be true of the replies all the same.
+/// The allowed differences: the commands, the reason, and what must still be true of the replies.
 type Difference = (&'static [&'static str], &'static str, fn(&Case<'_>) -> bool);
 
 const DIFFERENCES: &[Difference] = &[

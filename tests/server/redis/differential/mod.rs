@@ -1,7 +1,7 @@
 //! The same random commands go to three nodes and to a real Redis, and the replies are compared.
 //!
-//! To cover a new command, add a row to `commands.rs`. If its reply is meant to differ from that of
-//! Redis, add the reason to `differences.rs`.
+//! To cover a new command, add an entry to `commands.rs`. If its reply is meant to differ from that
+//! of Redis, add the reason to `differences.rs`.
 
 mod commands;
 mod differences;
@@ -33,9 +33,9 @@ const ENDINGS: [&str; 6] =
 /// A reply as it was sent, with the types of both versions of the protocol.
 #[derive(Clone, PartialEq, Eq)]
 struct Raw {
-    /// Its first byte.
+    /// The first byte, which gives the type.
     kind: u8,
-    /// Its text or its bytes.
+    /// The text or bytes of a simple reply.
     bytes: Vec<u8>,
     /// The parts of an aggregate. In a map, names and values take turns.
     items: Vec<Raw>,
@@ -100,7 +100,7 @@ impl RealRedis {
 
 impl Drop for RealRedis {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have ended.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -126,12 +126,13 @@ struct Run {
     seed: u64,
     generator: Generator,
     began: Instant,
-    /// All its commands, to show how a difference came about.
+    /// All commands so far, to show how a difference came about.
     log: Vec<Command>,
 }
 
 impl Run {
-    /// Sends commands to both servers and compares the replies. Returns the names of those that worked.
+    /// Sends commands to both servers and compares the replies. Returns the names of those that
+    /// worked.
     fn batch(&mut self, sides: &mut [Redis; 2], commands: Vec<Command>) -> Vec<String> {
         let mut bytes = [Vec::new(), Vec::new()];
         for command in &commands {
