@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use super::Shard;
-use super::core::reply::{Head, ReplyTo};
 use super::event::Now;
 use super::get::Purpose;
 use super::metrics::Metrics;
+use super::replies::{Head, ReplyTo};
 use crate::causality::DotSet;
 use crate::ring::Token;
 use crate::storage::Disk;

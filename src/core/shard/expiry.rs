@@ -21,12 +21,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::core::continuations::ExpiredValues;
-use super::core::loads::Values;
-use super::core::reply::ReplyTo;
 use super::get::{Gets, Purpose};
 use super::hints::Hints;
+use super::in_flight::continuations::ExpiredValues;
+use super::in_flight::loads::Values;
 use super::put::Puts;
+use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};

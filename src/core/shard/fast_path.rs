@@ -24,10 +24,10 @@
 use std::time::Duration;
 
 use super::Shard;
-use super::core::reply::{Head, ReplyTo};
 use super::event::{Effect, Event, Now, Origin};
 use super::get::fetch_fast;
 use super::replica_write::store_fast;
+use super::replies::{Head, ReplyTo};
 use super::send_buffer::To;
 use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};

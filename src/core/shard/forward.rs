@@ -13,9 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::core::continuations::Ready;
-use super::core::reply::{Head, ReplyTo};
-use super::core::waiting::Waiting;
+use super::in_flight::continuations::Ready;
+use super::in_flight::waiting::Waiting;
+use super::replies::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{

@@ -10,10 +10,10 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
-use super::core::classes::{classes, leading_slot};
-use super::core::continuations::AfterFsync;
-use super::core::reply::Head;
 use super::hints::Hints;
+use super::in_flight::continuations::AfterFsync;
+use super::replica_sets::classes::{classes, leading_slot};
+use super::replies::Head;
 use crate::causality::Actor;
 use crate::ring::steps::{Report, Stage};
 use crate::ring::{Epoch, MemberNumber, Slot, View};

@@ -37,6 +37,7 @@
 //! | `gather` | questions to all members |
 //! | `keys` | lists of keys |
 
+mod actor_gc;
 mod admission;
 mod anti_entropy;
 mod anti_entropy_rounds;
@@ -46,25 +47,29 @@ mod core;
 pub mod event;
 mod expiry;
 mod fast_path;
+mod flow_control;
 mod forward;
 mod gather;
 mod get;
 mod handoff;
 mod hints;
+mod in_flight;
 mod keys;
+mod local_replica;
 mod metrics;
 mod put;
 mod quorum;
 mod read_repair;
 mod ready;
 mod renew;
+mod replica_sets;
 mod replica_write;
+mod replies;
 mod ring_changes;
 mod routing;
 mod scrub;
 mod send_buffer;
 mod slot_reset;
-mod vote;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -75,6 +80,7 @@ use crate::storage::{Disk, Store, StoreError, SyncJob};
 use crate::wire::{HintStats, LogStats};
 
 use self::core::Core;
+use actor_gc::ActorVotes;
 use anti_entropy::AntiEntropy;
 use compactor::Compactor;
 use expiry::Removals;
@@ -86,7 +92,6 @@ use hints::Hints;
 use keys::Lists;
 use put::Puts;
 use scrub::Scrub;
-use vote::ActorVotes;
 
 pub use config::ShardConfig;
 pub use event::{Effect, Event, Gathered, Now, Origin};

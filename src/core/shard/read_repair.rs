@@ -13,10 +13,10 @@
 use std::collections::BTreeMap;
 
 use super::core::Core;
-use super::core::continuations::{AfterRead, PendingRepair};
-use super::core::loads::Values;
-use super::core::reply::Head;
-use super::core::written::as_written;
+use super::in_flight::continuations::{AfterRead, PendingRepair};
+use super::in_flight::loads::Values;
+use super::local_replica::written::as_written;
+use super::replies::Head;
 use crate::causality::{Delta, Dot, Entry, Seen, Value, join};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use super::Shard;
 use super::anti_entropy::{push_values, send_page};
-use super::core::continuations::{AfterFsync, AfterRead, Ready};
-use super::core::loads::{Load, Values};
-use super::core::reply::ReplyTo;
 use super::expiry::note_expiries;
 use super::get::{get_from_hints, reply_from_hints, send_fetched};
+use super::in_flight::continuations::{AfterFsync, AfterRead, Ready};
+use super::in_flight::loads::{Load, Values};
 use super::read_repair::send_repairs;
+use super::replies::ReplyTo;
 use crate::causality::Dot;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -105,7 +105,9 @@ impl<D: Disk> Shard<D> {
                 self.puts.on_local_failed(core, id);
             }
             AfterFsync::Answer(id) => core.on_answer_durable(id, durable),
-            AfterFsync::FoldReport(id) => self.anti_entropy.send_fold_report(core, id, durable),
+            AfterFsync::FoldReport(id) => {
+                self.anti_entropy.folding.send_fold_report(core, id, durable)
+            }
             AfterFsync::FenceVerdict(id) => self.listing.send_verdicts(core, id, durable),
             AfterFsync::Clocks(id) => self.outgoing.on_clocks_durable(core, id, durable),
             AfterFsync::Report(report) if durable => core.on_report_durable(report),

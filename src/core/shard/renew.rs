@@ -12,9 +12,9 @@ use bytes::Bytes;
 
 use super::Shard;
 use super::core::Core;
-use super::core::continuations::{PendingRenewal, RenewRequest};
-use super::core::reply::ReplyTo;
 use super::get::Purpose;
+use super::in_flight::continuations::{PendingRenewal, RenewRequest};
+use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet, Renewal, Seen};
 use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};

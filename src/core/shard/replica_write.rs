@@ -5,10 +5,10 @@
 //! changes nothing. Not here: what a delta changes (`local_replica`).
 
 use super::core::Core;
-use super::core::continuations::{AfterFsync, Coordinator};
-use super::core::reply::Head;
 use super::core::unsynced::DeferredAnswer;
+use super::in_flight::continuations::{AfterFsync, Coordinator};
 use super::put::check_uncovered;
+use super::replies::Head;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::MemberNumber;

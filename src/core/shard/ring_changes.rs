@@ -5,7 +5,6 @@
 
 use super::Shard;
 use crate::ring::{Slot, View};
-use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 
 impl<D: Disk> Shard<D> {
@@ -58,38 +57,5 @@ impl<D: Disk> Shard<D> {
         self.puts.waiting.any(|put| put.slot() == slot)
             || self.gets.waiting.any(|get| get.slot() == slot)
             || self.anti_entropy.exchanges.any(|exchange| exchange.slot == slot)
-    }
-
-    /// A new view: adds the actors that its ring lists and that are not known here yet.
-    pub(super) fn update_retired_actors(&mut self, view: &View) {
-        if self.core.view.is_none() {
-            // The record that they were delivered may be in a part of the log that was lost.
-            let known = self.core.store.retired().actors().to_vec();
-            self.hints.drop_retired(&mut self.core, &known);
-        }
-        let (known, listed) = (self.core.store.retired().actors(), view.ring.dead.actors());
-        let Some(more) = listed.strip_prefix(known) else {
-            assert!(
-                known.starts_with(listed),
-                "the data here belong to a ring that was replaced; start this node with an empty directory"
-            );
-            return self.core.retire_if_needed(view);
-        };
-        if !more.is_empty() {
-            let more = more.to_vec();
-            let again = self.reset_stale_slots(&more);
-            self.core.store.stage_retired(&more);
-            self.core.staged();
-            self.replay(again);
-            // Data that a peer read before it refused these actors may still be on its way.
-            self.anti_entropy.end_exchanges(&mut self.core, |_| true);
-            self.hints.drop_retired(&mut self.core, &more);
-            // Earlier reports do not cover these actors.
-            self.anti_entropy.forget_reports();
-        }
-        if self.core.view.is_none() && self.core.store.recovering() && holds(Rule::StartOver) {
-            self.rebuild_inherited_slots(view);
-        }
-        self.core.retire_if_needed(view);
     }
 }

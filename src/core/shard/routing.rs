@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use super::Shard;
-use super::core::continuations::Ready;
-use super::core::replicas::ReplicaTable;
-use super::core::reply::{Head, ReplyTo};
+use super::core::replica_table::ReplicaTable;
 use super::event::{Effect, Event, Now, Origin};
 use super::gather::{on_count, on_inspect};
 use super::get::on_fetch;
+use super::in_flight::continuations::Ready;
 use super::keys::on_list;
 use super::replica_write::on_store;
+use super::replies::{Head, ReplyTo};
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
@@ -175,10 +175,10 @@ impl<D: Disk> Shard<D> {
                 }
             },
             PeerMessage::ClosingWanted(wanted) => {
-                self.anti_entropy.on_fold_request(core, from, head, wanted)
+                self.anti_entropy.folding.on_fold_request(core, from, head, wanted)
             }
             PeerMessage::Closing(reports) => {
-                self.anti_entropy.on_fold_report(core, from, head, reports)
+                self.anti_entropy.folding.on_fold_report(core, from, head, reports)
             }
             PeerMessage::Ask(ask) => self.anti_entropy.on_ask(core, from, head, ask),
             PeerMessage::Page(page) => self.anti_entropy.on_page(core, from, head, page),
@@ -393,13 +393,5 @@ impl<D: Disk> Shard<D> {
         let mut ids = each_list!(self.ids(|_| true)).concat();
         ids.sort_unstable();
         ids
-    }
-
-    /// Looks for actor IDs that the ring has not retired yet. After each scan, slots that no other
-    /// member holds fold their retired actor IDs, because no replica will report on them.
-    fn look_for_retired_actors(&mut self) {
-        if self.listing.look_for_retired_actors(&mut self.core) {
-            self.anti_entropy.fold_unshared_slots(&mut self.core);
-        }
     }
 }

@@ -17,10 +17,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::core::Core;
-use super::core::classes::leading_slot;
-use super::core::continuations::AfterRead;
-use super::core::reply::Head;
-use super::core::waiting::Waiting;
+use super::in_flight::continuations::AfterRead;
+use super::in_flight::waiting::Waiting;
+use super::replica_sets::classes::leading_slot;
+use super::replies::Head;
 use crate::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};

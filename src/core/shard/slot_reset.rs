@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 
 use super::Shard;
 use super::core::Core;
-use super::core::continuations::AfterRead;
-use super::core::loads::Values;
-use super::core::written::as_written;
+use super::in_flight::continuations::AfterRead;
+use super::in_flight::loads::Values;
+use super::local_replica::written::as_written;
 use crate::causality::{Actor, Delta, Dot, Entry, Renewal, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token, View};

@@ -14,9 +14,9 @@ use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, SLOTS, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::classes::leading_slot;
-use crate::shard::core::reply::Head;
 use crate::shard::handoff::OutgoingSlots;
+use crate::shard::replica_sets::classes::leading_slot;
+use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 

@@ -21,7 +21,6 @@ mod apply;
 mod bursts;
 mod compare;
 mod delete_log;
-mod fold;
 mod page;
 mod pull;
 mod sizes;
@@ -32,17 +31,17 @@ use std::time::Duration;
 
 use rand::RngExt;
 
+use super::actor_gc::Folding;
 use super::core::Core;
-use super::core::classes::{classes, leading_slot};
-use super::core::waiting::Waiting;
 use super::handoff::OutgoingSlots;
+use super::in_flight::waiting::Waiting;
+use super::replica_sets::classes::{classes, leading_slot};
 use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 use crate::storage::Disk;
 
 use bursts::BurstLimiter;
 use delete_log::PeerClocks;
-use fold::Folding;
 use page::Exchange;
 
 pub(super) use page::{push_values, send_page};
@@ -214,7 +213,7 @@ impl AntiEntropy {
         let classes = classes(core.config.shards, view, peer);
         for class in core.own_classes(classes) {
             self.begin_round(core, view, peer, class, classes);
-            self.request_fold_reports(core, view, peer, class, classes);
+            self.folding.request_fold_reports(core, view, peer, class, classes);
         }
     }
 }

@@ -30,10 +30,10 @@ use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, PendingPage, PendingPush};
-use crate::shard::core::loads::Values;
-use crate::shard::core::reply::Head;
-use crate::shard::core::written::as_written;
+use crate::shard::in_flight::continuations::{AfterRead, PendingPage, PendingPush};
+use crate::shard::in_flight::loads::Values;
+use crate::shard::local_replica::written::as_written;
+use crate::shard::replies::Head;
 use crate::storage::{Disk, Position, ValuePointer};
 use crate::wire::{AntiEntropyPage, Decline, PageRequest, PeerMessage, Store, StoreReason};
 

@@ -8,8 +8,8 @@ use super::page::Exchange;
 use super::{AntiEntropy, BURST_LIMIT_FRAMES};
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
-use crate::shard::core::reply::Head;
 use crate::shard::get::Gets;
+use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{PageRequest, PeerMessage};
 

@@ -3,59 +3,40 @@
 //! Invariant: nothing here calls a part. What a part must do later is in a list ([`Ready`]), and the shard gives it to
 //! that part.
 
-mod actors;
-#[cfg(any(test, feature = "canaries"))]
-mod canary_dedup;
-mod capacity;
-pub(super) mod classes;
-mod contexts;
-pub(super) mod continuations;
-pub(super) mod counters;
-pub(super) mod counts;
-pub(super) mod loads;
-pub(super) mod local_replica;
-pub(super) mod overload;
-pub(super) mod pace;
-mod posting;
+pub(super) mod dot_counters;
+pub(super) mod entry_counts;
 pub(super) mod recovery;
-mod rejection;
-pub(super) mod replicas;
-pub(super) mod reply;
-mod reply_to;
-pub(super) mod slow_peers;
+pub(super) mod replica_table;
 pub(super) mod transitions;
-mod unreadable;
 pub(super) mod unsynced;
-pub(super) mod waiting;
-pub(super) mod window;
-pub(super) mod written;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::config::ShardConfig;
 use super::event::{Effect, Now};
+use super::flow_control::load_shedding::LoadShedder;
+use super::flow_control::pacing::Pacer;
+use super::flow_control::rejection::RejectionCache;
+use super::flow_control::slow_peers::SlowPeers;
+use super::in_flight::continuations::{AfterRead, Ready};
+use super::in_flight::loads::Loads;
+use super::in_flight::waiting::RequestIds;
 use super::metrics::Metrics;
 use super::send_buffer::SendBuffer;
 use crate::causality::Dot;
+use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Store, ValuePointer};
 
-use continuations::{AfterRead, Ready};
-use counters::DotCounters;
-use counts::EntryCounts;
-use loads::Loads;
-use overload::LoadShedder;
-use pace::Pacer;
+use dot_counters::DotCounters;
+use entry_counts::EntryCounts;
 use recovery::Recovery;
-use replicas::ReplicaTable;
-use slow_peers::SlowPeers;
+use replica_table::ReplicaTable;
 use transitions::Transitions;
-use unreadable::Unreadable;
 use unsynced::Unsynced;
-use waiting::RequestIds;
 
 /// The copy of one shard, and what all its parts share.
 pub(super) struct Core<D: Disk> {
@@ -79,10 +60,11 @@ pub(super) struct Core<D: Disk> {
     pub(super) entry_counts: EntryCounts,
     pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
-    pub(super) unreadable: Unreadable,
+    /// The dots of the values that neither this disk nor another replica can supply, by key.
+    pub(super) unreadable: BTreeMap<Key, Vec<Dot>>,
     pub(super) pacer: Pacer,
     pub(super) load_shedder: LoadShedder,
-    pub(super) rejection: rejection::RejectionCache,
+    pub(super) rejection: RejectionCache,
     pub(super) silent: SlowPeers,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
@@ -111,10 +93,10 @@ impl<D: Disk> Core<D> {
             entry_counts: EntryCounts::of(&store),
             transitions: Transitions::default(),
             recovery: Recovery::default(),
-            unreadable: Unreadable::new(),
+            unreadable: BTreeMap::new(),
             pacer: Pacer::new(config.copy_rate_min, config.copy_rate_max),
             load_shedder: LoadShedder::default(),
-            rejection: Default::default(),
+            rejection: RejectionCache::default(),
             silent: SlowPeers::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),

@@ -1,58 +1,35 @@
-//! Replica changes: what a new replica has copied, whether it counts, and when an old copy may be dropped.
+//! The progress of this shard in replica set changes.
 //!
-//! ```text
-//! ring says        this node                                         it reports
-//! Prepare me       takes writes without a vote, copies               Copied
-//! Settle me        is a replica; counts for nothing before it has    Settled
-//!                  copied from enough replicas that refuse the old set
-//! Cover, I own     counts; copies from the replica that left, or     Covered
-//!                  from enough of the old replicas
-//! former me        lets the replicas copy; when all of them have     Dropped
-//!                  its data durably, drops the copy
-//! ```
-//!
-//! A node that knows a newer replica set refuses writes and reads under an older one: that is the *fence*. So once a
-//! new replica has copied, after their fences, from `enough` of the old replicas, every quorum of theirs is in its
-//! copy, and no more can form. (The rules are those of the model of moves; each has a name in `rules`.)
-//!
-//! Invariant: the record of members copied from is in memory and belongs to one step of one replica set: a restart, and
-//! the next step, begin anew. Reports are sent once they are durable. Not here: the decision on steps (`control`), the
-//! copying itself (`sync`).
+//! Not here: the protocol that uses this state (`replica_sets::transitions`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
-use super::Core;
-use super::continuations::AfterFsync;
-use crate::ring::steps::{Report, Stage};
-use crate::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot, View};
+use crate::ring::steps::Report;
+use crate::ring::{Change, Epoch, MemberNumber, Ring, Slot};
 use crate::rules::{Rule, holds};
-use crate::shard::event::Effect;
-use crate::storage::Disk;
-use crate::wire::{EpochRule, Frame, Level, Payload};
 
 /// The replica changes of this node: slots that it joins, and copies that it must drop.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Transitions {
-    ring: Option<Arc<Ring>>,
-    incoming: BTreeMap<Slot, IncomingSlot>,
-    reported: BTreeSet<Report>,
+    pub(in crate::shard) ring: Option<Arc<Ring>>,
+    pub(in crate::shard) incoming: BTreeMap<Slot, IncomingSlot>,
+    pub(in crate::shard) reported: BTreeSet<Report>,
 }
 
 /// A slot that this node copies for a step.
 #[derive(Debug)]
-struct IncomingSlot {
+pub(in crate::shard) struct IncomingSlot {
     /// The step that it belongs to.
-    since: Epoch,
+    pub(in crate::shard) since: Epoch,
     /// The members that have sent everything they had after they knew of the step.
-    copied_from: BTreeSet<MemberNumber>,
-    done: bool,
+    pub(in crate::shard) copied_from: BTreeSet<MemberNumber>,
+    pub(in crate::shard) done: bool,
 }
 
 impl IncomingSlot {
     /// Whether `me` has copied all that the step needs.
-    fn suffices(&self, ring: &Ring, slot: Slot, me: MemberNumber) -> bool {
+    pub(in crate::shard) fn suffices(&self, ring: &Ring, slot: Slot, me: MemberNumber) -> bool {
         let heard =
             |set: &[MemberNumber]| set.iter().filter(|o| self.copied_from.contains(o)).count();
         let wanted =
@@ -71,230 +48,5 @@ impl IncomingSlot {
             }
             None => false,
         }
-    }
-}
-
-impl<D: Disk> Core<D> {
-    /// Whether this shard must still copy anything to complete a step.
-    pub(in crate::shard) fn has_incoming(&self) -> bool {
-        self.transitions.incoming.values().any(|coming| !coming.done)
-    }
-
-    /// Whether a slot must still be copied to complete a step.
-    pub(in crate::shard) fn is_incoming(&self, slot: Slot) -> bool {
-        self.transitions.incoming.get(&slot).is_some_and(|coming| !coming.done)
-    }
-
-    /// Whether a step is about the own copy of a slot, done or not.
-    pub(in crate::shard) fn has_step(&self, slot: Slot) -> bool {
-        self.transitions.incoming.contains_key(&slot)
-    }
-
-    /// The members from which this node must still copy to complete a step.
-    pub(in crate::shard) fn pending_sources(&self, view: &View) -> BTreeSet<MemberNumber> {
-        let (mut peers, mut last) = (BTreeSet::new(), None);
-        for (slot, coming) in self.transitions.incoming.iter().filter(|(_, coming)| !coming.done) {
-            let index = view.ring.partition_index(*slot);
-            // The slots of a partition are copied in order, so most wait for the same members as the one before.
-            if last.replace((index, &coming.copied_from)) == Some((index, &coming.copied_from)) {
-                continue;
-            }
-            let partition = &view.ring.partitions[index];
-            let waits = |peer: &&MemberNumber| !coming.copied_from.contains(peer);
-            match &partition.change {
-                Some(Change::Settle { before, .. }) => {
-                    peers.extend(before.iter().flatten().filter(waits));
-                }
-                Some(Change::Cover { lost, before }) => {
-                    peers.extend(before.iter().chain([lost]).filter(waits));
-                }
-                Some(Change::Prepare { .. }) | None => {
-                    peers.extend(partition.row.iter().filter(waits));
-                }
-            }
-        }
-        peers
-    }
-
-    /// Whether this node is a replica that does not count yet.
-    pub(in crate::shard) fn is_unsettled(&self, slot: Slot) -> bool {
-        let done = || self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
-        self.view.as_ref().is_some_and(|view| {
-            let settling = view.ring.partition(slot).settling();
-            settling.is_some_and(|(member, _)| member == view.me)
-        }) && !done()
-            && holds(Rule::SettledCounts)
-    }
-
-    /// Whether this node still copies a slot and does not count. Quick where no replica changes.
-    pub(in crate::shard) fn is_still_copying(&self, slot: Slot) -> bool {
-        self.is_incoming(slot) && self.has_no_vote(slot)
-    }
-
-    /// Whether a write that is stored here does not count.
-    pub(in crate::shard) fn has_no_vote(&self, slot: Slot) -> bool {
-        if self.replicas.others(slot).is_some() {
-            return false;
-        }
-        let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
-        (!is_replica && holds(Rule::SeatFirst)) || self.is_unsettled(slot)
-    }
-
-    /// Whether a request was sent under another replica set than the one known here.
-    pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame<Payload>) -> bool {
-        let is_fenced = frame.message.spec().epoch == EpochRule::Fenced;
-        let since = self.replica_set_epoch(frame.slot);
-        is_fenced && (frame.epoch > since || frame.epoch < since && holds(Rule::Fence))
-    }
-
-    /// The epoch when the replica set of a slot last changed, or took a step.
-    pub(in crate::shard) fn replica_set_epoch(&self, slot: Slot) -> Epoch {
-        self.view.as_ref().map_or(Epoch(0), |view| view.ring.partition(slot).since)
-    }
-
-    /// Whether a replica's answer counts for a request that needs this many. A new replica counts for quorums and lower
-    /// levels: for a higher one more of the old replicas may have been asked than it has to copy from.
-    pub(in crate::shard) fn counts_for_level(
-        &self,
-        slot: Slot,
-        replica: MemberNumber,
-        level: Level,
-        needed: usize,
-    ) -> bool {
-        let Some(view) = &self.view else { return false };
-        match view.ring.partition(slot).settling() {
-            Some((settling, before)) if settling == replica && level != Level::Quorum => {
-                before.iter().all(|set| needed <= view.ring.needed(set).max(1))
-            }
-            Some(_) | None => true,
-        }
-    }
-
-    /// A new ring: notes which slots this node copies for a step. `false` when it knows the ring already.
-    pub(in crate::shard) fn update_transitions(&mut self, view: &View) -> bool {
-        if self.transitions.ring.as_ref().is_some_and(|known| Arc::ptr_eq(known, &view.ring)) {
-            return false;
-        }
-        let mut before = std::mem::take(&mut self.transitions.incoming);
-        for (index, partition) in view.ring.partitions.iter().enumerate() {
-            if !must_copy(partition, view.me) {
-                continue;
-            }
-            let since = partition.since;
-            for slot in
-                view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot)).collect::<Vec<_>>()
-            {
-                let known = before.remove(&slot).filter(|coming| coming.since == since);
-                let new = || IncomingSlot { since, copied_from: BTreeSet::new(), done: false };
-                let mut coming = known.unwrap_or_else(new);
-                // From this ring on, copies that were given up are not waited for.
-                coming.done |= coming.suffices(&view.ring, slot, view.me);
-                self.transitions.incoming.insert(slot, coming);
-            }
-        }
-        self.transitions.ring = Some(Arc::clone(&view.ring));
-        // `Delivered` is reported again for each ring: in one between, which this node missed, it may not have been
-        // leaving.
-        let stands = |told: &Report| {
-            told.stage != Stage::Delivered && view.ring.partition(told.first).since == told.since
-        };
-        self.transitions.reported.retain(stands);
-        true
-    }
-
-    /// The own copy has everything that a peer had of a slot when it knew the ring of this epoch.
-    pub(in crate::shard) fn on_transition_pulled(
-        &mut self,
-        slot: Slot,
-        from: MemberNumber,
-        epoch: Epoch,
-    ) {
-        let Some(coming) = self.transitions.incoming.get_mut(&slot) else { return };
-        let fenced = epoch >= coming.since || !holds(Rule::AfterFence);
-        if coming.done || !fenced {
-            return;
-        }
-        let Some(view) = self.view.clone() else { return };
-        coming.copied_from.insert(from);
-        if coming.suffices(&view.ring, slot, view.me) {
-            coming.done = true;
-            // Slots are copied in order: usually another one is left, and this finds it at once.
-            let index = view.ring.partition_index(slot);
-            let after = (Bound::Excluded(slot), Bound::Unbounded);
-            let next = self.transitions.incoming.range(after).next();
-            let next = next.filter(|(next, _)| view.ring.partition_index(**next) == index);
-            if next.is_none_or(|(_, next)| next.done) {
-                self.report_transition(&view, index);
-            }
-        }
-    }
-
-    /// Reports the step that this node has reached in a partition, once that is durable. Each shard reports it.
-    pub(in crate::shard) fn report_transition(&mut self, view: &View, index: usize) {
-        let partition = &view.ring.partitions[index];
-        let mut slots = view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot));
-        let stage = if must_copy(partition, view.me) {
-            let done =
-                |slot: Slot| self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
-            let stage = match &partition.change {
-                Some(Change::Prepare { .. }) | None => Stage::Copied,
-                Some(Change::Settle { .. }) => Stage::Settled,
-                Some(Change::Cover { .. }) => Stage::Covered,
-            };
-            slots.all(done).then_some(stage)
-        } else if partition.former.contains(&view.me) {
-            slots.all(|slot| self.store.clock(slot).is_empty()).then_some(Stage::Dropped)
-        } else {
-            None
-        };
-        if let Some(stage) = stage {
-            let (first, since) = (partition.first, partition.since);
-            self.report(Report { first, since, by: view.me, stage });
-        }
-    }
-
-    pub(in crate::shard) fn report(&mut self, report: Report) {
-        if self.transitions.reported.insert(report) {
-            self.when_synced(AfterFsync::Report(report));
-        }
-    }
-
-    /// The report is durable: sends it if the ring is still at that step.
-    pub(in crate::shard) fn on_report_durable(&mut self, report: Report) {
-        if self.replica_set_epoch(report.first) == report.since {
-            self.effects.push(Effect::Report(report));
-        }
-    }
-}
-
-/// The members whose answers to a read count: the replicas. One that settles comes last, because it may not count yet.
-pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
-    let mut readers =
-        Vec::from_iter(partition.row.iter().copied().chain(counted_too_early(partition)));
-    if let Some((settling, _)) = partition.settling() {
-        readers.sort_by_key(|member| *member == settling);
-    }
-    readers
-}
-
-/// Whether a member answers reads.
-pub(in crate::shard) fn is_reader(partition: &Partition, member: MemberNumber) -> bool {
-    partition.row.contains(&member) || counted_too_early(partition) == Some(member)
-}
-
-/// A member that would count too soon: none, unless a test breaks the rule.
-fn counted_too_early(partition: &Partition) -> Option<MemberNumber> {
-    partition.incoming().filter(|_| !holds(Rule::SeatFirst))
-}
-
-/// Whether a member must copy a partition for its current step: it joins the replica set, settles in it, or covers for
-/// a former replica.
-fn must_copy(partition: &Partition, member: MemberNumber) -> bool {
-    match &partition.change {
-        Some(Change::Prepare { incoming, .. } | Change::Settle { incoming, .. }) => {
-            *incoming == member
-        }
-        Some(Change::Cover { .. }) => partition.row.contains(&member),
-        None => false,
     }
 }

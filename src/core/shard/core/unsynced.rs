@@ -1,38 +1,29 @@
-//! Steps that wait for a batch to be durable: acknowledgements to peers, own copies that may count, reports to the
-//! ring.
+//! The continuations that wait for a batch of the log to become durable.
 //!
-//! A node may be set to acknowledge data that are written but not synced. Then acknowledgements go by
-//! [`Event::Appended`](super::Event::Appended); messages that let others forget or drop something still wait for the
-//! sync.
-//!
-//! Invariant: nothing is acknowledged before everything staged up to that moment is synced (or written). A delta that
-//! changed nothing waits too: the data that made it redundant may be in a batch that is not synced.
-//! A step that can never be durable does not wait.
+//! Not here: when they are added and resumed (`local_replica::durability`).
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::Core;
-use super::continuations::{AfterFsync, Ready};
-use super::reply::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Token};
-use crate::rules::{Rule, holds};
-use crate::storage::{Batch, Disk};
-use crate::wire::{Decline, FailureReason, PeerMessage, Response};
+use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::in_flight::reply_to::{Head, ReplyTo};
+use crate::storage::Batch;
+use crate::wire::{PeerMessage, Response};
 
 /// The waiting steps, by the batch that they wait for, in ascending order.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Unsynced {
-    waiting: VecDeque<(Batch, Vec<AfterFsync>)>,
-    count: usize,
+    pub(in crate::shard) waiting: VecDeque<(Batch, Vec<AfterFsync>)>,
+    pub(in crate::shard) count: usize,
     /// How many waited for the last batch that had any. The next list begins so long, and need not grow step by step.
-    capacity_hint: usize,
+    pub(in crate::shard) capacity_hint: usize,
     /// The last batch that acknowledgements may go by although it is only written.
-    appended: Batch,
+    pub(in crate::shard) appended: Batch,
     /// The batch of the latest staged data.
-    last_staged: Batch,
+    pub(in crate::shard) last_staged: Batch,
     /// Answers that wait, by the number of each.
-    answers: BTreeMap<u64, DeferredAnswer>,
-    next: u64,
+    pub(in crate::shard) answers: BTreeMap<u64, DeferredAnswer>,
+    pub(in crate::shard) next: u64,
 }
 
 impl Unsynced {
@@ -47,7 +38,11 @@ impl Unsynced {
     }
 
     /// Takes out the steps that may run once the batches up to this one are written or synced.
-    fn take(&mut self, upto: Batch, ripe: impl Fn(AfterFsync) -> bool) -> Vec<AfterFsync> {
+    pub(in crate::shard) fn take(
+        &mut self,
+        upto: Batch,
+        ripe: impl Fn(AfterFsync) -> bool,
+    ) -> Vec<AfterFsync> {
         let mut taken = Vec::new();
         for (_, dues) in self.waiting.iter_mut().take_while(|(batch, _)| *batch <= upto) {
             if !dues.is_empty() {
@@ -77,93 +72,4 @@ pub(in crate::shard) enum DeferredAnswer {
     Copy(MemberNumber, Head, PeerMessage),
     /// This replica's answer to a member's write, which may count for the level of that write.
     Vote(MemberNumber, Head, PeerMessage),
-}
-
-impl<D: Disk> Core<D> {
-    /// Must be called whenever something is staged.
-    pub(in crate::shard) fn staged(&mut self) {
-        self.unsynced.last_staged = self.store.open_batch();
-    }
-
-    /// Does `due` once everything staged so far is durable. If it never will be, reports that.
-    pub(in crate::shard) fn when_synced(&mut self, due: AfterFsync) {
-        let batch = self.unsynced.last_staged;
-        let acknowledged = due.is_acknowledgement() && batch <= self.unsynced.appended;
-        if batch <= self.store.synced() || acknowledged || !holds(Rule::AckAfterSync) {
-            return self.ready.push_back(Ready::Durable(due, true));
-        }
-        if self.store.poisoned().is_some() {
-            return self.ready.push_back(Ready::Durable(due, false));
-        }
-        let waiting = &mut self.unsynced.waiting;
-        match waiting.back_mut() {
-            Some((last, dues)) if *last == batch => dues.push(due),
-            _ => {
-                let mut dues = Vec::with_capacity(self.unsynced.capacity_hint);
-                dues.push(due);
-                waiting.push_back((batch, dues));
-            }
-        }
-        self.unsynced.count += 1;
-    }
-
-    /// Sends an answer once everything that it may depend on is durable.
-    pub(in crate::shard) fn answer_when_synced(&mut self, answer: DeferredAnswer) {
-        self.unsynced.next += 1;
-        let id = self.unsynced.next;
-        self.unsynced.answers.insert(id, answer);
-        self.when_synced(AfterFsync::Answer(id));
-    }
-
-    /// The contents of an answer are durable now, or never will be.
-    pub(in crate::shard) fn on_answer_durable(&mut self, id: u64, durable: bool) {
-        let Some(answer) = self.unsynced.answers.remove(&id) else { return };
-        match answer {
-            DeferredAnswer::Response(reply_to, token, response) if durable => {
-                self.reply(reply_to, token, response);
-            }
-            DeferredAnswer::Response(reply_to, token, _) => {
-                self.refuse(reply_to, token, FailureReason::NotDurable);
-            }
-            DeferredAnswer::Copy(member, head, _) | DeferredAnswer::Vote(member, head, _)
-                if !durable =>
-            {
-                self.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
-            }
-            // This node has the write, but may lack others that the old replicas acknowledged.
-            DeferredAnswer::Vote(member, head, _) if self.has_no_vote(head.slot) => {
-                self.send(member, head, PeerMessage::Declined(Decline::Unsettled));
-            }
-            DeferredAnswer::Copy(member, head, message)
-            | DeferredAnswer::Vote(member, head, message) => self.send(member, head, message),
-        }
-    }
-
-    /// Whether anything waits for the disk.
-    pub fn waits_for_disk(&self) -> bool {
-        self.unsynced.count > 0 || self.store.waits_for_sync()
-    }
-
-    pub(in crate::shard) fn on_appended(&mut self, upto: Batch) {
-        self.unsynced.appended = upto;
-        let ripe = self.unsynced.take(upto, AfterFsync::is_acknowledgement);
-        self.ready.push_back(Ready::AllDurable(ripe, true));
-    }
-
-    pub(in crate::shard) fn on_synced(&mut self, upto: Batch) {
-        self.store.on_synced(upto);
-        let ripe = self.unsynced.take(self.store.synced(), |_| true);
-        self.ready.push_back(Ready::AllDurable(ripe, true));
-    }
-
-    /// No waiting data will ever be durable in this process: every waiting step is told.
-    pub(in crate::shard) fn on_sync_failed(&mut self, why: String) {
-        log::error!(
-            "shard {}: read-only until a restart: {why}; synced data is safe",
-            self.config.shard
-        );
-        self.store.poison(why);
-        let all = self.unsynced.take(Batch(u64::MAX), |_| true);
-        self.ready.push_back(Ready::AllDurable(all, false));
-    }
 }

@@ -11,10 +11,10 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::shard::anti_entropy::AntiEntropy;
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, PendingInspection, Viewer};
-use crate::shard::core::loads::Values;
-use crate::shard::core::reply::Head;
 use crate::shard::hints::Hints;
+use crate::shard::in_flight::continuations::{AfterRead, PendingInspection, Viewer};
+use crate::shard::in_flight::loads::Values;
+use crate::shard::replies::Head;
 use crate::storage::{Disk, ValuePointer};
 use crate::wire::{Count, Counted, Inspect, Inspected, PeerMessage, UnreadableKey, ValuePreview};
 

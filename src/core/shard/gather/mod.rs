@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::anti_entropy::AntiEntropy;
 use super::core::Core;
-use super::core::classes::{classes, leading_slot};
-use super::core::reply::{Head, ReplyTo};
-use super::core::waiting::Waiting;
 use super::event::{Effect, Gathered, Origin};
 use super::hints::Hints;
+use super::in_flight::waiting::Waiting;
+use super::replica_sets::classes::{classes, leading_slot};
+use super::replies::{Head, ReplyTo};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;

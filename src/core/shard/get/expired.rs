@@ -25,8 +25,8 @@ use super::{GetRequest, Gets, Purpose};
 use crate::causality::{Dot, DotSet, Seen, Value};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{ExpiredValues, Ready};
-use crate::shard::core::written::written_with;
+use crate::shard::in_flight::continuations::{ExpiredValues, Ready};
+use crate::shard::local_replica::written::written_with;
 use crate::storage::Disk;
 use crate::wire::Level;
 

@@ -9,7 +9,7 @@ use super::GetRequest;
 use crate::causality::{Dot, Seen};
 use crate::ring::MemberNumber;
 use crate::shard::core::Core;
-use crate::shard::core::reply::Head;
+use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
 use crate::wire::{Fetch, PeerMessage};

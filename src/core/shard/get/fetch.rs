@@ -7,11 +7,11 @@
 use crate::causality::Dot;
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, PendingFetch};
-use crate::shard::core::loads::Values;
-use crate::shard::core::reply::Head;
-use crate::shard::core::transitions::is_reader;
 use crate::shard::core::unsynced::DeferredAnswer;
+use crate::shard::in_flight::continuations::{AfterRead, PendingFetch};
+use crate::shard::in_flight::loads::Values;
+use crate::shard::replica_sets::votes::is_reader;
+use crate::shard::replies::Head;
 use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};

@@ -7,11 +7,11 @@ use crate::causality::{Dot, Value, as_shown};
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterRead, PendingHintRead};
-use crate::shard::core::loads::Values;
-use crate::shard::core::reply::ReplyTo;
-use crate::shard::core::written::{without_hidden, written_with};
 use crate::shard::hints::{Hints, JoinedHints};
+use crate::shard::in_flight::continuations::{AfterRead, PendingHintRead};
+use crate::shard::in_flight::loads::Values;
+use crate::shard::local_replica::written::{without_hidden, written_with};
+use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Get, GetReply, Response, Source};
 

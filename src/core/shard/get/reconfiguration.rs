@@ -12,7 +12,7 @@ use super::fan_out::{fetch_from_next, read_local};
 use super::{GetRequest, Gets};
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::shard::core::transitions::readers;
+use crate::shard::replica_sets::votes::readers;
 use crate::storage::Disk;
 
 impl Gets {

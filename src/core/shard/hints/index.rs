@@ -19,7 +19,7 @@ use super::Delivery;
 use crate::causality::{Actor, Delta, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
-use crate::shard::core::waiting::Waiting;
+use crate::shard::in_flight::waiting::Waiting;
 use crate::storage::{Disk, HintHead, HintId, Store as Log};
 
 /// No further hint is sent to a member while this many bytes are in flight to it. More would hold

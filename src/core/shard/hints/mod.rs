@@ -19,9 +19,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::core::Core;
-use super::core::continuations::{AfterFsync, AfterRead, Ready};
-use super::core::loads::Values;
-use super::core::reply::Head;
+use super::in_flight::continuations::{AfterFsync, AfterRead, Ready};
+use super::in_flight::loads::Values;
+use super::replies::Head;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};

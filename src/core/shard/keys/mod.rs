@@ -23,13 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::core::Core;
-use super::core::classes::{classes, leading_slot};
-use super::core::reply::{Head, ReplyTo};
-use super::core::transitions::readers;
-use super::core::waiting::Waiting;
 use super::event::Origin;
 use super::gather::names;
 use super::hints::Hints;
+use super::in_flight::waiting::Waiting;
+use super::replica_sets::classes::{classes, leading_slot};
+use super::replica_sets::votes::readers;
+use super::replies::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::storage::Disk;
 use crate::wire::{Answer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerMessage, Response};

@@ -9,9 +9,9 @@ use crate::causality::{DotSet, Entry};
 use crate::ring::{Feature, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::reply::Head;
-use crate::shard::core::transitions::is_reader;
 use crate::shard::hints::Hints;
+use crate::shard::replica_sets::votes::is_reader;
+use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
 

@@ -10,7 +10,7 @@ use foldhash::HashMap;
 use crate::causality::{Delta, Dot, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::shard::core::written::decode_store;
+use crate::shard::local_replica::written::decode_store;
 use crate::wire::Put;
 
 /// The writes that this shard has coordinated most recently.

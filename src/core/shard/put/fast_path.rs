@@ -15,11 +15,11 @@ use crate::causality::{
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::AfterFsync;
-use crate::shard::core::replicas::OtherReplicas;
-use crate::shard::core::reply::ReplyTo;
-use crate::shard::core::written::decode_store;
+use crate::shard::core::replica_table::OtherReplicas;
+use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::local_replica::written::decode_store;
 use crate::shard::quorum::Acks;
+use crate::shard::replies::ReplyTo;
 use crate::shard::send_buffer::To;
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};

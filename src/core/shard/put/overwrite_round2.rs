@@ -23,7 +23,7 @@ use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::ring::View;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::AfterFsync;
+use crate::shard::in_flight::continuations::AfterFsync;
 use crate::storage::Disk;
 use crate::wire::Outcome;
 

@@ -17,7 +17,7 @@ use super::{AckState, PutRequest, Puts, check_uncovered, count_local_ack};
 use crate::ring::{MemberNumber, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterFsync, Coordinator};
+use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
 use crate::storage::Disk;
 
 /// Resends the write to the replicas that had another epoch or did not count yet.

@@ -25,11 +25,11 @@ use super::dedup_cache::EarlierAttempt;
 use crate::causality::{Dot, Value};
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::AfterRead;
-use crate::shard::core::loads::Values;
-use crate::shard::core::reply::{Head, ReplyTo};
-use crate::shard::core::written::{as_written, is_second_write};
 use crate::shard::hints::Hints;
+use crate::shard::in_flight::continuations::AfterRead;
+use crate::shard::in_flight::loads::Values;
+use crate::shard::local_replica::written::{as_written, is_second_write};
+use crate::shard::replies::{Head, ReplyTo};
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Fetch, Fetched, PeerMessage, Put};
 

@@ -6,7 +6,7 @@
 use super::{AckState, PutRequest};
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::shard::core::reply::Head;
+use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{KeepHint, PeerMessage, Store, StoreReason};
 

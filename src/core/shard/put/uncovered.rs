@@ -14,9 +14,9 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::continuations::{AfterFsync, AfterRead, Coordinator, UncoveredCheck};
-use crate::shard::core::loads::Values;
 use crate::shard::core::unsynced::DeferredAnswer;
+use crate::shard::in_flight::continuations::{AfterFsync, AfterRead, Coordinator, UncoveredCheck};
+use crate::shard::in_flight::loads::Values;
 use crate::storage::Disk;
 use crate::wire::{Decline, PeerMessage};
 

@@ -1,8 +1,8 @@
 //! Classes of slots: each shard of a node holds one, and two nodes with different shard counts tell apart as many as the
 //! larger of the two.
 
-use super::Core;
 use crate::ring::{MemberNumber, Slot, View};
+use crate::shard::core::Core;
 use crate::storage::Disk;
 
 /// The classes of slots that two nodes tell apart: the larger of their shard counts.

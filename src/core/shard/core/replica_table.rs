@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use super::slow_peers::SlowPeers;
 use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
+use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::wire::Level;
 
 /// The most other replicas. A partition with more is none of these.

@@ -3,7 +3,7 @@
 //! Every clock names the actors whose dots it holds, and residual contexts of keys name others. From time to time a
 //! shard tells its node which of them the ring does not list ([`Effect::Seen`]). Only an actor's own member can say
 //! that it is out of use, and no node can once that member is gone. Before the ring lists an actor, each shard is asked
-//! twice or more ([`Event::Refuse`](super::Event::Refuse)), until it says that the actor may be listed. It says so once
+//! twice or more ([`Event::Refuse`](crate::shard::Event::Refuse)), until it says that the actor may be listed. It says so once
 //! everything that the answer rests on is durable: the refusal, and the end of the last hint.
 //!
 //! ```text
@@ -21,15 +21,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::core::Core;
-use super::core::classes::leading_slot;
-use super::core::continuations::AfterFsync;
-use super::event::Effect;
-use super::hints::Hints;
 use crate::causality::{Actor, DotSet};
 use crate::ring::Slot;
 use crate::ring::steps::Verdict;
 use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::shard::event::Effect;
+use crate::shard::hints::Hints;
+use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::replica_sets::classes::leading_slot;
 use crate::storage::Disk;
 
 /// Clocks and contexts checked at a time. The last slot is always finished.
@@ -39,7 +39,7 @@ const MAX_REPORTED_ACTORS: usize = 4_096;
 
 /// The walk over all clocks.
 #[derive(Debug, Default)]
-pub(super) struct ActorVotes {
+pub(in crate::shard) struct ActorVotes {
     /// When it goes on. `None` before the first view.
     next: Option<Duration>,
     /// The slot where it goes on.
@@ -55,12 +55,12 @@ pub(super) struct ActorVotes {
 
 impl ActorVotes {
     /// When the walk goes on.
-    pub(super) fn next_deadline(&self) -> Option<Duration> {
+    pub(in crate::shard) fn next_deadline(&self) -> Option<Duration> {
         self.next
     }
 
     /// The ring will list these actors as retired: accepts no write of them any more, except of this shard's own actor.
-    pub(super) fn on_refuse<D: Disk>(
+    pub(in crate::shard) fn on_refuse<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,
@@ -90,7 +90,10 @@ impl ActorVotes {
 
 impl ActorVotes {
     /// Checks some more clocks for actors that the ring does not list. `true` when all have been.
-    pub(super) fn look_for_retired_actors<D: Disk>(&mut self, core: &mut Core<D>) -> bool {
+    pub(in crate::shard) fn look_for_retired_actors<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+    ) -> bool {
         let now = core.now.elapsed;
         if self.next.is_some_and(|next| next > now) {
             return false;
@@ -131,7 +134,12 @@ impl ActorVotes {
     }
 
     /// The contents of an answer are durable, or never will be.
-    pub(super) fn send_verdicts<D: Disk>(&mut self, core: &mut Core<D>, id: u64, durable: bool) {
+    pub(in crate::shard) fn send_verdicts<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        durable: bool,
+    ) {
         if let Some(verdicts) = self.answers.remove(&id)
             && durable
         {

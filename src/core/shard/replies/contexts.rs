@@ -2,10 +2,10 @@
 //!
 //! Invariant: a token is for one key of this cluster. Not here: what a write or a read does with the dots.
 
-use super::Core;
 use crate::causality::{DotSet, Secret, open_context, seal_context};
 use crate::key::Key;
 use crate::ring::View;
+use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Get};
 

@@ -5,20 +5,15 @@
 //!
 //! Not here: finding the values, and asking the other replicas (`scrub`).
 
-use std::collections::BTreeMap;
-
-use super::Core;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::Token;
+use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::UnreadableKey;
 
 /// The most keys that a shard reports at a time. Further ones are found again once these are given up.
 const MAX_KEYS: usize = 32;
-
-/// The dots of the unreadable values, by key.
-pub(in crate::shard) type Unreadable = BTreeMap<Key, Vec<Dot>>;
 
 impl<D: Disk> Core<D> {
     /// Notes that no replica has these unreadable values of a key. Returns whether that is new.

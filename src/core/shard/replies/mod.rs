@@ -2,14 +2,18 @@
 //!
 //! Invariant: every request is answered at most once, and to its sender.
 
-use super::Core;
-use super::continuations::Ready;
+mod contexts;
+mod encoded;
+pub(super) mod sizes;
+
 use crate::ring::{Epoch, MemberNumber, Token};
+use crate::shard::core::Core;
 use crate::shard::event::Effect;
+use crate::shard::in_flight::continuations::Ready;
 use crate::storage::Disk;
 use crate::wire::{EpochRule, FailureReason, Frame, Payload, RequestOutcome, Response};
 
-pub(in crate::shard) use super::reply_to::{Head, ReplyTo};
+pub(in crate::shard) use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 
 impl<D: Disk> Core<D> {
     /// The epoch of this node's ring, or 0 while it has none.

@@ -44,15 +44,15 @@
 
 use std::collections::BTreeMap;
 
-use super::AntiEntropy;
 use crate::causality::{Actor, DotSet, Resolve, Unresolved};
 use crate::ring::{Epoch, MemberNumber, SLOTS, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::shard::core::Core;
-use crate::shard::core::classes::{classes, leading_slot};
-use crate::shard::core::continuations::AfterFsync;
-use crate::shard::core::reply::Head;
+use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::replica_sets::classes::{classes, leading_slot};
+use crate::shard::replies::Head;
+use crate::shard::replies::sizes::set_bytes;
 use crate::storage::Disk;
 use crate::wire::{
     Decline, ExchangeRole, Frame, Payload, PeerMessage, RetiredDotsReport as Reports,
@@ -86,7 +86,7 @@ const EPOCH_CACHE_SIZE: usize = 4;
 
 impl Folding {
     /// A slot starts over.
-    pub(super) fn forget(&mut self, slot: Slot) {
+    pub(in crate::shard) fn forget(&mut self, slot: Slot) {
         self.reports.remove(&slot);
         if let Some(closed) = self.closed.get_mut(usize::from(slot.number())) {
             *closed = 0;
@@ -189,7 +189,7 @@ fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame<Payload>, newest: Epoch) -
     (went_back || frame.epoch < core.epoch() && folded()) && holds(Rule::RingWentBack)
 }
 
-impl AntiEntropy {
+impl Folding {
     /// Asks a peer which dots of listed actors it has, for slots that are behind the list.
     pub(in crate::shard) fn request_fold_reports<D: Disk>(
         &mut self,
@@ -202,10 +202,10 @@ impl AntiEntropy {
         if core.store.retired().is_empty() {
             return;
         }
-        let upto = self.folding.asked.get(&(peer, class)).map(|(_, upto)| *upto);
+        let upto = self.asked.get(&(peer, class)).map(|(_, upto)| *upto);
         let behind = |slot: &Slot| {
             slot.shard(classes) == class
-                && self.folding.is_behind(core, *slot)
+                && self.is_behind(core, *slot)
                 && view.takes(*slot)
                 && view.share(*slot, peer)
         };
@@ -215,7 +215,7 @@ impl AntiEntropy {
         let slots: Vec<Slot> = in_turn.filter(behind).take(SLOTS_PER_ROUND).collect();
         if let Some(last) = slots.last().copied() {
             let request = core.ids.draw();
-            self.folding.asked.insert((peer, class), (request, last));
+            self.asked.insert((peer, class), (request, last));
             let wanted = PeerMessage::ClosingWanted(RetiredDotsRequest { slots });
             core.send(peer, Head::slot(leading_slot(class), request), wanted);
         }
@@ -241,17 +241,17 @@ impl AntiEntropy {
             }
             let dead = core.store.retired();
             let report = core.store.clock(slot).about(|actor| dead.contains(actor));
-            let bytes = super::sizes::set_bytes(&report);
+            let bytes = set_bytes(&report);
             if bytes > room && !reports.is_empty() {
                 break;
             }
             room = room.saturating_sub(bytes);
             reports.push((slot, report));
         }
-        self.folding.next += 1;
-        let id = self.folding.next;
+        self.next += 1;
+        let id = self.next;
         let listed = core.store.retired().count();
-        self.folding.waiting.insert(id, (from, head, Reports { listed, reports }));
+        self.waiting.insert(id, (from, head, Reports { listed, reports }));
         core.when_synced(AfterFsync::FoldReport(id));
     }
 
@@ -262,7 +262,7 @@ impl AntiEntropy {
         id: u64,
         durable: bool,
     ) {
-        if let Some((to, head, reports)) = self.folding.waiting.remove(&id)
+        if let Some((to, head, reports)) = self.waiting.remove(&id)
             && durable
         {
             core.send(to, head, PeerMessage::Closing(reports));
@@ -278,14 +278,14 @@ impl AntiEntropy {
         reports: Reports,
     ) {
         let Some(view) = core.view.clone() else { return };
-        let asked = self.folding.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
+        let asked = self.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
         // The report covers the actors that the peer knew to be listed, and no others.
         if asked != Some(head.request) || reports.listed < core.store.retired().count() {
             return;
         }
         for (slot, report) in reports.reports {
             if core.is_in_shard(slot) && view.takes(slot) && view.share(slot, from) {
-                self.folding.reports.entry(slot).or_default().insert(from, report);
+                self.reports.entry(slot).or_default().insert(from, report);
                 self.fold_covered_actors(core, &view, slot);
             }
         }
@@ -297,7 +297,7 @@ impl AntiEntropy {
         // A joining replica, or an old one that has not dropped its copy, may have dots that no replica has yet.
         let parties = view.ring.partition(slot).parties();
         let none = BTreeMap::new();
-        let reports = self.folding.reports.get(&slot).unwrap_or(&none);
+        let reports = self.reports.get(&slot).unwrap_or(&none);
         let reports: BTreeMap<MemberNumber, &DotSet> = reports
             .iter()
             .filter(|(party, _)| parties.contains(party))
@@ -354,13 +354,13 @@ impl AntiEntropy {
         for key in core.entry_counts.residues_of(slot) {
             core.strip_residual(slot, &key);
         }
-        self.folding.reports.remove(&slot);
+        self.reports.remove(&slot);
         core.metrics.slots_folded += 1;
     }
 
     /// What other replicas reported of listed actors does not cover those that were listed since.
     pub(in crate::shard) fn forget_reports(&mut self) {
-        self.folding.reports.clear();
-        self.folding.asked.clear();
+        self.reports.clear();
+        self.asked.clear();
     }
 }

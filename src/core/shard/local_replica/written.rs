@@ -2,11 +2,11 @@
 //!
 //! Invariant: a value keeps its dot, its operation and what its writer had seen, so its delta can be repeated exactly.
 
-use super::Core;
 use crate::causality::{Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::{Frame, PeerMessage, Store};
 

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use super::Core;
 use crate::causality::{Entry, Value};
 use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
 use crate::storage::{Body, Disk, ReadResult};
 
 impl<D: Disk> Core<D> {

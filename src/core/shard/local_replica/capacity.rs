@@ -4,10 +4,10 @@
 //! take little and free much (deletes, delivered hints) may also use the store's reserve.
 //! Not here: how much room there is (`storage`), and what a request may hold in memory (`admission`).
 
-use super::Core;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::Token;
+use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::{Decline, FailureReason};
 

@@ -5,12 +5,20 @@
 //! [`Core::put_entry`].
 //! Not here: when and why deltas are sent.
 
-use super::Core;
-use super::continuations::Ready;
+#[cfg(any(test, feature = "canaries"))]
+mod canary_dedup;
+mod capacity;
+mod durability;
+mod recovery;
+mod unreadable;
+pub(super) mod written;
+
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
 
 /// The live values of a key once a delta is joined.

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use rand::RngExt;
 
-use super::Core;
 use crate::causality::{Actor, Delta, Dot, DotSet, Value};
 use crate::key::Key;
 use crate::ring::{Slot, View};
 use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::storage::Disk;
 use crate::wire::StoreReason;

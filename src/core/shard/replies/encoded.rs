@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use super::Core;
-use super::reply::{Head, ReplyTo};
+use super::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Token};
+use crate::shard::core::Core;
 use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};

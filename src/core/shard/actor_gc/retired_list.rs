@@ -1,0 +1,49 @@
+//! Keeps this shard in step with the ring's list of retired actors.
+
+use crate::ring::View;
+use crate::rules::{Rule, holds};
+use crate::shard::Shard;
+use crate::storage::Disk;
+
+impl<D: Disk> Shard<D> {
+    /// A new view: adds the actors that its ring lists and that are not known here yet.
+    pub(in crate::shard) fn update_retired_actors(&mut self, view: &View) {
+        if self.core.view.is_none() {
+            // The record that they were delivered may be in a part of the log that was lost.
+            let known = self.core.store.retired().actors().to_vec();
+            self.hints.drop_retired(&mut self.core, &known);
+        }
+        let (known, listed) = (self.core.store.retired().actors(), view.ring.dead.actors());
+        let Some(more) = listed.strip_prefix(known) else {
+            assert!(
+                known.starts_with(listed),
+                "the data here belong to a ring that was replaced; start this node with an empty directory"
+            );
+            return self.core.retire_if_needed(view);
+        };
+        if !more.is_empty() {
+            let more = more.to_vec();
+            let again = self.reset_stale_slots(&more);
+            self.core.store.stage_retired(&more);
+            self.core.staged();
+            self.replay(again);
+            // Data that a peer read before it refused these actors may still be on its way.
+            self.anti_entropy.end_exchanges(&mut self.core, |_| true);
+            self.hints.drop_retired(&mut self.core, &more);
+            // Earlier reports do not cover these actors.
+            self.anti_entropy.folding.forget_reports();
+        }
+        if self.core.view.is_none() && self.core.store.recovering() && holds(Rule::StartOver) {
+            self.rebuild_inherited_slots(view);
+        }
+        self.core.retire_if_needed(view);
+    }
+
+    /// Looks for actor IDs that the ring has not retired yet. After each scan, slots that no other
+    /// member holds fold their retired actor IDs, because no replica will report on them.
+    pub(in crate::shard) fn look_for_retired_actors(&mut self) {
+        if self.listing.look_for_retired_actors(&mut self.core) {
+            self.anti_entropy.folding.fold_unshared_slots(&mut self.core);
+        }
+    }
+}

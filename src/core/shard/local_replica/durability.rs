@@ -1,0 +1,106 @@
+//! Steps that wait for a batch to be durable: acknowledgements to peers, own copies that may count, reports to the
+//! ring.
+//!
+//! A node may be set to acknowledge data that are written but not synced. Then acknowledgements go by
+//! [`Event::Appended`](crate::shard::Event::Appended); messages that let others forget or drop something still wait for the
+//! sync.
+//!
+//! Invariant: nothing is acknowledged before everything staged up to that moment is synced (or written). A delta that
+//! changed nothing waits too: the data that made it redundant may be in a batch that is not synced.
+//! A step that can never be durable does not wait.
+
+use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::shard::core::unsynced::DeferredAnswer;
+use crate::shard::in_flight::continuations::{AfterFsync, Ready};
+use crate::storage::{Batch, Disk};
+use crate::wire::{Decline, FailureReason, PeerMessage};
+
+impl<D: Disk> Core<D> {
+    /// Must be called whenever something is staged.
+    pub(in crate::shard) fn staged(&mut self) {
+        self.unsynced.last_staged = self.store.open_batch();
+    }
+
+    /// Does `due` once everything staged so far is durable. If it never will be, reports that.
+    pub(in crate::shard) fn when_synced(&mut self, due: AfterFsync) {
+        let batch = self.unsynced.last_staged;
+        let acknowledged = due.is_acknowledgement() && batch <= self.unsynced.appended;
+        if batch <= self.store.synced() || acknowledged || !holds(Rule::AckAfterSync) {
+            return self.ready.push_back(Ready::Durable(due, true));
+        }
+        if self.store.poisoned().is_some() {
+            return self.ready.push_back(Ready::Durable(due, false));
+        }
+        let waiting = &mut self.unsynced.waiting;
+        match waiting.back_mut() {
+            Some((last, dues)) if *last == batch => dues.push(due),
+            _ => {
+                let mut dues = Vec::with_capacity(self.unsynced.capacity_hint);
+                dues.push(due);
+                waiting.push_back((batch, dues));
+            }
+        }
+        self.unsynced.count += 1;
+    }
+
+    /// Sends an answer once everything that it may depend on is durable.
+    pub(in crate::shard) fn answer_when_synced(&mut self, answer: DeferredAnswer) {
+        self.unsynced.next += 1;
+        let id = self.unsynced.next;
+        self.unsynced.answers.insert(id, answer);
+        self.when_synced(AfterFsync::Answer(id));
+    }
+
+    /// The contents of an answer are durable now, or never will be.
+    pub(in crate::shard) fn on_answer_durable(&mut self, id: u64, durable: bool) {
+        let Some(answer) = self.unsynced.answers.remove(&id) else { return };
+        match answer {
+            DeferredAnswer::Response(reply_to, token, response) if durable => {
+                self.reply(reply_to, token, response);
+            }
+            DeferredAnswer::Response(reply_to, token, _) => {
+                self.refuse(reply_to, token, FailureReason::NotDurable);
+            }
+            DeferredAnswer::Copy(member, head, _) | DeferredAnswer::Vote(member, head, _)
+                if !durable =>
+            {
+                self.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
+            }
+            // This node has the write, but may lack others that the old replicas acknowledged.
+            DeferredAnswer::Vote(member, head, _) if self.has_no_vote(head.slot) => {
+                self.send(member, head, PeerMessage::Declined(Decline::Unsettled));
+            }
+            DeferredAnswer::Copy(member, head, message)
+            | DeferredAnswer::Vote(member, head, message) => self.send(member, head, message),
+        }
+    }
+
+    /// Whether anything waits for the disk.
+    pub fn waits_for_disk(&self) -> bool {
+        self.unsynced.count > 0 || self.store.waits_for_sync()
+    }
+
+    pub(in crate::shard) fn on_appended(&mut self, upto: Batch) {
+        self.unsynced.appended = upto;
+        let ripe = self.unsynced.take(upto, AfterFsync::is_acknowledgement);
+        self.ready.push_back(Ready::AllDurable(ripe, true));
+    }
+
+    pub(in crate::shard) fn on_synced(&mut self, upto: Batch) {
+        self.store.on_synced(upto);
+        let ripe = self.unsynced.take(self.store.synced(), |_| true);
+        self.ready.push_back(Ready::AllDurable(ripe, true));
+    }
+
+    /// No waiting data will ever be durable in this process: every waiting step is told.
+    pub(in crate::shard) fn on_sync_failed(&mut self, why: String) {
+        log::error!(
+            "shard {}: read-only until a restart: {why}; synced data is safe",
+            self.config.shard
+        );
+        self.store.poison(why);
+        let all = self.unsynced.take(Batch(u64::MAX), |_| true);
+        self.ready.push_back(Ready::AllDurable(all, false));
+    }
+}

@@ -1,0 +1,85 @@
+//! Which replicas count for a request while a replica set changes, and the epoch fence.
+//!
+//! Not here: how a new replica comes to count (`transitions`).
+
+use crate::ring::{Epoch, MemberNumber, Partition, Slot};
+use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::storage::Disk;
+use crate::wire::{EpochRule, Frame, Level, Payload};
+
+impl<D: Disk> Core<D> {
+    /// Whether this node is a replica that does not count yet.
+    pub(in crate::shard) fn is_unsettled(&self, slot: Slot) -> bool {
+        let done = || self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
+        self.view.as_ref().is_some_and(|view| {
+            let settling = view.ring.partition(slot).settling();
+            settling.is_some_and(|(member, _)| member == view.me)
+        }) && !done()
+            && holds(Rule::SettledCounts)
+    }
+
+    /// Whether this node still copies a slot and does not count. Quick where no replica changes.
+    pub(in crate::shard) fn is_still_copying(&self, slot: Slot) -> bool {
+        self.is_incoming(slot) && self.has_no_vote(slot)
+    }
+
+    /// Whether a write that is stored here does not count.
+    pub(in crate::shard) fn has_no_vote(&self, slot: Slot) -> bool {
+        if self.replicas.others(slot).is_some() {
+            return false;
+        }
+        let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
+        (!is_replica && holds(Rule::SeatFirst)) || self.is_unsettled(slot)
+    }
+
+    /// Whether a request was sent under another replica set than the one known here.
+    pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame<Payload>) -> bool {
+        let is_fenced = frame.message.spec().epoch == EpochRule::Fenced;
+        let since = self.replica_set_epoch(frame.slot);
+        is_fenced && (frame.epoch > since || frame.epoch < since && holds(Rule::Fence))
+    }
+
+    /// The epoch when the replica set of a slot last changed, or took a step.
+    pub(in crate::shard) fn replica_set_epoch(&self, slot: Slot) -> Epoch {
+        self.view.as_ref().map_or(Epoch(0), |view| view.ring.partition(slot).since)
+    }
+
+    /// Whether a replica's answer counts for a request that needs this many. A new replica counts for quorums and lower
+    /// levels: for a higher one more of the old replicas may have been asked than it has to copy from.
+    pub(in crate::shard) fn counts_for_level(
+        &self,
+        slot: Slot,
+        replica: MemberNumber,
+        level: Level,
+        needed: usize,
+    ) -> bool {
+        let Some(view) = &self.view else { return false };
+        match view.ring.partition(slot).settling() {
+            Some((settling, before)) if settling == replica && level != Level::Quorum => {
+                before.iter().all(|set| needed <= view.ring.needed(set).max(1))
+            }
+            Some(_) | None => true,
+        }
+    }
+}
+
+/// The members whose answers to a read count: the replicas. One that settles comes last, because it may not count yet.
+pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
+    let mut readers =
+        Vec::from_iter(partition.row.iter().copied().chain(counted_too_early(partition)));
+    if let Some((settling, _)) = partition.settling() {
+        readers.sort_by_key(|member| *member == settling);
+    }
+    readers
+}
+
+/// Whether a member answers reads.
+pub(in crate::shard) fn is_reader(partition: &Partition, member: MemberNumber) -> bool {
+    partition.row.contains(&member) || counted_too_early(partition) == Some(member)
+}
+
+/// A member that would count too soon: none, unless a test breaks the rule.
+fn counted_too_early(partition: &Partition) -> Option<MemberNumber> {
+    partition.incoming().filter(|_| !holds(Rule::SeatFirst))
+}
