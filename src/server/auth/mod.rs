@@ -9,7 +9,6 @@
 //!
 //! Not here: the cryptography (`security`).
 
-#[path = "../shared/access.rs"]
 pub(super) mod access;
 pub(super) mod auth_failures;
 pub(super) mod credential_files;
