@@ -1,25 +1,28 @@
-//! Where the paths part: usual requests are handled where their frames lie, all others as messages.
+//! The fast path. Common requests are served straight from the receive buffer. All others are
+//! decoded and routed.
 //!
 //! ```text
-//! frame ─▶ usual? ── yes ─▶ its key, its partition, this node: is anything unusual? ── no ─▶ done: posts
-//!            │ no                                        │ yes
-//!            └──────────────▶ message ─▶ routing ◀───────┘        every rule is written there, and only there
+//! frame ─▶ a common kind? ── yes ─▶ a simple case? ── yes ─▶ encoded into the send buffer
+//!               │ no                     │ no
+//!               └────────────────────────┴─▶ decoded ─▶ routing (the slow path)
 //! ```
 //!
-//! A usual request that waits for answers becomes a general one as soon as anything unusual happens to it
-//! ([`Shard::make_general`]). So the parts below need not know of these requests.
+//! The fast path applies if all of the following hold:
 //!
-//! | usual | otherwise |
-//! |---|---|
-//! | this node is a replica that counts, and enough others are up | this node is new to the partition, or a write leaves a hint |
-//! | no replica settles, or the level is quorum | the general path decides whether that replica counts |
-//! | a write of up to 16 KiB that replaces what is there, not a retry | any other write |
-//! | a read at level one or quorum of three, without a floor | any other read |
-//! | the key has one value or none, and no clock involved has a gap | siblings; a read of an expired value; a write was missed, or overtook another |
-//! | there is room on the disk and in memory | the general path says why not |
+//! - This node is a replica that counts, enough other replicas are up, and no hint is needed.
+//! - No replica is settling, or the level is quorum.
+//! - A write has at most 16 KiB, replaces the existing value, and is not a retry.
+//! - A read needs one or two replicas, has no floor, and meets no expired value.
+//! - The key has one value or none, and no clock involved has a gap.
+//! - There is room on the disk and in memory.
 //!
-//! Invariant: a usual request has exactly the effects that it would have as a message, in the same order. A test runs the
-//! same histories both ways. Not here: the work itself (`put::usual`, `get::usual`, `store`, `get::fetch`).
+//! A request that waits for answers moves to the slow path as soon as anything else happens to it
+//! ([`Shard::move_to_slow_path`]). So every rule is written only once, on the slow path, and the
+//! other parts need not know about the fast path.
+//!
+//! Invariant: a request has exactly the same effects on both paths, in the same order. A test runs
+//! the same histories on both. Not here: the work itself (`put::fast_path`, `get::fast_path`,
+//! `replica_write`, `get::fetch`).
 
 use std::time::Duration;
 
@@ -44,13 +47,14 @@ pub enum Sender {
     Member(MemberNumber),
 }
 
-/// Frames that are prepared for at a time: with more, the first would be forgotten again.
+/// How many frames are prefetched at a time. With more, the first would leave the CPU cache before
+/// it is used.
 const PREFETCH_FRAMES: usize = 32;
-/// Most frames fit into so many bytes.
+/// The initial capacity of a buffer for one frame. Most frames fit.
 const FRAME_BYTES: usize = 512;
 
-/// Whether usual requests are handled here at all. Always, but for tests: they break rules of the general path, or compare
-/// the two.
+/// Whether the fast path is used. It always is, except in tests that break a rule of the slow path
+/// or compare the two paths.
 #[inline]
 fn is_enabled() -> bool {
     #[cfg(test)]
@@ -62,13 +66,16 @@ fn is_enabled() -> bool {
 
 #[cfg(test)]
 thread_local! {
-    /// Whether this thread handles all requests as messages.
+    /// Whether this thread sends all requests down the slow path.
     pub(super) static SLOW_PATH_ONLY: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
 impl<D: Disk> Shard<D> {
-    /// Handles a frame whose checksum was right, if nothing about it is unusual. Its answers are among the
-    /// [`Shard::posts`]. Otherwise returns `false`: nothing has changed, and [`Shard::handle`] must get the message.
+    /// Handles a frame on the fast path if it qualifies. The caller must have verified its
+    /// checksum. The resulting frames are in [`Shard::posts`].
+    ///
+    /// Returns `false` if the frame needs the slow path. It has had no effect then, and the caller
+    /// must decode it and pass it to [`Shard::handle`].
     pub fn try_fast_path(&mut self, now: Now, from: Sender, header: &Header, body: &[u8]) -> bool {
         if !header.kind.may_take_fast_path() {
             return false;
@@ -89,7 +96,8 @@ impl<D: Disk> Shard<D> {
         taken
     }
 
-    /// Prepares for the frames at the front of `bytes`, which will be handled next. Returns how many bytes they have.
+    /// Prefetches the index entries and values for the frames at the front of `bytes`, so that the
+    /// cache misses overlap. Returns how many bytes those frames have.
     pub fn prefetch(&self, bytes: &[u8]) -> usize {
         let (mut end, mut keys) = (0, 0);
         let (mut tokens, mut places) = ([Token(0); PREFETCH_FRAMES], [None; PREFETCH_FRAMES]);
@@ -100,11 +108,13 @@ impl<D: Disk> Shard<D> {
             };
             end += header.frame_bytes();
             match header.kind {
+                // An acknowledgement touches no key.
                 Kind::Stored => {}
                 Kind::Fetched => {
                     *place = self.gets.fast.get(header.request).and_then(|get| get.value_pointer())
                 }
-                // The token of a client's frame may be wrong, and then this was of no use.
+                // The token in a client's frame is not verified. A wrong one only wastes a
+                // prefetch.
                 _ => (tokens[keys], keys) = (header.token, keys + 1),
             }
         }
@@ -113,6 +123,7 @@ impl<D: Disk> Shard<D> {
         end
     }
 
+    /// Tries the fast path for a read or a write that this node coordinates.
     fn try_request(&mut self, reply_to: ReplyTo, token: Token, message: MessageRef<'_>) -> bool {
         let (key, value) = match &message {
             MessageRef::Put(put) => (put.key, put.value),
@@ -121,6 +132,7 @@ impl<D: Disk> Shard<D> {
         };
         match self.admit(token, key.len() + value.len()) {
             Ok(()) => {}
+            // An overloaded node must not spend the slow path's time on a rejection.
             Err(reason) if reason.code() == FailureCode::Overloaded => {
                 self.core.send_refusal(reply_to, token, &reason);
                 return true;
@@ -135,6 +147,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
+    /// Tries the fast path for a member's frame.
     fn try_peer_frame(
         &mut self,
         from: MemberNumber,
@@ -142,6 +155,7 @@ impl<D: Disk> Shard<D> {
         message: MessageRef<'_>,
     ) -> bool {
         let Header { slot, token, request, epoch, .. } = *header;
+        // The slow path logs and drops a frame that is misaddressed.
         let fits = message.token().is_none_or(|found| found == token && token.slot() == slot);
         if !self.core.is_peer(from) || !self.core.is_in_shard(slot) || !fits {
             return false;
@@ -156,11 +170,14 @@ impl<D: Disk> Shard<D> {
             MessageRef::Store(store) => store_fast(core, from, head, &store),
             MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),
             MessageRef::Stored => {
-                // Most writes have been answered when the last replica has them.
+                // A write is usually answered before its last acknowledgement arrives. If nothing
+                // waits under this ID on the slow path either, the frame is dropped here.
                 self.puts.on_stored_fast(core, request, from)
                     || !self.puts.waiting.has(request) && !self.hints.deliveries.has(request)
             }
             MessageRef::Fetched(fetched) => {
+                // The answer of a replica whose ring went back in time must not be used. The slow
+                // path deals with it (see `actor_gc`).
                 let folded = |(actor, _)| core.store.clock(slot).covers_all_of(actor);
                 let is_behind =
                     epoch < newest || epoch < core.epoch() && fetched.clock.by_actor().any(folded);
@@ -169,19 +186,19 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Goes on with a usual request as with any other, if this is the ID of one.
+    /// Moves the request with this ID to the slow path, if it is on the fast path.
     pub(super) fn move_to_slow_path(&mut self, id: u64) {
         self.puts.move_to_slow_path(&self.core, id);
         self.gets.move_to_slow_path(&self.core, id);
     }
 
-    /// The same for all usual requests.
+    /// Moves all requests on the fast path to the slow path.
     pub(super) fn move_all_to_slow_path(&mut self) {
         let ids = [self.puts.fast.all(), self.gets.fast.all()].concat();
         ids.into_iter().for_each(|id| self.move_to_slow_path(id));
     }
 
-    /// The same for those that have waited too long. Returns whether there are any.
+    /// Moves the requests whose replicas are late to the slow path. Returns whether there were any.
     pub(super) fn move_late_to_slow_path(&mut self) -> bool {
         let now = self.core.now.elapsed;
         let late = [self.puts.fast.take_due(now), self.gets.fast.take_due(now)].concat();
@@ -189,18 +206,21 @@ impl<D: Disk> Shard<D> {
         !late.is_empty()
     }
 
-    /// When a usual request may have waited too long.
+    /// The earliest time at which a request on the fast path may become late.
     pub(super) fn next_fast_path_timer(&self) -> Option<Duration> {
         [self.puts.fast.next(), self.gets.fast.next()].into_iter().flatten().min()
     }
 
-    /// Handles one event, and adds the resulting effects. For drivers that have messages and not bytes; it costs more than
-    /// [`Shard::take`] and [`Shard::handle`].
+    /// Handles one event on either path, and appends all resulting effects.
+    ///
+    /// This is for drivers that have messages instead of bytes, such as the simulator. It costs
+    /// more than [`Shard::try_fast_path`] and [`Shard::handle`].
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         let mut general = Vec::new();
         if !self.take_event(now, &event) {
             self.handle(now, event, &mut general);
         }
+        // Encoded frames and effects are merged in the order in which they were made.
         let posts = std::mem::take(&mut self.core.posts);
         let mut posted = posts.iter().peekable();
         for (index, effect) in general.into_iter().enumerate() {
@@ -212,7 +232,7 @@ impl<D: Disk> Shard<D> {
         effects.extend(posted.map(|(to, frame, _)| self.as_effect(to, frame)));
     }
 
-    /// The same as [`Shard::take`] for an event with a message.
+    /// Like [`Shard::try_fast_path`], but for an event with a decoded message.
     pub fn take_event(&mut self, now: Now, event: &Event) -> bool {
         match event {
             Event::Client(origin, frame) if frame.message.kind().may_take_fast_path() => {
@@ -225,6 +245,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
+    /// Encodes a message, and tries the fast path on its bytes.
     fn take_frame<M: Content>(&mut self, now: Now, from: Sender, frame: &Frame<M>) -> bool {
         let mut bytes = Vec::with_capacity(FRAME_BYTES);
         let header = wire::encode(frame, &mut bytes).and_then(|()| wire::peek(&bytes));
@@ -232,10 +253,12 @@ impl<D: Disk> Shard<D> {
         self.try_fast_path(now, from, &header, &bytes[wire::HEADER_BYTES..])
     }
 
+    /// Decodes a frame from the send buffer into the effect that the slow path would have returned.
     fn as_effect(&self, to: To, frame: &[u8]) -> Effect {
         let frame = Frame::<Payload>::split(&mut frame.into()).expect("a frame of this shard");
         let mut frame = frame.expect("all of it");
         let retired = self.core.store.retired();
+        // An encoded context only counts the retired actors that it covers. The list names them.
         let resolved = match &mut frame.message {
             Payload::Response(Response::GetReply(reply)) => {
                 reply.values.iter_mut().try_for_each(|(_, value)| value.resolve(retired))

@@ -1,41 +1,47 @@
-//! The data plane of one shard, as a state machine: requests in, replies and messages out.
+//! The data plane of one shard, as a state machine: requests go in, and replies and messages come
+//! out.
 //!
-//! Invariant: [`Shard::step`] is deterministic: same state, same event, same `now`, same effects. It waits for nothing,
-//! reads no clock, and draws randomness only from its own generator.
-//! Not here: sockets, threads, syncing (`server`), which members are up and which of them hold a slot (`control`; a
-//! shard learns both through a [`View`](crate::ring::View)).
+//! Invariant: [`Shard::step`] is deterministic. The same state, event and `now` give the same
+//! effects. It never waits, reads no clock, and draws random numbers only from its own generator.
 //!
-//! The `core` holds the copy, the ring, the time and what is sent. Each part owns its state, and is handed the core.
-//! The shard gives events to the parts; a part that must wait leaves a step with the core, which comes back to it later.
+//! Not here: sockets, threads and fsync (`server`), and which members are up and hold which slots
+//! (`control`). A shard learns the latter from a [`View`](crate::ring::View).
 //!
-//! ```text
-//! frames ─▶ usual ─▶ put, get, store             all that is unusual ─▶ routing
+//! # Layers
 //!
-//! events ─▶ routing ─▶ admission                 steps that go on ─▶ ready
-//!              │  a new ring ─▶ changes, start_over     │  from time to time ─▶ rounds
-//!              ▼                                        ▼
-//!   get ─▶ repair   store ─▶ put ─▶ hints   sync ─▶ old, get   forward   keys ─▶ gather   scrub   listing
-//!    └◀──── expiry, renew ──▶ ┘
-//!              └──────────┴───────────┴───▶ core ◀──────────┴──────────────┴──────────┴───────┴─ compactor
-//! ```
+//! The modules form four layers. None uses a module of a layer above it, apart from the [`Shard`]
+//! type itself, and `tests/source/layers.rs` checks that there are no cycles.
 //!
-//! Nothing uses a part above it in this picture (`tests/source/layers.rs` checks that there are no circles).
+//! **Dispatch** passes each event to the part that handles it.
 //!
-//! | part | what |
-//! |---|---|
-//! | `usual` | where the paths part: requests about which nothing is unusual, handled where their frames lie |
-//! | `put`, `get` | coordinating writes and reads |
-//! | `renew` | coordinating a change of a TTL: a read, then a write |
-//! | `store` | deltas that other members send |
-//! | `forward` | requests that a replica must coordinate |
-//! | `repair`, `hints`, `sync` | the three ways in which copies become equal |
-//! | `expiry` | values that have expired, which are deleted |
-//! | `old` | copies that will be dropped |
-//! | `scrub` | values that have rotted on the disk, found and copied back |
-//! | `compactor` | old segments of the log, which are emptied and removed |
-//! | `listing` | which actor IDs are out of use, and whether the ring may list one as retired |
-//! | `gather` | questions to all members |
-//! | `keys` | lists of keys |
+//! - `fast_path` serves common requests straight from the receive buffer.
+//! - `routing` dispatches all other events, and `admission` accepts or refuses requests.
+//! - `ready` runs the continuations of disk reads and fsyncs.
+//! - `ring_changes` and `slot_reset` apply a new ring to several parts at once.
+//! - `anti_entropy_rounds` schedules the background work.
+//!
+//! **The parts** are the protocols. Each owns its state, and is handed the shared `Core`. A part
+//! that must wait leaves a continuation with the core.
+//!
+//! - `put` and `get` coordinate writes and reads, and `quorum` counts acknowledgements.
+//! - `replica_write` applies the writes that other members send.
+//! - `forward` passes a request on to a replica of its key.
+//! - `renew` changes a TTL, and `expiry` deletes expired values.
+//! - `read_repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
+//! - `handoff` keeps outgoing slots until their new replicas have the data.
+//! - `actor_gc` retires actor IDs that are out of use.
+//! - `scrub` finds and repairs corrupt values, and `compactor` drives log compaction.
+//! - `gather` asks all members a question, and `keys` lists keys.
+//!
+//! **The shared state** is `core`. Its methods are grouped by subject.
+//!
+//! - `local_replica` applies deltas to the store, and tracks durability and recovery.
+//! - `replica_sets` tracks replica set changes, and decides which replicas count.
+//! - `replies` sends messages, and seals causal contexts.
+//!
+//! **The building blocks** know nothing of the core: `flow_control` (load shedding, pacing and
+//! hedging), `in_flight` (waiting lists and continuations), `send_buffer`, `config`, `event` and
+//! `metrics`.
 
 mod actor_gc;
 mod admission;
@@ -104,41 +110,42 @@ crate::released_names!(shard);
 
 /// One shard of one node.
 ///
-/// Its driver steps it with every event, calls [`Shard::flush`] once per round after that, hands the job to the syncer,
-/// and sends [`Event::Synced`] when that is done. It sends [`Event::Tick`] when [`Shard::next_deadline`] has come.
+/// Its driver passes it every event. After each round of events the driver calls [`Shard::flush`],
+/// has the resulting job fsynced, and then sends [`Event::Synced`]. It sends [`Event::Tick`] when
+/// [`Shard::next_deadline`] has come.
 pub struct Shard<D: Disk> {
     core: Core<D>,
     /// Writes that this shard coordinates.
     puts: Puts,
     /// Reads that this shard coordinates.
     gets: Gets,
-    /// Clients' requests that were forwarded to a replica.
+    /// Requests of clients that were forwarded to a replica.
     forwards: Forwards,
-    /// Questions to all members.
+    /// Questions that were put to all members.
     gathers: Gathers,
-    /// Pages of lists of keys.
+    /// Pages of key lists that are being collected.
     lists: Lists,
-    /// Writes that are kept for other members.
+    /// Hinted handoff: writes that are kept for other members.
     hints: Hints,
-    /// Copies that will be dropped.
+    /// Slots that will be dropped once their replicas have the data.
     outgoing: OutgoingSlots,
-    /// Slots that are made equal to their copies elsewhere.
+    /// The background comparison of slots with other replicas.
     anti_entropy: AntiEntropy,
-    /// Values that are read to see whether they have rotted.
+    /// The background search for corrupt values.
     scrub: Scrub,
-    /// Actor IDs that may be listed as retired.
+    /// The search for actor IDs to retire, and this shard's votes on them.
     listing: ActorVotes,
-    /// The removal of old segments from the log.
+    /// The compaction of the log.
     compactor: Compactor,
     /// The removal of expired values.
     removals: Removals,
 }
 
 impl<D: Disk> Shard<D> {
-    /// The shard that keeps its data in `store`. It does nothing before its first view.
+    /// Creates a shard that keeps its data in `store`. It serves nothing before its first view.
     ///
     /// # Panics
-    /// When the configuration makes no sense.
+    /// If the configuration is invalid.
     pub fn new(store: Store<D>, config: ShardConfig) -> Self {
         Shard {
             puts: Puts::default(),
@@ -157,16 +164,19 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The frames that the last [`Shard::take`] or [`Shard::handle`] wrote. Clear them when they are sent.
+    /// The frames that [`Shard::try_fast_path`] and [`Shard::handle`] have encoded. The caller
+    /// clears the buffer after sending them.
     pub fn posts(&mut self) -> &mut SendBuffer {
         &mut self.core.posts
     }
 
-    /// Appends everything staged since the last flush, as one batch. The driver makes it durable, and reports that with
-    /// [`Event::Synced`]. On an error it reports [`Event::SyncFailed`] instead, once.
+    /// Appends everything staged since the last flush to the log, as one batch (group commit). The
+    /// driver makes the batch durable, and reports that with [`Event::Synced`]. On an error it
+    /// sends [`Event::SyncFailed`] instead, once.
     pub fn flush(&mut self) -> Result<Option<SyncJob<D::Sync>>, StoreError> {
         if self.core.store.poisoned().is_some() {
-            // Data staged before the failure will never be written, and nothing new is written.
+            // A failed fsync is never retried: a second one could succeed without having written
+            // the data. So nothing more is appended.
             return Ok(None);
         }
         self.core.store.flush()
@@ -189,7 +199,7 @@ impl<D: Disk> Shard<D> {
         next.into_iter().flatten().min()
     }
 
-    /// The counters so far.
+    /// The shard's current counters and gauges.
     pub fn metrics(&self) -> Metrics {
         let (requests, request_bytes) = self.in_flight();
         Metrics {
@@ -208,25 +218,25 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The counts of hints that were kept here.
+    /// The counters of this shard's hints.
     pub fn hints(&self) -> HintStats {
         let Hints { created, delivered, superseded, .. } = self.hints;
         HintStats { created, delivered, superseded, pending: self.hints.pending() }
     }
 
-    /// The log on the disk. The free space of the disk is left open.
+    /// The size of the log, and how much was written to it. `free` is 0, for the caller to fill in.
     pub fn log(&self) -> LogStats {
         let ((bytes, live), (added, moved)) =
             (self.core.store.log_bytes(), self.core.store.written_bytes());
         LogStats { bytes, live, written: added - moved, moved, free: 0 }
     }
 
-    /// How many bytes were copied from others: see [`Metrics::bytes_copied`].
+    /// How many bytes were copied from peers: see [`Metrics::bytes_copied`].
     pub fn copied(&self) -> u64 {
         self.core.metrics.bytes_copied
     }
 
-    /// How many frames of reads and writes it has handled, from clients and from members.
+    /// How many frames of reads and writes the shard has handled, from clients and from members.
     pub fn request_frames(&self) -> u64 {
         self.core.request_frames()
     }
@@ -241,22 +251,23 @@ impl<D: Disk> Shard<D> {
         self.core.actor()
     }
 
-    /// How many dots this shard's actor has minted in a slot, whether or not its copy has them.
+    /// How many dots this shard's actor has minted in a slot, whether or not the local replica
+    /// still has them.
     pub fn minted(&self, slot: Slot) -> u64 {
         self.core.minted(slot)
     }
 
-    /// Members that do not answer, and without which this shard cannot catch up.
+    /// The unreachable members without which this shard cannot catch up after losing data.
     pub fn recovery_waits_for(&self) -> BTreeSet<MemberNumber> {
         self.core.recovery_waits_for()
     }
 
-    /// Whether anything waits for the disk.
+    /// Whether anything waits for an fsync.
     pub fn waits_for_disk(&self) -> bool {
         self.core.waits_for_disk()
     }
 
-    /// The store, for checks from outside.
+    /// The store, for tests and checkers.
     pub fn store(&self) -> &Store<D> {
         &self.core.store
     }

@@ -1,6 +1,7 @@
-//! Steps that go on: each goes to its part once its values are loaded, or its data are durable.
+//! Runs continuations: the work that waited for a disk read, an fsync, or the end of another step.
 //!
-//! Invariant: a step goes on after the one that began it has ended, so no part is called while it works.
+//! Invariant: a continuation runs only after the step that queued it has ended, so no part of the
+//! shard is re-entered.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ use crate::storage::ValuePointer;
 use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request};
 
 impl<D: Disk> Shard<D> {
-    /// Goes on with every step that can, until none is left.
+    /// Runs the queued continuations, and those that they queue, until none is left.
     pub(super) fn run_ready(&mut self) {
         while let Some(ready) = self.core.ready.pop_front() {
             match ready {
@@ -49,7 +50,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// One line per step that waits for values. Values that could not be read are missing in `values`.
+    /// Runs the continuation of a disk read. Values that could not be read are missing from the
+    /// load.
     pub(super) fn after_read(&mut self, load: Load<AfterRead>) {
         let Load { values, failed, then, .. } = load;
         if let Some(why) = &failed {
@@ -75,7 +77,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The data that a step waited for are durable, or never will be.
+    /// Runs the continuation of an fsync. If the data is not durable, it never will be.
     pub(super) fn after_fsync(&mut self, due: AfterFsync, after_fsync: bool) {
         let durable = after_fsync || !holds(Rule::FailureIsSaid);
         let core = &mut self.core;
@@ -85,12 +87,14 @@ impl<D: Disk> Shard<D> {
             | AfterFsync::Voted(member, head)
                 if !durable =>
             {
+                // The sender is told at once, so that it can turn to another node.
                 core.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
             }
             AfterFsync::Stored(member, head) => core.send_stored(member, head),
             AfterFsync::HintKept(member, head) => core.send(member, head, PeerMessage::Kept),
-            // This node has the delta, but may lack writes that the old replicas acknowledged. Or it does not count at
-            // all, but may do so in the coordinator's ring by the time the answer arrives.
+            // Whether this replica counts is decided now, not when the write arrived. It has the
+            // delta, but may lack writes that the old replicas acknowledged. Or it has no vote at
+            // all here, but may have one in the coordinator's ring by the time the answer arrives.
             AfterFsync::Voted(member, head) if core.has_no_vote(head.slot) => {
                 core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
@@ -101,6 +105,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
             AfterFsync::LocalAck(id) => {
+                // Only the slow path can go on without the local replica.
                 self.puts.move_to_slow_path(core, id);
                 self.puts.on_local_failed(core, id);
             }
@@ -111,11 +116,13 @@ impl<D: Disk> Shard<D> {
             AfterFsync::FenceVerdict(id) => self.listing.send_verdicts(core, id, durable),
             AfterFsync::Clocks(id) => self.outgoing.on_clocks_durable(core, id, durable),
             AfterFsync::Report(report) if durable => core.on_report_durable(report),
+            // A step that is not durable must not be reported, because the ring would rely on it.
             AfterFsync::Report(_) => {}
         }
     }
 
-    /// No replica can be reached, or all that can did nothing.
+    /// Handles a forwarded request that no replica took, because none is reachable or all refused
+    /// it.
     pub(super) fn on_no_replica(
         &mut self,
         reply_to: ReplyTo,
@@ -124,10 +131,12 @@ impl<D: Disk> Shard<D> {
     ) {
         let keyed = request.spec().keyed().expect("only requests about a key are forwarded");
         let (token, level) = (Token::of(keyed.key), keyed.level);
-        // Replicas count fallbacks themselves: this node would find no more.
+        // A replica that could not meet the level has counted the fallbacks too. This node would
+        // find no more of them.
         let counted =
             failure.as_ref().is_some_and(|failure| failure.code() == FailureCode::LevelNotMet);
         match request {
+            // A sloppy write needs no replica: this node keeps it as hints.
             Request::Put(put) if !put.strict && !counted => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put)
             }
@@ -142,7 +151,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// The values of a key were read, as far as they are readable.
+    /// Handles the values of a key that the scrubber has read. Those missing from `values` are
+    /// corrupt.
     fn on_scrubbed(
         &mut self,
         slot: Slot,
@@ -156,11 +166,13 @@ impl<D: Disk> Shard<D> {
         let corrupt: BTreeMap<Dot, ValuePointer> = corrupt.collect();
         let view = self.core.view.clone().filter(|_| !corrupt.is_empty());
         if let Some(view) = view.filter(|_| self.outgoing.is_stray(&self.core, slot)) {
-            // The replicas copy nothing of it as long as a value is missing, and it could never be dropped.
+            // The replicas cannot finish copying this slot while a value is unreadable, so it could
+            // never be dropped. It is rebuilt without the corrupt values.
             log::error!(
                 "slot {slot}: some values of an old copy cannot be read; it will be deleted without them"
             );
             self.rebuild(slot, &view);
+            // The discarded values may have been the only copies of this node's own dots.
             self.core.retire_if_dots_are_lost();
         }
         self.scrub.begin_repair(&mut self.core, slot, key, corrupt);

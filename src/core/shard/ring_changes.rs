@@ -1,14 +1,15 @@
-//! A new ring, and what it changes in several parts: copies that come and go, retired actors, slots that start over.
+//! The effects of a new ring that span several parts: slots that this node gains, and slots that it
+//! drops.
 //!
-//! Invariant: a copy is dropped only when all its replicas have its data, and no request here uses it. Not here: what
-//! each part does with a new ring.
+//! Invariant: a slot is dropped only when all its replicas have its data, and no request here uses
+//! it. Not here: what each part does with a new ring, and retired actors (`actor_gc`).
 
 use super::Shard;
 use crate::ring::{Slot, View};
 use crate::storage::Disk;
 
 impl<D: Disk> Shard<D> {
-    /// A new ring: which slots this node copies for a step, and which copies will be dropped.
+    /// Works out from a new ring which slots this node must copy, and which it will drop.
     pub(super) fn update_transitions(&mut self, view: &View) {
         if !self.core.update_transitions(view) {
             return;
@@ -16,13 +17,15 @@ impl<D: Disk> Shard<D> {
         for slot in self.outgoing.on_view(&self.core, view) {
             self.drop_if_without_clock(slot);
         }
+        // A step may be complete at once, for example if this shard has nothing to copy or drop.
         for index in 0..view.ring.partitions.len() {
             self.core.report_transition(view, index);
         }
         self.outgoing.report_delivered(&mut self.core, &self.hints);
     }
 
-    /// Values were applied again in a slot that this node does not hold: that copy will be dropped.
+    /// Marks a slot as outgoing again if values were replayed into it and this node is not its
+    /// replica.
     pub(super) fn mark_outgoing_again(&mut self, slot: Slot) {
         if let Some(view) = self.core.view.as_ref().filter(|view| !view.takes(slot)) {
             self.outgoing.add(view, slot);
@@ -30,7 +33,8 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A salvaged log may have left contexts without a clock. No member copies those, so none waits for them either.
+    /// Drops an outgoing slot that has entries but an empty clock, as a salvaged log can leave it.
+    /// No replica would copy from such a slot, so nothing needs to wait for it.
     fn drop_if_without_clock(&mut self, slot: Slot) {
         let store = &self.core.store;
         if store.clock(slot).is_empty() && store.walk(slot, None).next().is_some() {
@@ -38,21 +42,25 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Drops copies when all their replicas have their data, and no request here uses them.
+    /// Drops the slots in `covered`, whose replicas all have their data, unless they are still
+    /// needed.
     pub(super) fn drop_old_copies(&mut self, view: &View, covered: Vec<Slot>) {
         for slot in covered {
+            // A settling replica still copies from the old set, of which this node is a part.
+            // Skipped slots are considered again in a later round.
             if view.ring.partition(slot).settling().is_some() || self.is_slot_in_use(slot) {
                 continue;
             }
             log::debug!("slot {slot}: the old copy is deleted, because all replicas have its data");
             self.anti_entropy.forget_slot(&mut self.core, &mut self.gets, slot);
             self.core.metrics.slots_dropped += 1;
+            // The ring may be waiting for this drop, and so may this node's leaving.
             self.core.report_transition(view, view.ring.partition_index(slot));
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
     }
 
-    /// Whether a request under way needs the copy of a slot.
+    /// Whether a request or an exchange of anti-entropy in flight uses a slot.
     fn is_slot_in_use(&self, slot: Slot) -> bool {
         self.puts.waiting.any(|put| put.slot() == slot)
             || self.gets.waiting.any(|get| get.slot() == slot)

@@ -1,7 +1,10 @@
-//! What every part of a shard works with: its copy, the ring as it knows it, the time, and what it sends.
+//! The state that all parts of a shard share: the store, the view of the ring, the time, and the
+//! outgoing messages.
 //!
-//! Invariant: nothing here calls a part. What a part must do later is in a list ([`Ready`]), and the shard gives it to
-//! that part.
+//! Most methods of [`Core`] are in `local_replica`, `replica_sets`, `replies` and `actor_gc`.
+//!
+//! Invariant: the core never calls a part. Work that a part must do later is queued as a [`Ready`],
+//! and the shard passes it on.
 
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
@@ -38,24 +41,26 @@ use replica_table::ReplicaTable;
 use transitions::Transitions;
 use unsynced::Unsynced;
 
-/// The copy of one shard, and what all its parts share.
+/// The state that all parts of a shard share.
 pub(super) struct Core<D: Disk> {
     pub(super) store: Store<D>,
     pub(super) config: ShardConfig,
     pub(super) rng: ChaCha8Rng,
     pub(super) now: Now,
+    /// The cluster as this shard knows it. `None` before the first view.
     pub(super) view: Option<View>,
-    /// The random part of the actor ID: the process's, or a later one of this shard alone.
+    /// The random part of the actor ID. It is the one in `config` until that actor is given up.
     pub(super) actor_nonce: u64,
-    /// Dots minted under this actor ID, by slot. A new actor starts at 0, one that is kept goes on where it was.
+    /// The dots minted under this actor ID, by slot. A new actor starts at 0, and one that was kept
+    /// across a restart continues where it was.
     pub(super) counters: DotCounters,
-    /// The counters of the process's actor ID, once this shard has changed to another one. The next process may go on
-    /// under it.
+    /// The counters of the actor ID that the process began with, once this shard has changed to
+    /// another. The next process may resume that ID.
     pub(super) retired_counters: Option<DotCounters>,
     pub(super) ids: RequestIds,
     pub(super) unsynced: Unsynced,
     pub(super) loads: Loads<AfterRead>,
-    /// Steps that can go on once the current one has ended.
+    /// Continuations that can run as soon as the current step has ended.
     pub(super) ready: VecDeque<Ready>,
     pub(super) entry_counts: EntryCounts,
     pub(super) transitions: Transitions,
@@ -71,12 +76,12 @@ pub(super) struct Core<D: Disk> {
     pub(super) posts: SendBuffer,
     /// The other replicas of the partitions in which this node counts.
     pub(super) replicas: ReplicaTable,
-    /// Memory for bytes that are needed for a moment.
+    /// A buffer for temporary use, which saves the fast path an allocation.
     pub(super) scratch: Vec<u8>,
 }
 
 impl<D: Disk> Core<D> {
-    /// The core of a shard that keeps its data in `store`.
+    /// Creates the core of a shard that keeps its data in `store`.
     pub(super) fn new(store: Store<D>, config: ShardConfig) -> Self {
         config.check();
         let mut rng = ChaCha8Rng::seed_from_u64(config.seed ^ config.actor_nonce.rotate_left(16));
@@ -86,6 +91,8 @@ impl<D: Disk> Core<D> {
             actor_nonce: config.actor_nonce,
             counters: DotCounters::of(store.minted_by(config.actor_nonce)),
             retired_counters: None,
+            // Request IDs start at a random number, so that an answer to a request of an earlier
+            // process matches none of this one.
             ids: RequestIds(rng.random()),
             unsynced: Unsynced::after(store.end().batch),
             loads: Loads::default(),
@@ -109,7 +116,7 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// Whether a slot lies in this shard.
+    /// Whether a slot belongs to this shard.
     pub(super) fn is_in_shard(&self, slot: Slot) -> bool {
         slot.shard(self.config.shards) == self.config.shard
     }
@@ -126,14 +133,14 @@ impl<D: Disk> Core<D> {
         self.view.as_ref().is_some_and(|view| view.is_up(member))
     }
 
-    /// Whether a frame's sender is another member of the ring.
+    /// Whether this is a member of the ring other than this node.
     pub(super) fn is_peer(&self, member: MemberNumber) -> bool {
         self.view
             .as_ref()
             .is_some_and(|view| view.me != member && view.ring.member(member).is_some())
     }
 
-    /// Reads values, and does `then` when all are loaded.
+    /// Reads values from the store, and queues `then` when all reads have finished.
     pub(super) fn load(&mut self, wanted: Vec<(Dot, ValuePointer)>, then: AfterRead) {
         let load = self.loads.begin(&mut self.store, wanted, then);
         self.ready.extend(load.map(Ready::Loaded));

@@ -1,6 +1,7 @@
-//! What a read answers: the joined values, as far as their bytes are here, or why there are none.
+//! The reply to a read: the joined values that fit into a frame, or a failure.
 //!
-//! Invariant: the context covers exactly the values shown, those that the read deleted, and what they had replaced.
+//! Invariant: the reply's context covers exactly the values shown, the values that the read deleted
+//! as expired, and what all of these had replaced.
 
 use super::{GetRequest, Purpose};
 use crate::causality::{Dot, Seen, Value, as_shown};
@@ -13,19 +14,19 @@ use crate::storage::Disk;
 use crate::storage::ValuePointer;
 use crate::wire::{FailureReason, GetReply, Response, Source};
 
-/// The part of a joined answer that can be shown, as far as the bytes are known.
+/// Whether the bytes of the joined values are available for the reply.
 pub(super) enum Readiness {
-    /// These dots can be shown, and this many more are left out.
+    /// These values can be shown. The number counts further values that do not fit into the frame.
     Ready(Vec<Dot>, usize),
-    /// First these bytes must be read from the own disk.
+    /// These values must first be read from the local disk.
     Load(Vec<(Dot, ValuePointer)>),
-    /// First this member must be asked for bytes again.
+    /// This replica must first be asked again, for bytes that it has not sent.
     Refetch(MemberNumber),
-    /// No replica that answered has the bytes of this dot.
+    /// No replica that answered can supply the bytes of this value.
     Unavailable(Dot),
 }
 
-/// Which of the joined values can be shown now, or what is missing first.
+/// Determines which of the joined values can be shown now, or which bytes must be obtained first.
 pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<()>) -> Readiness {
     let own = |dot: &Dot| get.local.value(*dot).filter(|_| !get.unreadable.contains(dot));
     let (mut room, mut shown, mut wanted) = (core.config.frame_values_max, vec![], vec![]);
@@ -38,6 +39,8 @@ pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen
                 u64::from(place.len)
             }
             (None, None) => {
+                // The bytes are neither here nor on the local disk. The value is live, so the
+                // replica whose answer listed it must supply them.
                 let holder = get.answers.iter().find(|(member, seen)| {
                     !core.is_me(**member) && seen.dots().any(|theirs| theirs == dot)
                 });
@@ -46,6 +49,8 @@ pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen
                 });
             }
         };
+        // The first value is always shown, however large, so that a client can resolve the siblings
+        // a few at a time.
         if size > room && index > 0 {
             wanted.retain(|(other, _)| *other != dot);
             break;
@@ -61,7 +66,8 @@ pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen
     }
 }
 
-/// Ends the read for its purpose.
+/// Completes a read: replies to the client, or passes the result to the removal or renewal that
+/// made the read.
 pub(super) fn reply_get<D: Disk>(
     core: &mut Core<D>,
     get: &mut GetRequest,
@@ -85,14 +91,19 @@ pub(super) fn reply_get<D: Disk>(
                 began_ms,
                 deadline,
             };
+            // The renewal continues from the ready queue, because `get` must not call `put`.
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));
         }
     }
     core.pacer.record_read_latency(core.now.elapsed.saturating_sub(get.began));
     let mut values: Vec<(Dot, Value)> =
         dots.iter().filter_map(|dot| Some((*dot, get.values.get(dot)?.clone()))).collect();
+    // The joined context also covers the omitted values. A write with it would replace values that
+    // the client has never seen.
     let context = if omitted == 0 { joined.context.clone() } else { written_with(&values) };
     let hidden = values.extract_if(.., |(dot, _)| get.hides(core, joined, *dot));
+    // An expired value that was not deleted may have been renewed on another replica, so the
+    // context must not cover it either.
     let hidden: Vec<Dot> =
         hidden.map(|(dot, _)| dot).filter(|dot| !get.expiry.has_deleted(*dot)).collect();
     let context = without_hidden(context, &hidden, &values);
@@ -105,6 +116,7 @@ pub(super) fn reply_get<D: Disk>(
         source,
     };
     let reply = Response::GetReply(reply);
+    // The other replicas have waited for their fsync. The local one must do the same.
     if get.wants_synced() {
         core.answer_when_synced(DeferredAnswer::Response(reply_to, get.token, reply));
     } else {
@@ -112,6 +124,7 @@ pub(super) fn reply_get<D: Disk>(
     }
 }
 
+/// Fails a read, unless it has been answered already.
 pub(super) fn fail_get<D: Disk>(core: &mut Core<D>, get: &mut GetRequest, reason: FailureReason) {
     if let Some(reply_to) = get.reply_to.take() {
         core.refuse(reply_to, get.token, reason);

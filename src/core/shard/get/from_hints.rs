@@ -1,7 +1,8 @@
-//! Reads at level one when no replica can be reached: they are answered from the hints that this node keeps.
+//! Reads at level one when no replica is reachable. They are answered from the hints that this node
+//! keeps.
 //!
-//! Invariant: the answer says that it comes from one node only, and its context covers what is shown and no more.
-//! Not here: reads that replicas answer (`get`), and how hints are kept (`hints`).
+//! Invariant: the reply names hints as its source, and its context covers what is shown and no
+//! more. Not here: reads that replicas answer (`get`), and how hints are kept (`hints`).
 
 use crate::causality::{Dot, Value, as_shown};
 use crate::ring::Token;
@@ -15,7 +16,7 @@ use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Get, GetReply, Response, Source};
 
-/// A read at level one when no replica can be reached.
+/// Starts to answer a read from this node's hints of the key.
 pub(in crate::shard) fn get_from_hints<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
@@ -24,6 +25,7 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
 ) {
     let token = Token::of(&get.key);
     let hinted = hints.joined(core, &get.key);
+    // No replica can be asked for the missing writes, so the read does not wait for its floor.
     let within = core.floor_of(&get).is_ok_and(|floor| floor.is_within(&hinted.context));
     if !within && holds(Rule::Floor) {
         return core.refuse(reply_to, token, FailureReason::FloorNotInHints);
@@ -34,6 +36,8 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
     core.load(values, AfterRead::FromHints(from_hints));
 }
 
+/// Replies to a read from hints once their values are loaded. `whole` is false if some could not be
+/// read.
 pub(in crate::shard) fn reply_from_hints<D: Disk>(
     core: &mut Core<D>,
     read: PendingHintRead,
@@ -42,10 +46,12 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
 ) {
     let PendingHintRead { reply_to, token, key, context, renewals } = read;
     if !whole {
+        // A reply without the unreadable value would look like a delete.
         return core.refuse(reply_to, token, FailureReason::CorruptHint);
     }
     let mut room = core.config.frame_values_max;
     let total = values.len();
+    // The first value is always shown, and further ones as long as they fit into the frame.
     let fits = values.into_iter().enumerate().take_while(|(index, (_, value))| {
         let fits = *index == 0 || value.bytes.len() as u64 <= room;
         room = room.saturating_sub(value.bytes.len() as u64);
@@ -53,9 +59,12 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
     });
     let mut values: Vec<(Dot, Value)> = fits.map(|(_, value)| value).collect();
     let omitted = total - values.len();
+    // The context must not cover values that the client is not shown.
     let context = if omitted == 0 { context } else { written_with(&values) };
     let deadline = |dot: Dot, value: &Value| renewals.deadline(dot, value.meta.expires_at());
     let has_expired = |at: u64| at <= core.now.wall_ms;
+    // Expired values are hidden but not deleted. Only a majority of replicas can tell that they
+    // were not renewed.
     let hidden =
         values.extract_if(.., |(dot, value)| deadline(*dot, value).is_some_and(has_expired));
     let hidden: Vec<Dot> = hidden.map(|(dot, _)| dot).collect();

@@ -1,14 +1,24 @@
-//! Coordinating reads: ask as many replicas as needed, join their answers, then repair those that had less.
+//! The coordinator of a read. It asks as many replicas as the level needs, joins their answers,
+//! replies, and then repairs the replicas that were behind.
 //!
-//! The coordinator is a replica and counts itself. It tells the others which dots it has, and they send bytes only for
-//! dots that it lacks (digest reads). A late or lost replica is replaced by one not asked yet.
+//! The coordinator is a replica and counts itself. It tells the others which dots it has, and they
+//! send bytes only for values that it lacks (like Cassandra's digest reads). If a replica is late,
+//! another one is asked as well (a hedged read).
 //!
-//! Invariant: the answer shows one value per operation, and its context covers exactly the values shown and what they
-//! had replaced. Every answer that arrives, also after the reply, feeds repair. A read with a floor is answered only
-//! when the replicas that answered have seen all that the floor covers. At level all each replica must have, on its
-//! disk. Until then the others are asked, and all again at intervals, until the timeout.
-//! Not here: the join itself (`causality`), answers to members that read (`fetch`), what repair sends (`repair`), values
-//! that have expired (`hide`).
+//! A read may carry a *floor*: a causal context that the answer must include, which gives a client
+//! its own writes. Until the floor is reached or the deadline comes, the coordinator asks the
+//! remaining replicas, and then all of them again at intervals.
+//!
+//! Invariants:
+//!
+//! - The reply shows one value for each operation ID. Its context covers exactly the values shown
+//!   and what they had replaced.
+//! - Every answer that arrives is used for read repair, even after the reply.
+//! - A read with a floor is answered only when the answering replicas together have seen all of it.
+//!   At level all, each replica must have all of it on disk.
+//!
+//! Not here: the join itself (`causality`), the replica's side (`fetch`), what a repair sends
+//! (`read_repair`), and expired values (`expired`).
 
 mod answer;
 mod expired;
@@ -46,59 +56,61 @@ pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
 pub(super) use fetch::{fetch_fast, on_fetch, send_fetched};
 
-/// What a read is for. Each has expired values deleted first.
+/// Why a read is made. Every kind of read first has expired values deleted.
 #[derive(Debug)]
 pub(super) enum Purpose {
     /// A client is shown the values.
     Show,
-    /// Nothing more: the removal of expired values asked for it, under this ID.
+    /// The read only serves to delete expired values. The number identifies that removal.
     Remove(u64),
-    /// The values get a new deadline.
+    /// The read is the first half of a change of the key's TTL.
     Renew(Box<RenewRequest>),
 }
 
-/// A read that this shard coordinates.
+/// A read that this shard coordinates on the slow path.
 #[derive(Debug)]
 pub(super) struct GetRequest {
-    /// `None` once answered.
+    /// `None` once the read has been answered. It then only waits for answers for read repair.
     reply_to: Option<ReplyTo>,
     purpose: Purpose,
     token: Token,
     key: Key,
     level: Level,
     needed: usize,
-    /// The epoch of its replica set, and the replicas that answer reads.
+    /// The epoch of the replica set under which the replicas were asked.
     replica_set_epoch: Epoch,
+    /// The replicas whose answers may count.
     replica_set: Vec<MemberNumber>,
-    /// Replicas to ask again: they know another replica set, or do not count yet.
+    /// The replicas to ask again, because they had another epoch or did not count yet.
     to_retry: BTreeSet<MemberNumber>,
     /// The dots that the answer must have seen.
     floor: DotSet,
-    /// Whether each replica must have seen them, and not just all of them together.
+    /// Whether each replica must have seen the floor, and not just all of them together.
     floor_on_each: bool,
     deadline: Duration,
     /// When the read arrived.
     began: Duration,
-    /// The node's clock then. Values are judged by it.
+    /// The wall clock when the read arrived. Expiry is judged by this time.
     began_ms: u64,
     hedge_delay_max: Duration,
-    /// How long until a replica that was asked is late and the next one is asked. Doubles up to the patience.
+    /// How long to wait before one more replica is asked. It doubles each time, up to
+    /// `hedge_delay_max`.
     hedge_delay: Duration,
-    /// The own entry as it was last read.
+    /// The local entry, as it was last read.
     local: Entry<ValuePointer>,
-    /// Own dots whose bytes cannot be read from the disk.
+    /// The local values that cannot be read from the disk.
     unreadable: BTreeSet<Dot>,
-    /// Replicas asked that have not answered yet.
+    /// The replicas that were asked and have not answered yet.
     pending: BTreeSet<MemberNumber>,
-    /// Replicas not asked yet.
+    /// The replicas that have not been asked yet, in the order in which they will be.
     untried: VecDeque<MemberNumber>,
-    /// The answer of each replica, this one included.
+    /// The answer of each replica, including this one.
     answers: BTreeMap<MemberNumber, Seen<()>>,
-    /// Those among them that lost synced data and are catching up.
+    /// The replicas that answered but do not count, because they are catching up or settling.
     recovering: BTreeSet<MemberNumber>,
-    /// Bytes that are here already.
+    /// The values whose bytes are available, from the local disk or from other replicas.
     values: Values,
-    /// Whether own bytes are on their way from the disk.
+    /// Whether local values are being read from the disk.
     loading: bool,
     expiry: ExpiryState,
 }
@@ -106,15 +118,16 @@ pub(super) struct GetRequest {
 /// The reads that a shard coordinates.
 #[derive(Debug, Default)]
 pub(super) struct Gets {
+    /// The reads in flight on the slow path.
     pub(super) waiting: Waiting<GetRequest>,
-    /// Those that are usual so far.
+    /// The reads in flight on the fast path.
     pub(super) fast: Window<fast_path::FastGet>,
-    /// Buffers of ended ones.
+    /// Buffers of finished fast-path reads, for reuse.
     buffers: Vec<Vec<u8>>,
 }
 
 impl GetRequest {
-    /// How many replicas answered that count.
+    /// How many of the answers count toward the level.
     fn counted(&self) -> usize {
         let counts = |replica: &&MemberNumber| {
             self.replica_set.contains(replica) && !self.recovering.contains(replica)
@@ -122,13 +135,13 @@ impl GetRequest {
         self.answers.keys().filter(counts).count()
     }
 
-    /// The slot of its key.
+    /// The slot of the read's key.
     pub(super) fn slot(&self) -> Slot {
         self.token.slot()
     }
 
-    /// Drops the replicas' answers, and stops waiting for any. Bytes that came stay, and so do the replicas not asked
-    /// yet.
+    /// Drops all answers, and stops waiting for any. Loaded values stay, because a dot always names
+    /// the same bytes.
     fn forget_answers(&mut self) {
         self.pending.clear();
         self.to_retry.clear();
@@ -137,7 +150,7 @@ impl GetRequest {
         self.loading = false;
     }
 
-    /// Notes whether a replica's answer counts.
+    /// Records whether a replica's answer is excluded from the count.
     fn set_recovering(&mut self, replica: MemberNumber, recovering: bool) {
         if recovering {
             self.recovering.insert(replica);
@@ -146,14 +159,15 @@ impl GetRequest {
         }
     }
 
-    /// Where the answer comes from, if there are enough answers. A replica that is catching up answers a read at level
-    /// one when no other is left to ask.
+    /// Returns the source that the reply will name, or `None` if there are not enough answers yet.
     fn source(&self) -> Option<Source> {
         let left =
             !self.pending.is_empty() || !self.untried.is_empty() || !self.to_retry.is_empty();
         if self.counted() >= self.needed {
             Some(Source::Owners)
         } else if self.needed == 1 && !left && !self.answers.is_empty() {
+            // At level one, a replica that is catching up is better than no answer. It is the last
+            // resort, and the reply says so.
             Some(Source::Recovering)
         } else {
             None
@@ -162,12 +176,12 @@ impl GetRequest {
 }
 
 impl GetRequest {
-    /// Whether each replica must have on its disk what the floor covers.
+    /// Whether every replica must have the floor on disk before the read is answered.
     fn wants_synced(&self) -> bool {
         self.floor_on_each && !self.floor.is_empty()
     }
 
-    /// Whether the replicas that answered have seen all that the floor covers. At level all each one must have.
+    /// Whether the answers together include the floor, or at level all, whether each one does.
     fn has_floor(&self, joined: &Seen<()>) -> bool {
         if self.floor_on_each {
             self.answers.values().all(|seen| self.floor.is_within(&seen.covered))
@@ -177,10 +191,11 @@ impl GetRequest {
     }
 }
 
-/// A read that waits for its floor asks again after a part of its patience.
+/// A read that waits for its floor asks again after the longest hedge delay divided by this.
 const FLOOR_POLL_DIVISOR: u32 = 4;
 
 impl Gets {
+    /// Starts a read of a key of which this node is a replica.
     pub(super) fn coordinate<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -199,7 +214,10 @@ impl Gets {
         };
         let up = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
         let counting = up - usize::from(core.is_catching_up(slot));
+        // A replica that is settling will count in a moment, so that is worth waiting for.
         let soon_enough = needed <= up && view.settles(slot);
+        // A read that cannot meet its level is refused at once. Level one always goes ahead,
+        // because even a replica that is catching up may answer it.
         if needed > counting.max(1) && !soon_enough {
             let reason = FailureReason::TooFewReplicasForRead {
                 level: get.level,
@@ -211,11 +229,13 @@ impl Gets {
         }
         let answering = readers(view.ring.partition(slot));
         let others = answering.iter().copied().filter(|replica| *replica != me);
+        // Slow and lagging replicas are asked last.
         let spare =
             core.silent.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.hedge_divisor;
         let late = self.hedge_delay(core, patience);
+        // Reads that only remove expired values are no client traffic.
         core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
             reply_to: Some(reply_to),
@@ -246,6 +266,7 @@ impl Gets {
         };
         let id = core.ids.draw();
         read_local(core, &mut request);
+        // Only as many replicas are asked as the level needs. The others are kept for hedging.
         for _ in request.counted()..needed {
             fetch_from_next(core, id, &mut request);
         }
@@ -255,12 +276,12 @@ impl Gets {
         self.advance(core, id, request);
     }
 
-    /// When the replica that a new read asks will be late.
+    /// How long a new read waits for a replica before it asks another one as well.
     fn hedge_delay<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
         core.pacer.hedge_delay(self.fast.len() + self.waiting.len(), patience)
     }
 
-    /// A replica answered with its copy.
+    /// Handles a replica's answer.
     pub(super) fn on_fetched<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -269,23 +290,29 @@ impl Gets {
         from: MemberNumber,
         fetched: Fetched,
     ) {
+        // A duplicate, or an answer from a member that was given up.
         if !get.pending.remove(&from) {
             return self.waiting.restore(id, get);
         }
         let Fetched { recovering, clock, entry } = fetched;
+        // A gap shows that the replica has missed writes. Later reads avoid it for a while, because
+        // each of its stale answers would cost a repair.
         if clock.has_gap_in(core.store.clock(get.slot())) {
             core.silent.mark_lagging(from, core.now.elapsed);
         }
         let recovering =
             recovering || !core.counts_for_level(get.slot(), from, get.level, get.needed);
         let mut seen = Seen::of(&entry.clone().map(|_, _| ()), &clock);
-        // It left out the renewals that are here. Its clock tells which of them it need not be sent.
+        // The replica leaves out the renewals that this node has. Its clock tells which of them it
+        // has seen, so that read repair does not send those.
         seen.renewals.join(&get.local.renewals().only(|dot| clock.contains(dot)));
+        // An answer that does not count is still joined, because its values are real.
         get.answers.insert(from, seen);
         get.set_recovering(from, recovering);
         if recovering && awaits_settling_replica(core, &get) {
             self.schedule_retry(core, id, &mut get, from);
         }
+        // This answer brought the read no closer to its level, so another replica must.
         if recovering && get.reply_to.is_some() {
             fetch_from_next(core, id, &mut get);
         }
@@ -296,18 +323,21 @@ impl Gets {
                 get.values.insert(dot, value);
             }
         });
+        // The received bytes count toward the shard's memory limit for requests.
         self.waiting.grow(id, bytes);
         self.advance(core, id, get);
     }
 
-    /// Whether a read may still need values from these segments.
+    /// Whether a read in flight may still need a value from these segments, which compaction must
+    /// keep until then.
     pub(super) fn needs_segments(&self, going: &VictimSegments) -> bool {
         let old =
             |get: &GetRequest| get.local.values().iter().any(|(_, place)| going.has(place.segment));
         self.fast.any(|get| get.needs_segments(going)) || !self.waiting.ids(old).is_empty()
     }
 
-    /// The own copy of a slot starts over: reads that used it end.
+    /// Fails the reads in a slot that is being reset, because the local entries that they hold are
+    /// no longer valid.
     pub(super) fn abort_reads<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot) {
         for id in self.waiting.ids(|get| get.slot() == slot) {
             if let Some(mut get) = self.waiting.take(id) {
@@ -317,7 +347,7 @@ impl Gets {
         }
     }
 
-    /// A member declined, or its lane broke.
+    /// Handles a replica that declined the read, or whose connection broke, by asking another one.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -325,13 +355,15 @@ impl Gets {
         mut get: GetRequest,
         from: MemberNumber,
     ) {
+        // After the reply, a missing answer only means one replica less to repair.
         if get.pending.remove(&from) && get.reply_to.is_some() {
             fetch_from_next(core, id, &mut get);
         }
         self.advance(core, id, get);
     }
 
-    /// Own bytes came from the disk.
+    /// Continues a read with values from the local disk. `whole` is false if some could not be
+    /// read.
     pub(super) fn on_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -342,6 +374,7 @@ impl Gets {
         let Some(mut get) = self.waiting.take(id) else { return };
         get.loading = false;
         if !whole {
+            // The scrubber repairs the key later. This read fetches the bytes from a replica.
             core.report_corrupt(get.token.slot(), &get.key);
             let missing = get.local.dots().filter(|dot| !values.contains_key(dot));
             get.unreadable.extend(missing.filter(|dot| !get.values.contains_key(dot)));
@@ -352,10 +385,12 @@ impl Gets {
         self.advance(core, id, get);
     }
 
-    /// The patience or the whole timeout has run out.
+    /// Handles a read's timer, which fires for the deadline, for late replicas and for retries.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
+        // Later reads ask these replicas last, instead of each waiting for them again.
         core.silent.mark_late(&get.pending);
         if core.now.elapsed >= get.deadline {
+            // With nothing left to wait for, `advance` answers with what it has, or fails.
             get.pending.clear();
             get.untried.clear();
             get.to_retry.clear();
@@ -364,12 +399,15 @@ impl Gets {
         }
         if get.reply_to.is_some() {
             retry_replicas(core, &mut get);
+            // The local replica may have caught up since it was read.
             if get.recovering.contains(&core.me()) && !get.loading {
                 read_local(core, &mut get);
             }
             poll_for_floor(core, &mut get);
+            // The hedged read: one more replica is asked, and the late one's answer still counts.
             fetch_from_next(core, id, &mut get);
         }
+        // The back-off keeps hedged reads from adding load when all replicas are slow.
         get.hedge_delay = (get.hedge_delay * 2).min(get.hedge_delay_max);
         let wake = (core.now.elapsed + get.hedge_delay).min(get.deadline);
         self.waiting.rearm(id, wake);
@@ -382,12 +420,15 @@ impl Gets {
         core.load(ahead, AfterRead::Get(id));
     }
 
-    /// Goes as far as the answers allow: replies, repairs, or waits on.
+    /// Takes the next step of a read: replies if the answers allow it, and starts read repair when
+    /// no answer is outstanding.
     fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
+        // The end of the disk read calls this again.
         if get.loading {
             return self.waiting.restore(id, get);
         }
-        // Whichever event comes last, the floor is compared with the own copy as it is now.
+        // At the deadline the floor is compared with the local entry as it is now, whichever event
+        // comes last.
         if get.reply_to.is_some() && !get.floor.is_empty() && core.now.elapsed >= get.deadline {
             read_local(core, &mut get);
         }
@@ -403,7 +444,7 @@ impl Gets {
                             reply_get(core, &mut get, &joined, (&dots, omitted), source)
                         }
                         ExpiryVerdict::Wait(until) => {
-                            // Until then a late replica is still replaced by another one.
+                            // While the read waits, it still hedges for a late replica.
                             let late = (!get.pending.is_empty())
                                 .then(|| core.now.elapsed + get.hedge_delay);
                             self.waiting.rearm(id, late.map_or(until, |late| late.min(until)));
@@ -414,7 +455,7 @@ impl Gets {
                         }
                     }
                 }
-                // The timeout has run out: values that are still on the disk come too late.
+                // The deadline has passed, so there is no time for a disk read.
                 Readiness::Load(_) if core.now.elapsed >= get.deadline => {
                     if get.pending.is_empty() {
                         fail_get(core, &mut get, FailureReason::DiskReadTimedOut);
@@ -426,6 +467,8 @@ impl Gets {
                     return core.load(wanted, AfterRead::Get(id));
                 }
                 Readiness::Refetch(member) => {
+                    // That replica listed the value without its bytes: they did not fit into the
+                    // frame, or this node had named a copy that turned out unreadable.
                     if !get.pending.contains(&member) && core.now.elapsed < get.deadline {
                         fetch_from(core, id, &mut get, member);
                     }
@@ -434,17 +477,20 @@ impl Gets {
                     reply_get(core, &mut get, &joined, (&[], 0), source);
                 }
                 Readiness::Unavailable(dot) if get.untried.is_empty() && get.pending.is_empty() => {
+                    // The value is live, so a reply without it would look like a delete.
                     fail_get(core, &mut get, FailureReason::CorruptValue { dot });
                 }
                 Readiness::Unavailable(_) => fetch_from_next(core, id, &mut get),
             }
         }
+        // An answered read stays until its last answer arrives, so that read repair sees it.
         if !get.pending.is_empty() || get.reply_to.is_some() && !get.to_retry.is_empty() {
             return self.waiting.restore(id, get);
         }
         if awaits_settling_replica(core, &get) {
             return self.wait_to_settle(core, id, get);
         }
+        // The read is unanswered, and no further answer can arrive.
         if get.reply_to.is_some() {
             let reason = FailureReason::TooFewAnswers {
                 answered: get.counted(),
@@ -454,11 +500,13 @@ impl Gets {
             fail_get(core, &mut get, reason);
         }
         self.waiting.remove(id);
+        // Even a failed read repairs the replicas that did answer.
         repair(core, get.token, get.key, get.answers, get.local, get.values);
     }
 
-    /// Enough replicas answered, but what they have seen does not cover the floor.
+    /// Continues a read that has enough answers, none of which reach its floor yet.
     fn wait_for_floor<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
+        // A replica that has not been asked may have the missing writes.
         if get.pending.is_empty() {
             fetch_from_next(core, id, &mut get);
         }
@@ -472,6 +520,7 @@ impl Gets {
             self.waiting.remove(id);
             return repair(core, get.token, get.key, get.answers, get.local, get.values);
         }
+        // The missing writes may still be in flight, so the replicas are polled.
         let wake = core.now.elapsed + get.hedge_delay_max / FLOOR_POLL_DIVISOR;
         self.waiting.rearm(id, wake.min(get.deadline));
         self.waiting.restore(id, get);
