@@ -194,7 +194,7 @@ pub async fn connect(addr: SocketAddr, limit: Duration) -> io::Result<TcpStream>
 }
 
 /// The TCP keepalive settings of a connection, and its limit on unacknowledged data.
-struct Watched {
+struct Keepalive {
     /// The idle time before the first probe.
     idle: Duration,
     /// The time between two probes.
@@ -205,20 +205,20 @@ struct Watched {
 }
 
 /// Members answer each other's heartbeats within seconds, so their connections can time out early.
-const MEMBER: Watched = Watched {
+const MEMBER: Keepalive = Keepalive {
     idle: Duration::from_secs(10),
     probes: Duration::from_secs(5),
     unacknowledged_ms: 10_000,
 };
 /// A client may stop reading for a moment, and a full receive window also counts towards the
 /// timeout.
-const CLIENT: Watched = Watched {
+const CLIENT: Keepalive = Keepalive {
     idle: Duration::from_secs(20),
     probes: Duration::from_secs(5),
     unacknowledged_ms: 30_000,
 };
 
-impl Watched {
+impl Keepalive {
     /// Applies the settings to a connection. Only Linux can limit how long data stays
     /// unacknowledged. Other systems use their own limit, which may be a quarter of an hour.
     fn watch(&self, stream: &TcpStream) -> io::Result<()> {
@@ -344,7 +344,8 @@ mod tests {
     fn connections_stay_watched_once_they_are_taken_from_the_runtime() {
         use rustix::net::sockopt;
         type Watch = fn(&TcpStream) -> io::Result<()>;
-        let watches: [(Watch, Watched); 2] = [(end_when_unheard, MEMBER), (end_when_gone, CLIENT)];
+        let watches: [(Watch, Keepalive); 2] =
+            [(end_when_unheard, MEMBER), (end_when_gone, CLIENT)];
         block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             for (watch, expected) in watches {

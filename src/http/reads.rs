@@ -76,15 +76,15 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get
 
 /// Renders the reply to a read.
 pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullResponse {
-    let get_response = GetResponse::from(reply);
-    let count = get_response.values.len() + usize::from(get_response.omitted);
+    let read = GetResponse::from(reply);
+    let count = read.values.len() + usize::from(read.omitted);
     let problem = (count != 1).then(|| match count {
-        0 => no_value(key, get_response.source),
-        _ => conflict(key, count, &get_response),
+        0 => no_value(key, read.source),
+        _ => conflict(key, count, &read),
     });
     let mut response = match (&problem, form) {
-        (None, Form::Raw | Form::Either) if get_response.omitted == 0 => {
-            let (dot, value) = &get_response.values[0];
+        (None, Form::Raw | Form::Either) if read.omitted == 0 => {
+            let (dot, value) = &read.values[0];
             let bytes = value.bytes.clone();
             let mut response = respond(StatusCode::OK, OCTET_STREAM, bytes);
             // A browser must not interpret a value as a web page of this node.
@@ -101,20 +101,20 @@ pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullRespon
         }
         (Some(problem), _) if count == 0 => problem.response(),
         (Some(problem), Form::Raw) => {
-            let get_response = render::get_form(key, &get_response);
-            problem.with_body(json_line(&ErrorWithValues { error: problem.form(), get_response }))
+            let read = render::get_form(key, &read);
+            problem.with_body(json_line(&ErrorWithValues { error: problem.form(), read }))
         }
-        _ => json(render::get_json(key, &get_response)),
+        _ => json(render::get_json(key, &read)),
     };
     let headers = response.headers_mut();
-    if let Some(at) = last_expiry(&get_response) {
+    if let Some(at) = last_expiry(&read) {
         set(headers, "ringdove-expires-at", words::time(at));
     }
     set(headers, "vary", "accept");
-    set_context(headers, &get_response.context);
-    set(headers, "ringdove-answered", get_response.answered);
-    set(headers, "ringdove-needed", get_response.needed);
-    set(headers, "ringdove-source", source(get_response.source));
+    set_context(headers, &read.context);
+    set(headers, "ringdove-answered", read.answered);
+    set(headers, "ringdove-needed", read.needed);
+    set(headers, "ringdove-source", source(read.source));
     response
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn next_page(asked: &Question, list: &KeyPage) -> Option<Question> {
 struct ErrorWithValues<'a, T: Serialize> {
     error: ProblemJson<'a>,
     #[serde(flatten)]
-    get_response: T,
+    read: T,
 }
 
 fn source(source: Source) -> &'static str {
@@ -183,10 +183,10 @@ fn source(source: Source) -> &'static str {
 
 /// When the last of the values expires. `None` if one of them has no TTL, or was omitted from the
 /// reply.
-fn last_expiry(get_response: &GetResponse) -> Option<u64> {
+fn last_expiry(read: &GetResponse) -> Option<u64> {
     let all: Option<Vec<u64>> =
-        get_response.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
-    all.filter(|_| get_response.omitted == 0)?.into_iter().max()
+        read.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
+    all.filter(|_| read.omitted == 0)?.into_iter().max()
 }
 
 /// The error for a key without a value.
@@ -203,9 +203,9 @@ fn no_value(key: &Key, source: Source) -> Problem {
 }
 
 /// The error for a key with several values where one was expected.
-fn conflict(key: &Key, count: usize, get_response: &GetResponse) -> Problem {
-    let expires = get_response.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
-    let ttl = match (last_expiry(get_response), expires) {
+fn conflict(key: &Key, count: usize, read: &GetResponse) -> Problem {
+    let expires = read.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
+    let ttl = match (last_expiry(read), expires) {
         (Some(_), _) => " and this ringdove-expires-at; without it the result never expires",
         (None, true) => "; some of them expire, but the result only if you send ringdove-ttl",
         (None, false) => "",

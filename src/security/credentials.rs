@@ -72,8 +72,8 @@ impl Credentials {
     )]
     pub(crate) fn begin(&self) -> (Box<Tls>, Token) {
         let token = self.tokens().swap_remove(0);
-        let way = Connector::of_client(token.authority()).expect("a key of 32 bytes");
-        (Box::new(way.begin()), token)
+        let connector = Connector::of_client(token.authority()).expect("a key of 32 bytes");
+        (Box::new(connector.begin()), token)
     }
 
     /// Narrows several secrets down to the newest one that none of `nodes` rejects. During a secret
@@ -106,8 +106,8 @@ impl Credentials {
     ) -> Result<(Stream, Token), TlsConnectError> {
         let mut why = TlsConnectError::Foreign;
         for token in self.tokens() {
-            let way = Connector::of_client(token.authority()).expect("a key of 32 bytes");
-            match tls::connect(&[way], addr, limit).await {
+            let connector = Connector::of_client(token.authority()).expect("a key of 32 bytes");
+            match tls::connect(&[connector], addr, limit).await {
                 Ok(stream) => return Ok((stream, token)),
                 Err(TlsConnectError::Foreign) => why = TlsConnectError::Foreign,
                 Err(other) => return Err(other),

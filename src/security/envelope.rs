@@ -130,15 +130,15 @@ impl GossipKey {
         GossipKey { hint: id.0[..3].try_into().expect("8 bytes"), key }
     }
 
-    fn seal(&self, letter: &Plaintext<'_>) -> Vec<u8> {
+    fn seal(&self, plaintext: &Plaintext<'_>) -> Vec<u8> {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).expect("the system gives random bytes");
-        let mut sealed = Vec::with_capacity(letter.body.len() + 64);
-        sealed.push(letter.kind);
-        for number in [letter.run_id, letter.count, letter.to] {
+        let mut sealed = Vec::with_capacity(plaintext.body.len() + 64);
+        sealed.push(plaintext.kind);
+        for number in [plaintext.run_id, plaintext.count, plaintext.to] {
             sealed.extend_from_slice(&number.to_be_bytes());
         }
-        sealed.extend_from_slice(letter.body);
+        sealed.extend_from_slice(plaintext.body);
         let [a, b, c] = self.hint;
         let head = [MAGIC.as_slice(), &[VERSION, a, b, c]].concat();
         let nonced = Nonce::assume_unique_for_key(nonce);
@@ -207,8 +207,8 @@ impl Envelope {
     }
 
     fn packets(&self, kind: u8, to: u64, body: &[u8]) -> Vec<Vec<u8>> {
-        let letter = Plaintext { kind, run_id: self.run_id, count: self.count, to, body };
-        self.keys.iter().map(|key| key.seal(&letter)).collect()
+        let plaintext = Plaintext { kind, run_id: self.run_id, count: self.count, to, body };
+        self.keys.iter().map(|key| key.seal(&plaintext)).collect()
     }
 
     /// Opens a packet from an address.
@@ -227,32 +227,37 @@ impl Envelope {
             return self.foreign(from);
         };
         let nonce = Nonce::try_assume_unique_for_key(nonce).expect("just cut");
-        let Some(letter) = self.keys[at].open(head, nonce, &mut sealed) else {
+        let Some(plaintext) = self.keys[at].open(head, nonce, &mut sealed) else {
             return Opened::Nothing;
         };
         // The sender does not know this run ID, or the packet is a replay from before a restart.
         // Only payloads are answered, so that two nodes cannot exchange introductions for ever.
-        if letter.to != self.run_id {
-            return if letter.kind == PAYLOAD {
-                self.introduce(at, from, &letter)
+        if plaintext.to != self.run_id {
+            return if plaintext.kind == PAYLOAD {
+                self.introduce(at, from, &plaintext)
             } else {
                 Opened::Nothing
             };
         }
-        if !self.replay_windows.entry(letter.run_id).or_default().check_and_record(letter.count) {
+        if !self
+            .replay_windows
+            .entry(plaintext.run_id)
+            .or_default()
+            .check_and_record(plaintext.count)
+        {
             return Opened::Nothing;
         }
-        match letter.kind {
-            PAYLOAD => Opened::Datagram(letter.body.to_vec()),
-            _ => self.on_introduction(letter.run_id, letter.body),
+        match plaintext.kind {
+            PAYLOAD => Opened::Datagram(plaintext.body.to_vec()),
+            _ => self.on_introduction(plaintext.run_id, plaintext.body),
         }
     }
 
     /// Accepts a datagram without an envelope only while plaintext is allowed, and never from a
     /// node that is known to have a secret.
     fn open_plain(&self, from: SocketAddr, packet: &[u8]) -> Opened {
-        let knows_better = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
-        if self.plain && !knows_better {
+        let has_secret = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
+        if self.plain && !has_secret {
             Opened::Datagram(packet.to_vec())
         } else if packet.starts_with(MAGIC) {
             self.foreign(from)
@@ -273,8 +278,9 @@ impl Envelope {
         self.count += 1;
         let body = about.count.to_be_bytes();
         let (run_id, count) = (self.run_id, self.count);
-        let letter = Plaintext { kind: INTRODUCTION, run_id, count, to: about.run_id, body: &body };
-        Opened::Send(from, vec![self.keys[key].seal(&letter)])
+        let plaintext =
+            Plaintext { kind: INTRODUCTION, run_id, count, to: about.run_id, body: &body };
+        Opened::Send(from, vec![self.keys[key].seal(&plaintext)])
     }
 
     /// Handles an introduction, which answers this process's datagram with the counter `count`.

@@ -198,7 +198,7 @@ fn validity_of(certificate: &[u8]) -> ASN1Result<Validity> {
                 // The serial number, the signature algorithm and the issuer come first.
                 (0..3).try_for_each(|_| fields.next().read_der().map(drop))?;
                 let validity = fields.next().read_sequence(|times| {
-                    Ok(Validity { from: moment(times.next())?, until: moment(times.next())? })
+                    Ok(Validity { from: read_time(times.next())?, until: read_time(times.next())? })
                 })?;
                 while fields.read_optional(|it| it.read_der())?.is_some() {}
                 Ok(validity)
@@ -209,7 +209,7 @@ fn validity_of(certificate: &[u8]) -> ASN1Result<Validity> {
     })
 }
 
-fn moment(reader: BERReader<'_, '_>) -> ASN1Result<CertificateTime> {
+fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<CertificateTime> {
     let time = match reader.lookahead_tag()? {
         TAG_UTCTIME => *reader.read_utctime()?.datetime(),
         _ => *reader.read_generalized_time()?.datetime(),

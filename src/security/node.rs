@@ -34,7 +34,7 @@ pub(crate) struct NodeSecurity {
 
 impl std::fmt::Debug for NodeSecurity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Protection")
+        f.debug_struct("NodeSecurity")
             .field("ids", &self.ids)
             .field("plain", &self.secrets.plain)
             .finish()
@@ -142,6 +142,8 @@ impl NodeSecurity {
 /// this probe.
 pub(crate) async fn has_secret(addr: SocketAddr, limit: Duration) -> bool {
     // No node has this random secret, so any node that speaks TLS rejects it.
-    let Ok(way) = Connector::of_client(ClusterSecret::random().authority()) else { return false };
-    matches!(tls::connect(&[way], addr, limit).await, Err(TlsConnectError::Foreign))
+    let Ok(connector) = Connector::of_client(ClusterSecret::random().authority()) else {
+        return false;
+    };
+    matches!(tls::connect(&[connector], addr, limit).await, Err(TlsConnectError::Foreign))
 }

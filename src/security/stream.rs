@@ -79,11 +79,11 @@ impl Stream {
     /// `classify` must do so after a bounded number of bytes.
     pub(crate) async fn peek_until<T>(
         &mut self,
-        tell: impl Fn(&[u8]) -> Option<T>,
+        classify: impl Fn(&[u8]) -> Option<T>,
     ) -> io::Result<T> {
         loop {
-            if let Some(told) = tell(&self.read_ahead) {
-                return Ok(told);
+            if let Some(class) = classify(&self.read_ahead) {
+                return Ok(class);
             }
             let mut more = [0; 256];
             let read = match &mut self.transport {

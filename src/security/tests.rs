@@ -11,7 +11,7 @@ use crate::rt::{self, TcpListener};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
-fn protection(secrets: &[&ClusterSecret], plain: bool) -> NodeSecurity {
+fn security(secrets: &[&ClusterSecret], plain: bool) -> NodeSecurity {
     let all = secrets.iter().map(|secret| (*secret).clone()).collect();
     let hosts = ["127.0.0.1".to_owned(), "db.example".to_owned()];
     NodeSecurity::new(&Secrets { all, plain }, &hosts, None).expect("certificates")
@@ -60,18 +60,18 @@ async fn hello_to(mut stream: Stream) -> std::io::Result<()> {
 fn members_know_each_other_by_the_secret_and_clients_know_members() {
     let [ours, theirs] = [(); 2].map(|()| ClusterSecret::random());
     rt::block_on(async {
-        let (at, met) = listen(protection(&[&ours], false)).await;
-        let member = protection(&[&ours], false).connect(at, LIMIT).await.expect("let in");
+        let (at, met) = listen(security(&[&ours], false)).await;
+        let member = security(&[&ours], false).connect(at, LIMIT).await.expect("let in");
         hello_to(member).await.expect("heard");
         assert_eq!(met.recv().await.expect("told"), Ok(true));
 
         let (client, token) = credentials(&ours).connect(at, LIMIT).await.expect("let in");
         hello_to(client).await.expect("heard");
         assert_eq!(met.recv().await.expect("told"), Ok(false), "a client is no member");
-        let host = protection(&[&ours], false);
+        let host = security(&[&ours], false);
         assert_eq!(host.check(&token, 0).map(|grant| grant.role), Ok(Role::Read));
 
-        let why = protection(&[&theirs], false).connect(at, LIMIT).await.expect_err("a stranger");
+        let why = security(&[&theirs], false).connect(at, LIMIT).await.expect_err("a stranger");
         assert!(why.to_string().contains("another secret"), "{why}");
         assert!(met.recv().await.expect("told").is_err());
         let why = credentials(&theirs).connect(at, LIMIT).await.expect_err("a stranger");
@@ -84,8 +84,8 @@ fn members_know_each_other_by_the_secret_and_clients_know_members() {
 fn a_node_that_has_the_next_secret_already_reaches_one_that_has_the_old() {
     let [old, new] = [(); 2].map(|()| ClusterSecret::random());
     rt::block_on(async {
-        let (at, met) = listen(protection(&[&old], false)).await;
-        let stream = protection(&[&new, &old], false).connect(at, LIMIT).await.expect("let in");
+        let (at, met) = listen(security(&[&old], false)).await;
+        let stream = security(&[&new, &old], false).connect(at, LIMIT).await.expect("let in");
         hello_to(stream).await.expect("heard");
         assert!(met.recv().await.expect("told").is_err(), "the new one is unknown there");
         assert_eq!(met.recv().await.expect("told"), Ok(true));
@@ -97,9 +97,9 @@ fn a_client_that_tries_one_secret_takes_one_that_all_nodes_have() {
     let [old, new] = [(); 2].map(|()| ClusterSecret::random());
     let both = Credentials::from(Secrets { all: vec![new.clone(), old.clone()], plain: false });
     rt::block_on(async {
-        let (changing, _met) = listen(protection(&[&new, &old], false)).await;
+        let (changing, _met) = listen(security(&[&new, &old], false)).await;
         for only in [&old, &new] {
-            let (other, _met) = listen(protection(&[only], false)).await;
+            let (other, _met) = listen(security(&[only], false)).await;
             let (_, token) = both.clone().accepted_by(&[changing, other], LIMIT).await.begin();
             assert_eq!(token.secret(), SecretId::of(only));
             assert_eq!(
@@ -124,9 +124,9 @@ fn a_node_without_a_secret_is_dialled_only_while_that_is_allowed() {
             }
         };
         rt::spawn(node).detach();
-        let why = protection(&[&secret], false).connect(at, LIMIT).await.expect_err("no TLS");
+        let why = security(&[&secret], false).connect(at, LIMIT).await.expect_err("no TLS");
         assert!(why.to_string().contains("has no secret"), "{why}");
-        protection(&[&secret], true).connect(at, LIMIT).await.expect("plain will do");
+        security(&[&secret], true).connect(at, LIMIT).await.expect("plain will do");
     });
 }
 
@@ -139,10 +139,10 @@ fn a_driver_goes_on_where_the_handshake_ended() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let at = listener.local_addr().expect("an address");
         let (near, far) = futures_lite::future::zip(
-            async { protection(&[&secret], false).connect(at, LIMIT).await.expect("let in") },
+            async { security(&[&secret], false).connect(at, LIMIT).await.expect("let in") },
             async {
                 let (socket, _) = listener.accept().await.expect("a caller");
-                protection(&[&secret], false).accept(socket).await.expect("a member")
+                security(&[&secret], false).accept(socket).await.expect("a member")
             },
         )
         .await;
@@ -195,7 +195,7 @@ fn a_driver_goes_on_where_the_handshake_ended() {
 fn malformed_handshakes_end_and_keep_nobody_else_out() {
     let secret = ClusterSecret::random();
     rt::block_on(async {
-        let (at, met) = listen(protection(&[&secret], false)).await;
+        let (at, met) = listen(security(&[&secret], false)).await;
         let (mut tls, _) = credentials(&secret).begin();
         let mut hello = Vec::new();
         let nothing: &[u8] = &[];

@@ -66,7 +66,7 @@ pub(crate) struct Connector {
 
 impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Way({:?})", self.name)
+        write!(f, "Connector({:?})", self.name)
     }
 }
 
@@ -132,16 +132,16 @@ impl fmt::Display for TlsConnectError {
 
 /// Connects under the first of these secrets that the other node has.
 pub(crate) async fn connect(
-    ways: &[Connector],
+    connectors: &[Connector],
     addr: SocketAddr,
     limit: Duration,
 ) -> Result<Stream, TlsConnectError> {
-    for way in ways {
+    for connector in connectors {
         let socket = rt::connect(addr, limit).await.map_err(TlsConnectError::Io)?;
-        let connector = TlsConnector::from(Arc::clone(&way.config));
-        let shaken = rt::timeout(limit, connector.connect(way.name.clone(), socket)).await;
-        match shaken.unwrap_or_else(|late| Err(late.into())) {
-            Ok(stream) => return Ok(Stream::under_tls(stream.into(), Some(way.id))),
+        let client = TlsConnector::from(Arc::clone(&connector.config));
+        let handshake = rt::timeout(limit, client.connect(connector.name.clone(), socket)).await;
+        match handshake.unwrap_or_else(|late| Err(late.into())) {
+            Ok(stream) => return Ok(Stream::under_tls(stream.into(), Some(connector.id))),
             Err(error) => match refusal(&error) {
                 // The node lacks this secret, but during a rotation it may have the next one.
                 Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {}
@@ -303,15 +303,15 @@ mod tests {
         let secrets = [(); 2].map(|()| ClusterSecret::random());
         let members =
             secrets.each_ref().map(|secret| MemberIdentity::new(secret, &[]).expect("a member"));
-        let entrance = Acceptor::new(&secrets, &members, None).expect("an entrance");
+        let acceptor = Acceptor::new(&secrets, &members, None).expect("an acceptor");
         let [new, old] = &members;
         let of_old = authority::certify(&secrets[1], old.id, &[]).expect("a certificate");
-        let connector = Connector::new(new.public_key, Some(of_old)).expect("a way");
+        let connector = Connector::new(new.public_key, Some(of_old)).expect("a connector");
         rt::block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let (ways, at) = ([connector], listener.local_addr().expect("an address"));
-            let accept = async { entrance.accept(listener.accept().await?.0).await };
-            let dial = connect(&ways, at, Duration::from_secs(10));
+            let (connectors, at) = ([connector], listener.local_addr().expect("an address"));
+            let accept = async { acceptor.accept(listener.accept().await?.0).await };
+            let dial = connect(&connectors, at, Duration::from_secs(10));
             let (accepted, _open) = futures_lite::future::zip(accept, dial).await;
             assert_eq!(accepted.expect("a member").secret(), Some(old.id));
         });

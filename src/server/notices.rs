@@ -48,19 +48,19 @@ impl Notices {
 
     /// Adds a notice, or replaces the one with the same code and [`Notice::about`].
     pub(in crate::server) fn set(&self, notice: Notice) {
-        let lock = &mut *self.lock();
-        let of_code = lock.notices.entry(notice.code).or_default();
+        let table = &mut *self.lock();
+        let of_code = table.notices.entry(notice.code).or_default();
         let before = of_code.get(&notice.about);
         if before.map_or(of_code.len() < MAX_PER_CODE, |before| *before != notice) {
             of_code.insert(notice.about.clone(), notice);
-            lock.changed = true;
+            table.changed = true;
         }
     }
 
     /// Removes the notice with this code and [`Notice::about`], if there is one.
     pub(in crate::server) fn clear(&self, code: &'static str, about: &str) {
-        let lock = &mut *self.lock();
-        lock.changed |= lock.notices.get_mut(code).and_then(|all| all.remove(about)).is_some();
+        let table = &mut *self.lock();
+        table.changed |= table.notices.get_mut(code).and_then(|all| all.remove(about)).is_some();
     }
 
     /// Replaces all notices with this code by `notices`, which must all have that code.
@@ -71,9 +71,9 @@ impl Notices {
     ) {
         let notices = notices.into_iter().take(MAX_PER_CODE);
         let new: BTreeMap<_, _> = notices.map(|notice| (notice.about.clone(), notice)).collect();
-        let lock = &mut *self.lock();
-        let of_code = lock.notices.entry(code).or_default();
-        lock.changed |= *of_code != new;
+        let table = &mut *self.lock();
+        let of_code = table.notices.entry(code).or_default();
+        table.changed |= *of_code != new;
         *of_code = new;
     }
 

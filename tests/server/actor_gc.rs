@@ -47,18 +47,18 @@ fn overwrite(cluster: &Cluster, node: usize, value: &str) {
 }
 
 #[test]
-fn lives_that_are_over_leave_all_clocks_and_their_values_stay() {
+fn retired_actor_ids_leave_all_clocks_and_their_values_stay() {
     let mut cluster = Cluster::start(&[2, 1, 2]);
-    for life in 0..3 {
-        if life > 0 {
+    for run in 0..3 {
+        if run > 0 {
             cluster.reboot();
         }
         for node in 0..3 {
-            overwrite(&cluster, node, &format!("{life} of n{node}"));
+            overwrite(&cluster, node, &format!("{run} of n{node}"));
         }
     }
     // Three nodes, each started three times: two retired actor IDs each.
-    eventually("the lives before are one number", || {
+    eventually("the retired actor IDs are folded into one number", || {
         let clocks = cluster.clocks("k");
         let folded = |clock: &String| clock.contains("closed=6") && clock.matches('~').count() == 3;
         if clocks.len() == 3 && clocks.iter().all(folded) { Ok(()) } else { Err(clocks.join(" ")) }

@@ -23,7 +23,7 @@ fn copies(client: &Client, name: &str) -> Result<usize, String> {
 }
 
 #[test]
-fn who_was_away_pulls_many_large_values_over_lanes_that_stay() {
+fn a_returning_node_copies_many_large_values_without_breaking_its_lanes() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.nodes[2].take().unwrap().kill();
     (0..2).for_each(|node| cluster.wait_for_up(node, 2));

@@ -14,7 +14,7 @@ use ringdove::wire::{
     PROTOCOL_FAILURE_REASONS, Purpose, Put, Question, Response,
 };
 
-use super::{Cluster, PATIENCE, key};
+use super::{Cluster, TIMEOUT, key};
 
 #[test]
 fn a_reason_keeps_its_fields_through_every_node() {
@@ -66,7 +66,7 @@ fn a_refused_ring_change_has_its_problem_and_remedy_as_fields() {
 /// Sends one write as a client that speaks `protocol`, and returns the reply as it arrived.
 fn raw_reply(addr: SocketAddr, protocol: u16, level: Level, value: Vec<u8>) -> (Header, Bytes) {
     let mut stream = TcpStream::connect(addr).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut buffer = BytesMut::new();
     let mut exchange = |request: &[u8]| {
         stream.write_all(request).unwrap();

@@ -129,9 +129,9 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
     let all = 3_000;
     let lines: String = (1..=all).map(|line| format!("k{line}\t{value}\n")).collect();
     std::fs::write(&file, lines).unwrap();
-    let load = |from: u64, patience: &str| {
+    let load = |from: u64, timeout: &str| {
         let mut put = Command::new(env!("CARGO_BIN_EXE_ringdove"));
-        put.args(["put", "-o", "json", "--timeout", patience]);
+        put.args(["put", "-o", "json", "--timeout", timeout]);
         put.args(["--endpoint", &listen.to_string()]);
         put.arg("--lines").arg(&file).args(["--from-line", &from.to_string()]).output().unwrap()
     };

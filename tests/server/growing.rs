@@ -252,10 +252,10 @@ impl Farm<'_> {
 
     /// Kills the leader once `replicas` replicas have moved since `before`, and starts it again
     /// after a while.
-    fn kill_the_leader(&mut self, before: &RingInfo, seats: usize) {
-        eventually("rows are on the move", || {
+    fn kill_the_leader(&mut self, before: &RingInfo, replicas: usize) {
+        eventually("partitions are rebalancing", || {
             let moved = moved(before, &self.peer().ring()?);
-            if moved >= seats { Ok(()) } else { Err(format!("{moved} seats have changed hands")) }
+            if moved >= replicas { Ok(()) } else { Err(format!("{moved} replicas have moved")) }
         });
         let leader = eventually("somebody leads", || {
             let members = self.peer().members();
@@ -341,20 +341,20 @@ impl Farm<'_> {
 
 /// How many replicas have moved since an earlier ring, splits aside.
 fn moved(before: &RingInfo, after: &RingInfo) -> usize {
-    let seats = seats_moved(before, after);
-    seats.iter().filter(|(_, slots)| *slots > 0).map(|(seats, _)| seats).sum()
+    let replicas = replicas_moved(before, after);
+    replicas.iter().filter(|(_, slots)| *slots > 0).map(|(replicas, _)| replicas).sum()
 }
 
 /// For each partition of the later ring: new replicas, and how many slots they got.
-fn seats_moved(before: &RingInfo, after: &RingInfo) -> Vec<(usize, usize)> {
+fn replicas_moved(before: &RingInfo, after: &RingInfo) -> Vec<(usize, usize)> {
     let replicas_at = |first: u16| {
         let at = before.partitions.partition_point(|partition| partition.first <= first) - 1;
         &before.partitions[at].owners
     };
     let new = |at: &ringdove::wire::PartitionInfo| {
         let old = replicas_at(at.first);
-        let seats = at.owners.iter().filter(|replica| !old.contains(replica)).count();
-        (seats, seats * usize::from(at.slots))
+        let replicas = at.owners.iter().filter(|replica| !old.contains(replica)).count();
+        (replicas, replicas * usize::from(at.slots))
     };
     after.partitions.iter().map(new).collect()
 }
@@ -363,7 +363,7 @@ fn seats_moved(before: &RingInfo, after: &RingInfo) -> Vec<(usize, usize)> {
 /// or of the removed ones. `bytes` were copied meanwhile, and one copy of all keys and values takes
 /// `whole` bytes.
 fn told(what: &str, (before, after): (&RingInfo, &RingInfo), least: usize, bytes: u64, whole: u64) {
-    let slots: usize = seats_moved(before, after).iter().map(|(_, slots)| slots).sum();
+    let slots: usize = replicas_moved(before, after).iter().map(|(_, slots)| slots).sum();
     let percent = |slots: usize| slots as f64 * 100.0 / 16_384.0;
     println!(
         "{what}: {:.1} % of one copy of everything was moved, {:.1} % had to be ({:.3} times)",
@@ -432,5 +432,5 @@ fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
         });
         assert_eq!(super::values(&got), [old_value(number)], "key {number} at level all");
     }
-    println!("all {keys} keys are at all their owners");
+    println!("all {keys} keys are at all their replicas");
 }

@@ -7,15 +7,15 @@ use ringdove::wire::{Answer, HintStats, Level, Question};
 use super::{Cluster, eventually, key, put};
 
 /// The hint counters of all running nodes, as clients see them, added up.
-fn books(cluster: &Cluster) -> HintStats {
-    let books = (0..).zip(&cluster.nodes).filter_map(|(at, node)| {
+fn hint_stats(cluster: &Cluster) -> HintStats {
+    let hint_stats = (0..).zip(&cluster.nodes).filter_map(|(at, node)| {
         let (node, client) = (node.as_ref()?, cluster.client(at));
         Some(eventually("a node tells a client what it tells the program around it", || {
             let (here, told) = (node.hints(), told(&client)?);
             if here == told { Ok(here) } else { Err(format!("{here:?} and {told:?}")) }
         }))
     });
-    books.sum()
+    hint_stats.sum()
 }
 
 fn told(client: &Client) -> Result<HintStats, String> {
@@ -26,9 +26,9 @@ fn told(client: &Client) -> Result<HintStats, String> {
 }
 
 #[test]
-fn the_books_of_hints_balance_while_an_owner_is_away_and_when_it_is_back() {
+fn the_hint_counters_balance_while_a_replica_is_down_and_when_it_is_back() {
     let mut cluster = Cluster::start(&[1, 2, 4, 2]);
-    assert_eq!(books(&cluster), HintStats::default());
+    assert_eq!(hint_stats(&cluster), HintStats::default());
     cluster.nodes[3].take().unwrap().kill();
     (0..3).for_each(|node| cluster.wait_for_up(node, 3));
     let client = cluster.client(0);
@@ -37,7 +37,7 @@ fn the_books_of_hints_balance_while_an_owner_is_away_and_when_it_is_back() {
         let later = client.put(&key(&name), "written by who has seen that").level(Level::All);
         rt::block_on(later.send()).unwrap();
     }
-    let away = books(&cluster);
+    let away = hint_stats(&cluster);
     let kept = away.pending;
     assert!(kept > 0, "nobody kept anything: {away:?}");
     let expected = HintStats { created: 2 * kept, delivered: 0, superseded: kept, pending: kept };
@@ -47,8 +47,8 @@ fn the_books_of_hints_balance_while_an_owner_is_away_and_when_it_is_back() {
     cluster.start_node(3);
     cluster.wait_until_whole();
     let back = eventually("what was kept is delivered", || {
-        let books = books(&cluster);
-        if books.pending == 0 { Ok(books) } else { Err(format!("{books:?}")) }
+        let hint_stats = hint_stats(&cluster);
+        if hint_stats.pending == 0 { Ok(hint_stats) } else { Err(format!("{hint_stats:?}")) }
     });
     assert_eq!(back, HintStats { delivered: kept, pending: 0, ..away });
 }

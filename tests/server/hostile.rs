@@ -14,7 +14,7 @@ use ringdove::wire::{
     self, FailureCode, Frame, Get, Greeting, Hello, Level, Message, PeerMessage, Purpose, Refusal,
 };
 
-use super::{Cluster, PATIENCE, eventually, free_addr, get, key, put, values};
+use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
 
 /// A client that writes raw frames.
 struct Raw {
@@ -25,7 +25,7 @@ struct Raw {
 impl Raw {
     fn dial(addr: SocketAddr) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Raw { stream, read: BytesMut::new() }
     }
 
@@ -85,7 +85,7 @@ fn get_frame(request: u64, name: &str) -> Vec<u8> {
 }
 
 fn get_frame_at(request: u64, name: &str, level: Level) -> Vec<u8> {
-    let timeout_ms = PATIENCE.as_millis() as u32;
+    let timeout_ms = TIMEOUT.as_millis() as u32;
     let get =
         Get { key: key(name), floor: bytes::Bytes::new(), level, timeout_ms, forwarded: true };
     encoded(request, Message::Get(get))
@@ -96,7 +96,7 @@ fn put_frame(client: &Client, request: u64, name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn whoever_sends_nonsense_is_told_and_closed_and_nobody_else_notices() {
+fn a_client_that_sends_nonsense_gets_an_error_and_no_other_notices() {
     let cluster = Cluster::start(&[2]);
     let client = cluster.client(0);
     put(&client, "k", "v", Level::Quorum);
@@ -115,7 +115,7 @@ fn whoever_sends_nonsense_is_told_and_closed_and_nobody_else_notices() {
         (vec![0xff; 100], "at most"),
         (corrupt, "checksum"),
         (encoded(9, Message::Peer(PeerMessage::Stored)), "out of place"),
-        (twice, "under way"),
+        (twice, "in flight"),
     ] {
         let mut raw = Raw::connect(cluster.addrs[0]);
         raw.stream.write_all(&nonsense).unwrap();
@@ -139,7 +139,7 @@ fn whoever_sends_nonsense_is_told_and_closed_and_nobody_else_notices() {
 }
 
 #[test]
-fn more_requests_than_may_be_under_way_are_answered_all_the_same() {
+fn requests_beyond_the_in_flight_limit_are_answered() {
     let cluster = Cluster::start(&[2]);
     put(&cluster.client(0), "k", &"v".repeat(1000), Level::Quorum);
     let mut raw = Raw::connect(cluster.addrs[0]);
@@ -161,7 +161,7 @@ fn more_requests_than_may_be_under_way_are_answered_all_the_same() {
 }
 
 #[test]
-fn what_came_in_one_write_beyond_what_may_be_under_way_is_answered() {
+fn requests_of_one_write_beyond_the_in_flight_limit_are_answered() {
     let cluster = Cluster::start(&[1]);
     let client = cluster.client(0);
     put(&client, "k", "v", Level::Quorum);
@@ -216,7 +216,7 @@ fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
 }
 
 #[test]
-fn who_reads_no_answers_is_not_kept_them_all() {
+fn replies_for_a_client_that_does_not_read_are_bounded() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let client = cluster.client(0);
     put(&client, "k", &"v".repeat(2 << 20), Level::All);
@@ -231,7 +231,7 @@ fn who_reads_no_answers_is_not_kept_them_all() {
         if metrics.client_frames > requests { Ok(()) } else { Err(format!("{metrics:?}")) }
     });
     // The other nodes answer in order: when this is answered, so are all before it.
-    let last = client.get(&key("k")).level(Level::All).timeout(PATIENCE);
+    let last = client.get(&key("k")).level(Level::All).timeout(TIMEOUT);
     rt::block_on(last.send()).unwrap();
     let (mut whole, mut refused) = (0, 0);
     for _ in 0..requests {

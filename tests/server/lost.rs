@@ -22,7 +22,7 @@ fn leave(name: &str, lost: bool) -> ProposedChange {
 }
 
 #[test]
-fn what_two_lost_disks_leave_of_a_row_is_made_whole_again_when_an_operator_says_so() {
+fn a_replica_set_is_restored_after_an_operator_declares_two_disks_lost() {
     let mut cluster = Cluster::start(&[1, 1, 1, 2, 1]);
     for number in 0..60 {
         put(&cluster.client(0), &format!("k{number}"), &format!("v{number}"), Level::All);
@@ -57,7 +57,7 @@ fn what_two_lost_disks_leave_of_a_row_is_made_whole_again_when_an_operator_says_
     for number in 0..60 {
         let name = format!("k{number}");
         for node in 0..3 {
-            let got = eventually("a read of all owners", || {
+            let got = eventually("a read of all replicas", || {
                 get(&cluster.client(node), &name, Level::All).map_err(|error| error.to_string())
             });
             assert_eq!(values(&got), [format!("v{number}")]);
@@ -66,7 +66,7 @@ fn what_two_lost_disks_leave_of_a_row_is_made_whole_again_when_an_operator_says_
 }
 
 #[test]
-fn who_cannot_catch_up_for_a_disk_that_is_gone_does_when_an_operator_gives_that_up() {
+fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
     let mut cluster = Cluster::start(&[1, 2, 1]);
     for number in 0..30 {
         put(&cluster.client(0), &format!("k{number}"), &format!("v{number}"), Level::All);
@@ -106,7 +106,7 @@ fn who_cannot_catch_up_for_a_disk_that_is_gone_does_when_an_operator_gives_that_
         });
     }
     for number in 0..30 {
-        let got = eventually("a read of both owners", || {
+        let got = eventually("a read of both replicas", || {
             get(&cluster.client(1), &format!("k{number}"), Level::All).map_err(|e| e.to_string())
         });
         assert_eq!(values(&got), [format!("v{number}")]);
@@ -114,7 +114,7 @@ fn who_cannot_catch_up_for_a_disk_that_is_gone_does_when_an_operator_gives_that_
 }
 
 #[test]
-fn who_was_to_leave_and_stays_after_all_can_leave_later() {
+fn a_member_whose_leave_was_aborted_can_leave_later() {
     let cluster = Cluster::start(&[1, 2, 1, 1]);
     put(&cluster.client(0), "k", "v", Level::All);
     eventually("n3 is to leave", || change(&cluster, 0, &[leave("n3", false)]));
@@ -164,7 +164,7 @@ fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
     }
     for number in 0..60 {
         let name = format!("k{number}");
-        let got = eventually("a read of all owners", || {
+        let got = eventually("a read of all replicas", || {
             let got = get(&cluster.client(number % 5), &name, Level::All);
             let got = got.map_err(|error| error.to_string())?;
             if got.values.is_empty() { Err(format!("{name} is gone")) } else { Ok(got) }

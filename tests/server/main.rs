@@ -7,7 +7,6 @@ mod backups;
 mod bursts;
 mod continuity;
 mod disks;
-mod door;
 mod expiry;
 mod failures;
 mod fronts;
@@ -34,6 +33,7 @@ mod rollback;
 mod salvage;
 mod secret;
 mod split;
+mod startup_gate;
 #[path = "../tools/mod.rs"]
 mod tools;
 
@@ -53,11 +53,11 @@ use tempfile::TempDir;
 use tools::free_addr;
 
 /// Longer than anything here takes on a machine that is merely slow.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Retries `ask` until it succeeds, and panics after [`TIMEOUT`].
 fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         match ask() {
             Ok(answer) => return answer,
@@ -336,7 +336,7 @@ fn a_split_leaves_siblings_which_both_sides_see_once_it_heals() {
 }
 
 #[test]
-fn who_is_stopped_in_order_is_known_to_be_and_comes_back() {
+fn a_gracefully_stopped_node_is_shown_as_stopped_and_comes_back() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.nodes[2].take().unwrap().stop();
     for node in [0, 1] {

@@ -31,7 +31,7 @@ fn a_delete_through_a_member_that_came_back_deletes_what_it_missed() {
     cluster.wait_until_whole();
     let client = cluster.client(0);
     let delete = client.delete(&key("cart")).level(Level::All);
-    rt::block_on(delete.until_stable(super::PATIENCE).send()).unwrap();
+    rt::block_on(delete.until_stable(super::TIMEOUT).send()).unwrap();
     for node in 0..3 {
         let got = get(&cluster.client(node), "cart", Level::All).unwrap();
         assert_eq!(values(&got), [""; 0], "node {node}");

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ringdove::server::{Fronts, Node, NodeConfig};
 use ringdove::wire::Level;
 
-use super::{Cluster, PATIENCE, eventually, free_addr, get, key, put, values};
+use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
 
 /// A reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub struct Redis(pub BufReader<TcpStream>);
 impl Redis {
     pub fn to(addr: SocketAddr) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Redis(BufReader::new(stream))
     }
 

@@ -31,7 +31,7 @@ fn number_of(cluster: &Cluster, node: usize, name: &str) -> u16 {
 }
 
 #[test]
-fn who_came_back_with_less_answers_no_quorum_before_it_has_heard_who_has_more() {
+fn a_rolled_back_node_counts_for_no_quorum_before_it_has_caught_up() {
     let mut cluster = Cluster::start(&[2, 1, 2]);
     put(&cluster.client(0), "early", "tea", Level::All);
     cluster.kill(2);
@@ -77,7 +77,7 @@ fn who_came_back_with_less_answers_no_quorum_before_it_has_heard_who_has_more() 
 /// The restore-detection file is gone, as after a reboot. So only the other nodes can detect the
 /// rollback, because they have seen a later start of the node.
 #[test]
-fn who_hears_that_its_disk_went_back_is_somebody_new_with_its_next_start() {
+fn a_node_that_learns_of_its_rollback_takes_a_new_id_at_its_next_start() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     put(&cluster.client(0), "early", "tea", Level::All);
     cluster.kill(2);
@@ -112,7 +112,7 @@ fn who_hears_that_its_disk_went_back_is_somebody_new_with_its_next_start() {
 /// A copy from when the node had only asked to join lacks the votes that it has cast since, even if
 /// no data was written.
 #[test]
-fn a_copy_from_before_its_node_was_a_member_is_somebody_new() {
+fn a_copy_from_before_its_node_was_a_member_takes_a_new_id() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.kill(1);
     cluster.kill(2);

@@ -25,7 +25,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
-use super::{Cluster, PATIENCE, eventually, get, key, put, values};
+use super::{Cluster, TIMEOUT, eventually, get, key, put, values};
 
 /// Writes a file that only this user can read.
 fn private(path: &Path, text: &str) {
@@ -79,7 +79,7 @@ fn tls_to(at: SocketAddr, roots: RootCertStore, name: ServerName<'static>) -> Tl
         .with_root_certificates(roots)
         .with_no_client_auth();
     let socket = TcpStream::connect(at).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), socket)
 }
 
@@ -216,7 +216,7 @@ fn each_role_may_do_what_the_table_says_over_each_front() {
 }
 
 #[test]
-fn who_lacks_the_secret_neither_joins_nor_is_heard() {
+fn a_node_without_the_secret_cannot_join_or_gossip() {
     let [ours, theirs] = [(); 2].map(|()| ClusterSecret::random());
     let cluster = safe(&[1, 2, 1], &ours);
     put(&cluster.client(0), "k", "v", Level::All);
@@ -230,7 +230,7 @@ fn who_lacks_the_secret_neither_joins_nor_is_heard() {
     let directory = tempfile::tempdir().unwrap();
     let other = secrets_in(directory.path(), &[&theirs], "");
     let seeds: Vec<String> = cluster.addrs.iter().map(ToString::to_string).collect();
-    let strangers = [None, Some(other)].map(|secret_file| {
+    let outsiders = [None, Some(other)].map(|secret_file| {
         let name = if secret_file.is_some() { "other" } else { "none" };
         let config = NodeConfig {
             listen: super::free_addr(),
@@ -243,8 +243,8 @@ fn who_lacks_the_secret_neither_joins_nor_is_heard() {
     });
     // Longer than a member needs to join.
     std::thread::sleep(Duration::from_secs(3));
-    for stranger in &strangers {
-        assert!(!stranger.is_serving());
+    for outsider in &outsiders {
+        assert!(!outsider.is_serving());
     }
     cluster.wait_for(0, |status| (status.members, status.members_up) == (3, 3));
     for plain in [

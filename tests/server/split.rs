@@ -170,12 +170,12 @@ fn a_split_during_a_join_is_survived_by_both_sides() {
     (0..KEYS).for_each(|key| town.put(key % 3, &format!("before-{key}"), "all"));
 
     town.start(3, directory.path());
-    let all = eventually("rows are on the move to the fourth", || {
+    let all = eventually("partitions are rebalancing to the fourth node", || {
         let (moving, members) = town.moving(1)?;
         if members == 4 && moving > 0 { Ok(moving) } else { Err(format!("{moving} {members}")) }
     });
     town.cut("-A", &[0], &[1, 2, 3]);
-    println!("n0 is cut off while {all} partitions are to change owners");
+    println!("n0 is cut off while {all} partitions are to change replicas");
 
     // The majority completes the join, and goes on at quorum.
     eventually("the majority completes the join", || match town.moving(1)? {

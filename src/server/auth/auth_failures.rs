@@ -72,22 +72,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_persistent_stranger_is_named_once_a_minute_and_a_passing_one_never() {
-        let (mut heard, begin) = (FailureCounts::default(), Instant::now());
+    fn a_persistent_caller_is_logged_once_a_minute_and_a_passing_one_never() {
+        let (mut failures, begin) = (FailureCounts::default(), Instant::now());
         let [ours, theirs] = [1, 2].map(|last| IpAddr::from([10, 0, 0, last]));
-        let mut said = Vec::new();
+        let mut lines = Vec::new();
         for second in 0..100 {
             if second < 3 {
-                said.extend(heard.record(ours, begin));
+                lines.extend(failures.record(ours, begin));
             }
-            said.extend(heard.record(theirs, begin + Duration::from_secs(second)));
+            lines.extend(failures.record(theirs, begin + Duration::from_secs(second)));
         }
-        assert_eq!(said.len(), 2, "{said:?}");
-        assert!(said[0].starts_with("10.0.0.2 has another secret") && said[0].contains(" 20 "));
-        assert!(said[1].starts_with("10.0.0.2 has another secret") && said[1].contains(" 60 "));
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert!(lines[0].starts_with("10.0.0.2 has another secret") && lines[0].contains(" 20 "));
+        assert!(lines[1].starts_with("10.0.0.2 has another secret") && lines[1].contains(" 60 "));
         (0..1000).for_each(|n| {
-            drop(heard.record(IpAddr::from([10, 1, (n / 250) as u8, (n % 250) as u8]), begin))
+            drop(failures.record(IpAddr::from([10, 1, (n / 250) as u8, (n % 250) as u8]), begin))
         });
-        assert!(heard.counts.len() <= MAX_TRACKED_ADDRESSES);
+        assert!(failures.counts.len() <= MAX_TRACKED_ADDRESSES);
     }
 }

@@ -198,8 +198,8 @@ fn validity(host: &HostFiles, now_s: i64) -> Option<Notice> {
         0 => format!("The certificate in {}", host.chain.display()),
         _ => format!("The issuer's certificate (number {}) in {}", index + 1, host.chain.display()),
     };
-    let (index, initial) = host.certificate.first_to_expire();
-    let until = &initial.until;
+    let (index, first) = host.certificate.first_to_expire();
+    let until = &first.until;
     if now_s > until.seconds {
         let fact = format!("{} expired on {}.", named(index), until.text);
         return Some(

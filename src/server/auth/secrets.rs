@@ -130,8 +130,8 @@ impl NodeSecrets {
     /// 1970).
     pub(in crate::server) fn grant(&self, token: &str, now_ms: u64) -> Result<Access, TokenError> {
         let token = Token::parse(token)?;
-        let Some(protection) = self.current() else { return Ok(Access::Unrestricted) };
-        let grant = protection.check(&token, now_ms)?;
+        let Some(security) = self.current() else { return Ok(Access::Unrestricted) };
+        let grant = security.check(&token, now_ms)?;
         if self.is_revoked(grant.number) {
             return Err(TokenError::Revoked);
         }
@@ -146,12 +146,12 @@ impl NodeSecrets {
     /// Whether `secret` is one of the active secrets.
     #[cfg(feature = "http")]
     pub(in crate::server) fn has(&self, secret: SecretId) -> bool {
-        self.current().is_some_and(|protection| protection.ids().contains(&secret))
+        self.current().is_some_and(|security| security.ids().contains(&secret))
     }
 
     /// Whether callers without TLS are currently accepted.
     pub(in crate::server) fn accepts_plaintext(&self) -> bool {
-        self.current().is_none_or(|protection| protection.accepts_plain())
+        self.current().is_none_or(|security| security.accepts_plain())
     }
 
     /// Whether a member's connection under this secret, or without one, would still be accepted.
@@ -214,7 +214,7 @@ impl NodeSecrets {
         limit: Duration,
     ) -> io::Result<Stream> {
         match self.current() {
-            Some(protection) => protection.connect(addr, limit).await,
+            Some(security) => security.connect(addr, limit).await,
             None => Ok(rt::connect(addr, limit).await?.into()),
         }
     }

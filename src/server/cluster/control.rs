@@ -123,8 +123,8 @@ impl ControlLoop {
                     Input::Datagram(Ok(packet)) => {
                         let from = packet.from;
                         if self.context.links.open(from, self.context.advertise)
-                            && let strangers = &self.context.secrets.auth_failures
-                            && let Some(bytes) = self.datagrams.open(packet, strangers).await
+                            && let auth_failures = &self.context.secrets.auth_failures
+                            && let Some(bytes) = self.datagrams.open(packet, auth_failures).await
                         {
                             self.step(Event::Datagram(from, bytes)).await;
                         }
@@ -132,7 +132,7 @@ impl ControlLoop {
                     // Such errors come from an earlier datagram to a port where no process listens,
                     // and are harmless.
                     Input::Datagram(Err(error)) => log::debug!("UDP: {error}"),
-                    Input::Event(news) => self.on_event(news).await,
+                    Input::Event(event) => self.on_event(event).await,
                     Input::Message((from, message)) => self.step(Event::Told(from, message)).await,
                     Input::Ask(asked) => self.on_question(*asked).await,
                     Input::Stop { orderly } => {
@@ -190,7 +190,7 @@ impl ControlLoop {
         if !self.growth.is_due(now) {
             return;
         }
-        let logs = || self.context.drivers.iter().map(Mailbox::stats).map(|books| books.log);
+        let logs = || self.context.drivers.iter().map(Mailbox::stats).map(|stats| stats.log);
         // A shard that has not published its size yet would later seem to have grown from nothing.
         if logs().any(|log| log.bytes == 0) {
             return;
@@ -213,16 +213,16 @@ impl ControlLoop {
             Input::Time
         };
         let datagram = async { Input::Datagram(self.datagrams.receive().await) };
-        let news = async {
+        let event = async {
             match self.inbox.events.recv().await {
                 Ok(ControlEvent::Stop { orderly }) => Input::Stop { orderly },
                 Err(_) => Input::Stop { orderly: false },
-                Ok(news) => Input::Event(news),
+                Ok(event) => Input::Event(event),
             }
         };
-        let said = async {
+        let message = async {
             match self.inbox.messages.recv().await {
-                Ok(said) => Input::Message(said),
+                Ok(message) => Input::Message(message),
                 Err(_) => Input::Stop { orderly: false },
             }
         };
@@ -233,11 +233,11 @@ impl ControlLoop {
             }
         };
         // The timer has priority, so that the machine keeps its deadlines however much comes in.
-        time.or(news.or(said.or(datagram.or(ask)))).await
+        time.or(event.or(message.or(datagram.or(ask)))).await
     }
 
-    async fn on_event(&mut self, news: ControlEvent) {
-        match news {
+    async fn on_event(&mut self, event: ControlEvent) {
+        match event {
             ControlEvent::LaneOpened { member, number, shards } => {
                 let count = lane_count(self.context.shards, shards);
                 let lanes = self.lanes.entry(member);
@@ -251,8 +251,8 @@ impl ControlLoop {
             }
             ControlEvent::LaneLost { member, number } => {
                 let Some(lanes) = self.lanes.get_mut(&member) else { return };
-                let was_whole = lanes.all_open();
-                if lanes.open.remove(&number) && was_whole {
+                let were_all_open = lanes.all_open();
+                if lanes.open.remove(&number) && were_all_open {
                     self.step(Event::Lane(member, false)).await;
                 }
             }
@@ -267,8 +267,8 @@ impl ControlLoop {
                 self.step(Event::Reported(shard, report)).await
             }
             ControlEvent::ActorsSeen(shard, actors) => self.step(Event::Seen(shard, actors)).await,
-            ControlEvent::RetirementVotes(shard, said) => {
-                self.step(Event::Refused(shard, said)).await
+            ControlEvent::RetirementVotes(shard, votes) => {
+                self.step(Event::Refused(shard, votes)).await
             }
             ControlEvent::DiskStateChanged(shard, disk) => {
                 self.step(Event::Disk(shard, disk)).await
@@ -339,7 +339,7 @@ impl ControlLoop {
                 // The view is published first, so that each driver has it before any client that is
                 // admitted now.
                 if reaches_quorums(&view) && !self.control.is_behind() {
-                    self.context.startup_gate.connections();
+                    self.context.startup_gate.open();
                 }
             }
             Effect::Dial(routes) => {

@@ -80,7 +80,7 @@ impl ControlLinks {
         if let Err(error) = message.encode(&mut bytes) {
             return log::error!("a {} for {to} is too long to send: {error}", message.name());
         }
-        self.open.retain(|_, register| !register.messages.is_closed());
+        self.open.retain(|_, link| !link.messages.is_closed());
         if !self.open.contains_key(&to) {
             let Some(at) = at else {
                 return log::debug!("a {} is lost: no address of {to} is known", message.name());
@@ -89,8 +89,8 @@ impl ControlLinks {
             let (context, received) = (Arc::clone(context), self.received.clone());
             rt::spawn(dial(context, to, at, messages, received)).detach();
         }
-        let register = self.open.get(&to).expect("just made");
-        if register.messages.try_send(Outgoing { bytes, protocol: message.protocol() }).is_err() {
+        let link = self.open.get(&to).expect("just made");
+        if link.messages.try_send(Outgoing { bytes, protocol: message.protocol() }).is_err() {
             log::debug!("the control connection to {to} is full: a {} is lost", message.name());
         }
     }
@@ -103,9 +103,8 @@ impl ControlLinks {
         protocol: u16,
         stream: Stream,
     ) {
-        let ours = self.open.get(&from).filter(|register| !register.messages.is_closed());
-        let at_once =
-            ours.is_some_and(|register| register.since.elapsed() < SIMULTANEOUS_DIAL_WINDOW);
+        let ours = self.open.get(&from).filter(|link| !link.messages.is_closed());
+        let at_once = ours.is_some_and(|link| link.since.elapsed() < SIMULTANEOUS_DIAL_WINDOW);
         // Both nodes apply this rule, so they keep the same link. An older link of ours is replaced
         // instead: the other node dials only if it has lost that one.
         if at_once && context.id() < from {
@@ -114,10 +113,10 @@ impl ControlLinks {
             );
         }
         let messages = self.register(from);
-        let carried =
+        let relayed =
             relay(Arc::clone(context), from, (stream, protocol), messages, self.received.clone());
         rt::spawn(async move {
-            if let Err(error) = carried.await {
+            if let Err(error) = relayed.await {
                 log::debug!("the control connection from {from} ended: {error}");
             }
         })
@@ -191,7 +190,7 @@ async fn relay(
         (!secrets.accepts_member(secret)).then(error)
     });
     let (mut reading, mut writing) = stream.split();
-    let hear = async {
+    let receive = async {
         loop {
             let message = read(&mut reading).await?;
             // A simulated network partition drops everything.
@@ -202,7 +201,7 @@ async fn relay(
             }
         }
     };
-    let speak = async {
+    let send = async {
         while let Ok(Outgoing { bytes, protocol }) = messages.recv().await {
             // A removed member may have opened this link before the protocol switch. It would
             // mistake a switched ring for a fork.
@@ -218,7 +217,7 @@ async fn relay(
         }
         Ok(())
     };
-    let ended = outdated.or(hear).or(speak).await;
+    let ended = outdated.or(receive).or(send).await;
     messages.close();
     ended
 }

@@ -21,7 +21,7 @@ pub(in crate::server) struct Datagrams {
     socket: UdpSocket,
     envelope: Envelope,
     /// The secrets that the envelope uses.
-    protection: Option<Arc<NodeSecurity>>,
+    security: Option<Arc<NodeSecurity>>,
 }
 
 /// A packet as it was received, still in its envelope.
@@ -32,9 +32,9 @@ pub(in crate::server) struct Packet {
 
 impl Datagrams {
     pub(in crate::server) fn new(socket: UdpSocket, secrets: &NodeSecrets) -> Self {
-        let protection = secrets.current();
-        let envelope = Envelope::new(protection.as_ref().map(|protection| protection.secrets()));
-        Datagrams { socket, envelope, protection }
+        let security = secrets.current();
+        let envelope = Envelope::new(security.as_ref().map(|security| security.secrets()));
+        Datagrams { socket, envelope, security }
     }
 
     /// Switches to the current secrets. Returns whether they have changed.
@@ -42,20 +42,20 @@ impl Datagrams {
         let current = secrets.current();
         let same =
             |old: &Arc<NodeSecurity>| current.as_ref().is_some_and(|new| Arc::ptr_eq(old, new));
-        let renews = !self.protection.as_ref().is_none_or(same);
+        let renews = !self.security.as_ref().is_none_or(same);
         if renews {
-            self.envelope.set_secrets(current.as_ref().map(|protection| protection.secrets()));
-            self.protection = current;
+            self.envelope.set_secrets(current.as_ref().map(|security| security.secrets()));
+            self.security = current;
         }
         renews
     }
 
     /// The state of the secrets, for the control machine.
     pub(in crate::server) fn secrecy(&self) -> Secrecy {
-        let secrecy = self.protection.as_ref().map(|protection| Secrecy {
-            newest: protection.ids()[0].number(),
-            older: protection.ids().len() > 1,
-            plain: protection.accepts_plain(),
+        let secrecy = self.security.as_ref().map(|security| Secrecy {
+            newest: security.ids()[0].number(),
+            older: security.ids().len() > 1,
+            plain: security.accepts_plain(),
         });
         secrecy.unwrap_or_default()
     }
@@ -72,12 +72,12 @@ impl Datagrams {
     pub(in crate::server) async fn open(
         &mut self,
         packet: Packet,
-        strangers: &AuthFailureLog,
+        auth_failures: &AuthFailureLog,
     ) -> Option<Vec<u8>> {
         match self.envelope.open(packet.from, &packet.bytes) {
             Opened::Datagram(bytes) => return Some(bytes),
             Opened::Send(to, packets) => self.send_all(to, packets).await,
-            Opened::Foreign => strangers.record(packet.from),
+            Opened::Foreign => auth_failures.record(packet.from),
             Opened::Nothing => {}
         }
         None

@@ -166,11 +166,11 @@ impl LaneDialler {
             let _ = open.recv().await;
             false
         };
-        let stays_open_for = async {
+        let elapsed = async {
             rt::sleep(time).await;
             true
         };
-        breaks.or(stays_open_for).await
+        breaks.or(elapsed).await
     }
 
     /// Replaces the open lane by one under a newer secret, if the other node has it.
@@ -228,12 +228,12 @@ impl LaneDialler {
     fn hand_over(&mut self, stream: Stream, welcome: &Welcome) -> io::Result<()> {
         // The driver drops the sender together with the connection, which tells this task to dial
         // again.
-        let (alive, open) = async_channel::bounded(1);
+        let (guard, open) = async_channel::bounded(1);
         let link = stream.detach()?;
         let secret = link.secret;
         let (member, number, shards) = (self.route.member, self.number, welcome.shards);
         let protocol = welcome.protocol;
-        let lane = NewLane { member, number, shards, protocol, link, guard: Some(alive) };
+        let lane = NewLane { member, number, shards, protocol, link, guard: Some(guard) };
         let (shard, _) = shards_of_lane(number, self.context.shards, shards);
         self.context.drivers[usize::from(shard)].complete(Completion::Lane(lane));
         (self.open, self.secret) = (Some(open), secret);

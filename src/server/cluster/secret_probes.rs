@@ -51,7 +51,7 @@ impl SecretProbes {
             let (context, found) = (Arc::clone(context), Arc::clone(&self.locked_out));
             rt::spawn(async move {
                 let is_locked_out = match context.secrets.current() {
-                    Some(protection) => protection.is_locked_out(addr, PROBE_TIMEOUT).await,
+                    Some(security) => security.is_locked_out(addr, PROBE_TIMEOUT).await,
                     None => has_secret(addr, PROBE_TIMEOUT).await,
                 };
                 let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);

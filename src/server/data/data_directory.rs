@@ -39,7 +39,7 @@ use crate::storage::{
 /// files.
 const RESERVED_META_BYTES: u64 = 256 << 10;
 /// The default directory for restore-detection files. It is in memory, so a reboot removes them.
-const PAGES: &str = "/dev/shm";
+const DEFAULT_RESTORE_FILE_DIR: &str = "/dev/shm";
 
 /// The control state that the restore-detection file kept.
 #[derive(Debug, Default)]
@@ -160,7 +160,8 @@ impl DataDirectory {
             let why = "it would be copied along with the data directory that it lies in";
             return Err(StartError::Page { page: pages, why: io::Error::other(why) });
         }
-        let opened = RestoreFile::open(pages.unwrap_or(Path::new(PAGES)), directory);
+        let opened =
+            RestoreFile::open(pages.unwrap_or(Path::new(DEFAULT_RESTORE_FILE_DIR)), directory);
         let read = opened.and_then(|restore_file| match restore_file.witness(self.shards) {
             Ok(_) => Ok(restore_file),
             Err(why) => Err(RestoreFileError::Io(restore_file.path().to_owned(), why)),
@@ -292,8 +293,8 @@ impl DataDirectory {
         let kept = restore_file.state().map_err(failed)?;
         // The file records checksums before each save, so they show whether the kept copy or the
         // directory's own state is the last one that was written.
-        let is_newest = kept.as_ref().map_or(self.found, |kept| crc32c::crc32c(kept));
-        let is_newest = written.contains(&is_newest) || written.contains(&self.found);
+        let checksum = kept.as_ref().map_or(self.found, |kept| crc32c::crc32c(kept));
+        let is_newest = written.contains(&checksum) || written.contains(&self.found);
         let state = kept.and_then(|kept| ControlState::decode(&kept).ok());
         Ok(LastState { state, is_newest, alone: false })
     }
@@ -329,8 +330,8 @@ impl DataDirectory {
         // A node that is not a member yet always draws a new nonce, because it has written nothing
         // as the member that it will be.
         let last = self.last_actor_nonce().filter(|_| member);
-        let actor_nonce = NonceChoice::after(last, written.as_ref(), ends, || drawn);
-        match actor_nonce {
+        let choice = NonceChoice::after(last, written.as_ref(), ends, || drawn);
+        match choice {
             NonceChoice::Kept(_) => {
                 log::info!("nothing written before is missing: the actor ID is kept")
             }
@@ -338,7 +339,7 @@ impl DataDirectory {
         }
         // Remember how the previous run ended, so that a stale restore-detection file from that run
         // is not mistaken for evidence of a loss.
-        if self.note.starts > 0 && actor_nonce.actor_nonce() != self.note.actor_nonce {
+        if self.note.starts > 0 && choice.actor_nonce() != self.note.actor_nonce {
             let end = self.last_end(ends);
             note_end(&mut self.note.ended, end);
         }
@@ -346,7 +347,7 @@ impl DataDirectory {
         // from now on.
         self.format.fetch_max(FORMAT, Ordering::Relaxed);
         self.note = self.current_note();
-        self.note.actor_nonce = actor_nonce.actor_nonce();
+        self.note.actor_nonce = choice.actor_nonce();
         self.note.starts += 1;
         self.note.used_by = halves(id.0);
         if self.note.backup {
@@ -361,7 +362,7 @@ impl DataDirectory {
         // The nonce must be durable before the first dot is minted under it.
         self.notes.save(NODE, &encode_node(&self.note)).map_err(unwritten)?;
         if let Some(mut restore_file) = restore_file {
-            let begun = restore_file.begin(actor_nonce.actor_nonce(), ends);
+            let begun = restore_file.begin(choice.actor_nonce(), ends);
             match begun.and_then(|()| restore_file.record_control(self.control(), self.control())) {
                 Ok(()) => self.restore_file = Some(restore_file),
                 Err(why) => {
@@ -371,7 +372,7 @@ impl DataDirectory {
             }
         }
         self.new.take().into_iter().for_each(NewDirectory::keep);
-        Ok((actor_nonce.actor_nonce(), self.restore_file.clone()))
+        Ok((choice.actor_nonce(), self.restore_file.clone()))
     }
 
     /// Creates a new directory's control state, and returns it with the node note. The control
@@ -523,8 +524,8 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let start = |protocol| {
             let (mut directory, state) = DataDirectory::open(data.path(), Some(1)).unwrap();
-            let begins = StartParameters { id: NodeId(1), member: true, pages_named: false };
-            directory.begin(None, &[LogEnd::default()], begins).unwrap();
+            let parameters = StartParameters { id: NodeId(1), member: true, pages_named: false };
+            directory.begin(None, &[LogEnd::default()], parameters).unwrap();
             directory.save_control(&ControlState { protocol, ..state }).unwrap();
             decode_node(&directory.notes.load(NODE).unwrap().unwrap()).unwrap().format
         };
@@ -532,14 +533,14 @@ mod tests {
     }
 
     #[test]
-    fn who_is_to_be_another_member_does_not_go_on_under_the_life_before() {
+    fn a_node_that_is_not_a_member_yet_draws_a_new_actor_nonce() {
         let (data, pages) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let ends = [LogEnd::default()];
         let begin = |member| {
             let (mut directory, _) = DataDirectory::open(data.path(), Some(1)).unwrap();
             let restore_file = directory.restore_file(Some(pages.path())).unwrap();
-            let begins = StartParameters { id: NodeId(1), member, pages_named: true };
-            directory.begin(restore_file, &ends, begins).unwrap().0
+            let parameters = StartParameters { id: NodeId(1), member, pages_named: true };
+            directory.begin(restore_file, &ends, parameters).unwrap().0
         };
         let first = begin(true);
         assert_eq!(begin(true), first, "nothing is missing");
@@ -550,17 +551,17 @@ mod tests {
     fn earlier_formats_are_opened_and_later_ones_refused() {
         let data = tempfile::tempdir().unwrap();
         let open = || DataDirectory::open(data.path(), Some(1));
-        let begins = StartParameters { id: NodeId(1), member: true, pages_named: false };
+        let parameters = StartParameters { id: NodeId(1), member: true, pages_named: false };
         for format in 1..=NEWEST_FORMAT + 1 {
             let (mut directory, _) = open().unwrap();
-            directory.begin(None, &[LogEnd::default()], begins).unwrap();
+            directory.begin(None, &[LogEnd::default()], parameters).unwrap();
             let note = NodeNote { format, starts: 1, ..directory.note.clone() };
             directory.notes.save(NODE, &encode_node(&note)).unwrap();
             drop(directory);
             let opened = open();
             assert_eq!(opened.is_ok(), format <= NEWEST_FORMAT, "format {format}");
             if let Ok((mut directory, _)) = opened {
-                directory.begin(None, &[LogEnd::default()], begins).unwrap();
+                directory.begin(None, &[LogEnd::default()], parameters).unwrap();
                 assert_eq!(
                     directory.note.format,
                     format.max(FORMAT),

@@ -20,7 +20,7 @@ pub(super) struct MissingParts {
     /// The missing files and directories inside the data directory.
     parts: Vec<PathBuf>,
     /// The missing ones among the data directory and its ancestors, the innermost first.
-    around: Vec<PathBuf>,
+    ancestors: Vec<PathBuf>,
 }
 
 impl MissingParts {
@@ -29,8 +29,9 @@ impl MissingParts {
         let shards = (0..SHARDS_MAX).map(|shard| format!("shard-{shard}"));
         let names = shards.chain(NOTES.into_iter().chain(CREATED_BY_OPEN).map(str::to_owned));
         let parts = names.map(|name| path.join(name)).filter(|part| !part.exists()).collect();
-        let around = path.ancestors().take_while(|at| !at.as_os_str().is_empty() && !at.exists());
-        MissingParts { parts, around: around.map(Path::to_owned).collect() }
+        let ancestors =
+            path.ancestors().take_while(|at| !at.as_os_str().is_empty() && !at.exists());
+        MissingParts { parts, ancestors: ancestors.map(Path::to_owned).collect() }
     }
 
     /// Arms the cleanup, once the directory is open and has turned out to have no metadata files.
@@ -57,7 +58,7 @@ impl NewDirectory {
 
     /// Disarms the cleanup, because the directory is in use from now on.
     pub(super) fn keep(mut self) {
-        (self.made.parts, self.made.around) = (Vec::new(), Vec::new());
+        (self.made.parts, self.made.ancestors) = (Vec::new(), Vec::new());
     }
 }
 
@@ -68,6 +69,6 @@ impl Drop for NewDirectory {
             let _ = if part.is_dir() { fs::remove_dir_all(part) } else { fs::remove_file(part) };
         }
         // This stops at the first directory that is not empty.
-        let _ = self.made.around.iter().try_for_each(fs::remove_dir);
+        let _ = self.made.ancestors.iter().try_for_each(fs::remove_dir);
     }
 }

@@ -34,10 +34,10 @@ const OS_WRITEBACK_INTERVAL: Duration = Duration::from_secs(30);
 
 impl SyncMode {
     /// The time between two fsyncs, unless an urgent one is requested.
-    fn pace(self) -> Duration {
+    fn interval(self) -> Duration {
         match self {
             SyncMode::Always => Duration::ZERO,
-            SyncMode::Interval(pace) => pace,
+            SyncMode::Interval(interval) => interval,
             SyncMode::Os => OS_WRITEBACK_INTERVAL,
         }
     }
@@ -90,7 +90,7 @@ impl<S: SyncHandle> Syncer<S> {
         let state = Mutex::new(State { waiting: None, urgent: false, end: None });
         let queue = Arc::new(JobQueue { state, changed: Condvar::new() });
         let shared = Arc::clone(&queue);
-        let work = move || work(&shared, mode.pace(), &counters, done);
+        let work = move || work(&shared, mode.interval(), &counters, done);
         let thread = std::thread::Builder::new().name(name).spawn(work)?;
         Ok(Syncer { queue, thread })
     }
@@ -149,12 +149,12 @@ fn merge<S: SyncHandle>(mut waiting: SyncJob<S>, job: SyncJob<S>) -> SyncJob<S> 
 
 fn work<S: SyncHandle>(
     queue: &JobQueue<S>,
-    pace: Duration,
+    interval: Duration,
     counters: &Counters,
     done: impl Fn(Result<Batch, String>),
 ) {
     let mut last = Instant::now();
-    while let Some(job) = next(queue, last + pace) {
+    while let Some(job) = next(queue, last + interval) {
         last = Instant::now();
         counters.syncs.add(job.handles.len() as u64);
         if let Err(error) = job.run() {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_during_a_sync_shares_the_next() {
+    fn jobs_that_arrive_during_an_fsync_share_the_next_one() {
         let bench = Bench::new(SyncMode::Always);
         bench.submit(1, &[7]);
         assert_eq!(bench.begun.1.recv(), Ok(7), "the first sync runs");
@@ -275,7 +275,7 @@ mod tests {
     const SELDOM: [SyncMode; 2] = [SyncMode::Interval(Duration::from_secs(3600)), SyncMode::Os];
 
     #[test]
-    fn whoever_waits_for_the_disk_does_not_wait_for_the_pace() {
+    fn an_urgent_fsync_does_not_wait_for_the_interval() {
         for mode in SELDOM {
             let bench = Bench::new(mode);
             bench.submit(1, &[7]);

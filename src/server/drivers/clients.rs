@@ -38,7 +38,7 @@ impl<D: Disk> Driver<D> {
             }
         };
         let id = self.sockets.connections.id(at);
-        let Some(Connection { role: Role::Client(waiting), access, .. }) =
+        let Some(Connection { role: Role::Client(in_flight), access, .. }) =
             self.sockets.connections.get_mut(at)
         else {
             return;
@@ -47,9 +47,9 @@ impl<D: Disk> Driver<D> {
         let allowed = access.check(&spec, self.now.wall_ms);
         // The request is registered before any refusal, because `reply` expects every request to be
         // in flight.
-        let begun = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed };
-        if !waiting.begin(request, begun) {
-            let why = format!("request {request} is under way on this connection already");
+        let entry = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed };
+        if !in_flight.begin(request, entry) {
+            let why = format!("request {request} is already in flight on this connection");
             return self.malformed(at, request, &why);
         }
         let origin = Origin { driver: self.context.number, connection: id, request };
@@ -74,8 +74,8 @@ impl<D: Disk> Driver<D> {
         }
     }
 
-    pub(in crate::server) fn dispatch(&mut self, origin: Origin, way: Destination) {
-        match way {
+    pub(in crate::server) fn dispatch(&mut self, origin: Origin, destination: Destination) {
+        match destination {
             Destination::Key(frame) => {
                 let shard = frame.slot.shard(self.shards);
                 if shard == self.context.number {
@@ -120,8 +120,8 @@ impl<D: Disk> Driver<D> {
         if connection.as_redis().is_some() {
             return self.redis_answer(at, origin.request, frame.message);
         }
-        let Role::Client(waiting) = &mut connection.role else { return };
-        let begun = waiting.end(origin.request).expect("a request has one reply");
+        let Role::Client(in_flight) = &mut connection.role else { return };
+        let entry = in_flight.end(origin.request).expect("a request has one reply");
         // The requests in flight cannot be taken back, so dropping large replies is the only way to
         // bound the memory of a client that does not read.
         let frame = if connection.overfull() && frame.message.spec().is_large {
@@ -130,8 +130,8 @@ impl<D: Disk> Driver<D> {
             frame
         };
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        let took = self.now.elapsed.saturating_sub(begun.at);
-        timings.record(begun.kind, frame.message.spec().outcome, took);
+        let took = self.now.elapsed.saturating_sub(entry.at);
+        timings.record(entry.kind, frame.message.spec().outcome, took);
         if let Err(error) = connection.queue(&Frame { request: origin.request, ..frame }) {
             let failure =
                 Response::Failure(FailureReason::ReplyTooLarge { problem: error.to_string() });
@@ -165,9 +165,9 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Refuses requests from now on.
-    pub(in crate::server) fn on_stop(&mut self, quiet: DrainGuard) {
+    pub(in crate::server) fn on_stop(&mut self, guard: DrainGuard) {
         self.stopping = true;
-        self.drain_guard = Some(quiet);
+        self.drain_guard = Some(guard);
         self.report_drained();
     }
 
@@ -178,7 +178,7 @@ impl<D: Disk> Driver<D> {
             return;
         }
         let waits = |connection: &Connection| match &connection.role {
-            Role::Client(waiting) => waiting.len() > 0,
+            Role::Client(in_flight) => in_flight.len() > 0,
             Role::Redis(redis) => redis.in_flight.len() > 0,
             Role::Lane(_) => false,
         };

@@ -135,15 +135,15 @@ pub(in crate::server) struct Connection {
 impl Connection {
     /// A client's connection.
     pub(in crate::server) fn client(client: NewClient, protocol: u16) -> Self {
-        let waiting = InFlightRequests::new(client.permit);
-        Connection::new(client.link, Role::Client(waiting), client.access, protocol)
+        let in_flight = InFlightRequests::new(client.permit);
+        Connection::new(client.link, Role::Client(in_flight), client.access, protocol)
     }
 
     /// The connection of a client that speaks the Redis protocol.
     pub(in crate::server) fn redis(mut client: NewClient, settings: Settings) -> Self {
-        let waiting = InFlightRequests::new(client.permit);
+        let in_flight = InFlightRequests::new(client.permit);
         let first = std::mem::take(&mut client.link.read_ahead);
-        let redis = RedisClient::new(Session::new(settings), waiting, first);
+        let redis = RedisClient::new(Session::new(settings), in_flight, first);
         Connection::new(
             client.link,
             Role::Redis(Box::new(redis)),
@@ -154,8 +154,8 @@ impl Connection {
 
     /// A member's connection.
     pub(in crate::server) fn lane(lane: NewLane) -> Self {
-        let NewLane { member, number, protocol, guard: alive, .. } = lane;
-        let role = Lane { member, number, state: LaneState::Intact, _guard: alive };
+        let NewLane { member, number, protocol, guard: lane_guard, .. } = lane;
+        let role = Lane { member, number, state: LaneState::Intact, _guard: lane_guard };
         Connection::new(lane.link, Role::Lane(role), Access::Unrestricted, protocol)
     }
 
@@ -215,12 +215,12 @@ impl Connection {
     /// Whether a native client has reached its limit of requests in flight. Redis clients have no
     /// such limit, because their commands wait their turn.
     pub(in crate::server) fn is_at_request_limit(&self) -> bool {
-        matches!(&self.role, Role::Client(waiting) if waiting.is_at_limit())
+        matches!(&self.role, Role::Client(in_flight) if in_flight.is_at_limit())
     }
 
     /// Whether a native client has a request with this ID in flight.
     pub(in crate::server) fn is_in_flight(&self, request: u64) -> bool {
-        matches!(&self.role, Role::Client(waiting) if waiting.contains(request))
+        matches!(&self.role, Role::Client(in_flight) if in_flight.contains(request))
     }
 
     /// Whether the connection must stay unread for now (backpressure).
@@ -230,8 +230,8 @@ impl Connection {
     pub(in crate::server) fn paused(&self, pressure: Pressure) -> bool {
         match &self.role {
             _ if self.closing => !self.lingers,
-            Role::Client(waiting) => {
-                waiting.is_full(pressure) || self.unsent() >= pressure.unsent_max()
+            Role::Client(in_flight) => {
+                in_flight.is_full(pressure) || self.unsent() >= pressure.unsent_max()
             }
             // A client whose commands must wait may still have to be read: see `redis_client.rs`.
             Role::Redis(redis) => {
@@ -266,7 +266,7 @@ impl Connection {
     pub(in crate::server) fn receive_commands(
         &mut self,
         buffer: &mut [u8],
-        dry: bool,
+        until_empty: bool,
         counters: &Counters,
     ) -> io::Result<bool> {
         let Role::Redis(redis) = &mut self.role else { return Ok(false) };
@@ -279,7 +279,7 @@ impl Connection {
             Ok(Received { len, more }) => {
                 counters.bytes_in.add(len as u64);
                 redis.input.push(&buffer[..len]);
-                Ok(more || dry)
+                Ok(more || until_empty)
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),

@@ -37,7 +37,7 @@ impl<D: Disk> Driver<D> {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
         match &mut connection.role {
-            Role::Client(waiting) => {
+            Role::Client(in_flight) => {
                 let Some(HeaderSpec { role, label }) = HeaderSpec::of(header.kind) else {
                     return false;
                 };
@@ -46,20 +46,20 @@ impl<D: Disk> Driver<D> {
                 if !connection.access.allows_key(role, key, self.now.wall_ms) {
                     return false;
                 }
-                let begun = InFlight { bytes: frame.len(), kind: label, at: self.now.elapsed };
+                let entry = InFlight { bytes: frame.len(), kind: label, at: self.now.elapsed };
                 let request = header.request;
-                if self.stopping || !waiting.begin(request, begun) {
+                if self.stopping || !in_flight.begin(request, entry) {
                     return false;
                 }
                 let origin = Origin { driver: self.context.number, connection: id, request };
                 let taken = self.try_fast_path(Sender::Client(origin), header, frame);
                 if taken {
                     self.context.counters.client_frames.add_single_writer(1);
-                } else if let Some(Connection { role: Role::Client(waiting), .. }) =
+                } else if let Some(Connection { role: Role::Client(in_flight), .. }) =
                     self.sockets.connections.get_mut(at)
                 {
                     // The slow path registers the request again, and would take it for a duplicate.
-                    waiting.end(request);
+                    in_flight.end(request);
                 }
                 taken
             }
@@ -86,10 +86,10 @@ impl<D: Disk> Driver<D> {
             return;
         }
         // The buffer is taken out and put back, so that its allocation is reused.
-        let mut posts = std::mem::take(self.shard.posts());
-        posts.iter().for_each(|(to, frame, _)| self.deliver_frame(to, frame));
-        posts.clear();
-        *self.shard.posts() = posts;
+        let mut send_buffer = std::mem::take(self.shard.posts());
+        send_buffer.iter().for_each(|(to, frame, _)| self.deliver_frame(to, frame));
+        send_buffer.clear();
+        *self.shard.posts() = send_buffer;
     }
 
     fn deliver_frame(&mut self, to: To, frame: &[u8]) {
@@ -122,15 +122,15 @@ impl<D: Disk> Driver<D> {
         }
         let Some((at, connection)) = at.zip(connection) else { return };
         let full = connection.overfull();
-        let Role::Client(waiting) = &mut connection.role else {
+        let Role::Client(in_flight) = &mut connection.role else {
             return self.reply(origin, as_message(frame));
         };
         // The slow path decides whether this reply must be replaced by an error.
         if full {
             return self.reply(origin, as_message(frame));
         }
-        let begun = waiting.end(origin.request).expect("a request has one reply");
-        let took = self.now.elapsed.saturating_sub(begun.at);
+        let entry = in_flight.end(origin.request).expect("a request has one reply");
+        let took = self.now.elapsed.saturating_sub(entry.at);
         let end = if wire::is_failure(frame) {
             connection.push_failure(frame);
             RequestOutcome::Refused
@@ -139,7 +139,7 @@ impl<D: Disk> Driver<D> {
             RequestOutcome::Ok
         };
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        timings.record_single_writer(begun.kind, end, took);
+        timings.record_single_writer(entry.kind, end, took);
         self.answered(at);
     }
 
@@ -149,23 +149,23 @@ impl<D: Disk> Driver<D> {
         self.flush_send_buffer();
         let mut effects = std::mem::take(&mut self.effects);
         self.shard.handle(self.now, event, &mut effects);
-        let mut posts = std::mem::take(self.shard.posts());
-        let mut posted = posts.iter().peekable();
+        let mut send_buffer = std::mem::take(self.shard.posts());
+        let mut encoded = send_buffer.iter().peekable();
         // A step yields both effects and encoded frames. They are merged in the order in which the
         // shard produced them.
         for (index, effect) in effects.drain(..).enumerate() {
-            while let Some((to, frame, _)) = posted.next_if(|(_, _, after)| *after <= index) {
+            while let Some((to, frame, _)) = encoded.next_if(|(_, _, after)| *after <= index) {
                 self.deliver_frame(to, frame);
             }
             self.apply_effect(effect);
         }
-        posted.for_each(|(to, frame, _)| self.deliver_frame(to, frame));
-        posts.clear();
+        encoded.for_each(|(to, frame, _)| self.deliver_frame(to, frame));
+        send_buffer.clear();
         // `reply` and `send` only queue bytes and never step the shard, so both buffers are still
         // empty.
         assert!(self.effects.is_empty() && self.shard.posts().is_empty());
         self.effects = effects;
-        *self.shard.posts() = posts;
+        *self.shard.posts() = send_buffer;
     }
 
     /// Gives the shard a client's request that is already decoded. It may still take the fast path.
@@ -187,8 +187,8 @@ impl<D: Disk> Driver<D> {
                 self.context.control.transition_reported(self.context.number, report)
             }
             Effect::Seen(actors) => self.context.control.actors_seen(self.context.number, actors),
-            Effect::Refused(said) => {
-                self.context.control.retirement_votes(self.context.number, said)
+            Effect::Refused(votes) => {
+                self.context.control.retirement_votes(self.context.number, votes)
             }
             Effect::Retired(old, new) => {
                 self.outbox.extend(retirement_notices(&self.context, old, new))

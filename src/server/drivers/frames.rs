@@ -15,9 +15,9 @@ pub(in crate::server) const MAX_READS_PER_ROUND: usize = 4;
 impl<D: Disk> Driver<D> {
     /// Reads a connection until a short read or, with `until_empty`, until a read finds nothing. In
     /// both cases the number of reads is limited.
-    pub(in crate::server) fn on_readable(&mut self, at: usize, dry: bool) {
+    pub(in crate::server) fn on_readable(&mut self, at: usize, until_empty: bool) {
         if self.sockets.connections.get_mut(at).is_some_and(|it| it.as_redis().is_some()) {
-            return self.read_commands(at, dry);
+            return self.read_commands(at, until_empty);
         }
         let mut buffer = std::mem::take(&mut self.buffer);
         for turn in 0.. {
@@ -37,7 +37,7 @@ impl<D: Disk> Driver<D> {
                 Ok(Filled::Bytes { len, more }) => {
                     self.handle_frames(at, &buffer[..len]);
                     self.flush_send_buffer();
-                    if !more && !dry {
+                    if !more && !until_empty {
                         break;
                     }
                 }
@@ -90,20 +90,20 @@ impl<D: Disk> Driver<D> {
                 Err(malformed) => return self.malformed(at, 0, &malformed.to_string()),
             };
             let Some(header) = header else { return connection.keep(bytes) };
-            let (handle_frame, rest) = bytes.split_at(header.frame_bytes());
-            if !self.fast_frame(at, &header, handle_frame) {
-                self.handle_frame(at, BytesMut::from(handle_frame));
+            let (frame, rest) = bytes.split_at(header.frame_bytes());
+            if !self.fast_frame(at, &header, frame) {
+                self.handle_frame(at, BytesMut::from(frame));
             }
             bytes = rest;
         }
     }
 
-    fn handle_frame(&mut self, at: usize, handle_frame: BytesMut) {
+    fn handle_frame(&mut self, at: usize, frame: BytesMut) {
         match self.sockets.connections.get_mut(at).map(|connection| &connection.role) {
-            Some(Role::Client(_)) => self.client_frame(at, handle_frame),
+            Some(Role::Client(_)) => self.client_frame(at, frame),
             Some(Role::Lane(lane)) => {
                 let member = lane.member;
-                self.lane_frame(at, member, handle_frame);
+                self.lane_frame(at, member, frame);
             }
             // A Redis connection carries no frames.
             Some(Role::Redis(_)) | None => {}

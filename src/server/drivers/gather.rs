@@ -36,8 +36,8 @@ impl<D: Disk> Driver<D> {
 
     /// Handles a part of an answer from a shard or the control machine.
     pub(in crate::server) fn gather_reply(&mut self, origin: Origin, message: Response) {
-        let then = self.gathers.add(origin.request, message);
-        self.advance_gather(origin.request, then);
+        let next_step = self.gathers.add(origin.request, message);
+        self.advance_gather(origin.request, next_step);
     }
 
     /// Handles a shard's counts for a status, or passes them to the driver that gathers them.
@@ -46,12 +46,12 @@ impl<D: Disk> Driver<D> {
             let other = &self.context.drivers[usize::from(origin.driver)];
             return other.complete(Completion::Gathered(origin, part));
         }
-        let then = self.gathers.add_shard_counts(origin.request, part);
-        self.advance_gather(origin.request, then);
+        let next_step = self.gathers.add_shard_counts(origin.request, part);
+        self.advance_gather(origin.request, next_step);
     }
 
-    fn advance_gather(&mut self, id: u64, then: NextStep) {
-        match then {
+    fn advance_gather(&mut self, id: u64, next_step: NextStep) {
+        match next_step {
             NextStep::Wait => {}
             NextStep::Finish(failure) => self.close_gather(id, failure),
             NextStep::Ask(question, recovering) => {
@@ -79,11 +79,11 @@ impl<D: Disk> Driver<D> {
         let answered = match failure {
             Some(failure) => Err(failure),
             None => {
-                let books = || self.context.drivers.iter().map(Mailbox::stats);
-                let hints = books().map(|books| books.hints).sum();
-                let copied = books().map(|books| books.copied).sum();
+                let stats = || self.context.drivers.iter().map(Mailbox::stats);
+                let hints = stats().map(|stats| stats.hints).sum();
+                let copied = stats().map(|stats| stats.copied).sum();
                 let free = free_bytes(&self.context.data).unwrap_or(0);
-                let log = LogStats { free, ..books().map(|books| books.log).sum() };
+                let log = LogStats { free, ..stats().map(|stats| stats.log).sum() };
                 let ring = self.lanes.view().map(|view| &*view.ring);
                 parts.finish(NodeSums { hints, copied, log, ring })
             }

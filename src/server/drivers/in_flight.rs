@@ -43,18 +43,18 @@ impl InFlightRequests {
     }
 
     /// Registers a request. Returns `false` if a request with this ID is already in flight.
-    pub(in crate::server) fn begin(&mut self, request: u64, begun: InFlight) -> bool {
-        let Entry::Vacant(place) = self.requests.entry(request) else { return false };
-        place.insert(begun);
-        self.bytes += begun.bytes;
+    pub(in crate::server) fn begin(&mut self, request: u64, entry: InFlight) -> bool {
+        let Entry::Vacant(vacant) = self.requests.entry(request) else { return false };
+        vacant.insert(entry);
+        self.bytes += entry.bytes;
         true
     }
 
     /// Removes a request. Returns `None` if it is not in flight.
     pub(in crate::server) fn end(&mut self, request: u64) -> Option<InFlight> {
-        let begun = self.requests.remove(&request)?;
-        self.bytes -= begun.bytes;
-        Some(begun)
+        let entry = self.requests.remove(&request)?;
+        self.bytes -= entry.bytes;
+        Some(entry)
     }
 
     /// Whether a request with this ID is in flight.
@@ -103,16 +103,16 @@ mod tests {
 
     #[test]
     fn requests_beyond_the_limit_are_read_only_to_be_refused() {
-        let permit = Permit::try_acquire(&Arc::default(), 1).expect("a place");
-        let mut waiting = InFlightRequests::new(permit);
-        let begun = |bytes| InFlight { bytes, kind: MetricLabel::Get, at: Duration::ZERO };
+        let permit = Permit::try_acquire(&Arc::default(), 1).expect("a permit");
+        let mut in_flight = InFlightRequests::new(permit);
+        let entry = |bytes| InFlight { bytes, kind: MetricLabel::Get, at: Duration::ZERO };
         let with = |overloaded| Pressure { low_memory: false, overloaded };
         for request in 0..MAX_CLIENT_REQUESTS as u64 {
-            assert!(!waiting.is_full(with(false)));
-            waiting.begin(request, begun(100));
+            assert!(!in_flight.is_full(with(false)));
+            in_flight.begin(request, entry(100));
         }
-        assert!(waiting.is_full(with(false)) && !waiting.is_full(with(true)));
-        waiting.begin(1_000, begun(MAX_CLIENT_BYTES));
-        assert!(waiting.is_full(with(true)), "their bytes stay in memory");
+        assert!(in_flight.is_full(with(false)) && !in_flight.is_full(with(true)));
+        in_flight.begin(1_000, entry(MAX_CLIENT_BYTES));
+        assert!(in_flight.is_full(with(true)), "their bytes stay in memory");
     }
 }

@@ -229,9 +229,9 @@ impl<D: Disk> LogAppender<D> {
             Ok(()) if made.checks_space() => self.segment_worker.succeeded(),
             Ok(()) => self.segment_worker.try_now(),
             Err(error) if made.removes() => {
-                let (number, retry_at) = (self.context.number, self.segment_worker.failed(now));
+                let (number, pause) = (self.context.number, self.segment_worker.failed(now));
                 log::error!(
-                    "shard {number}: cannot remove old segments of the log: {error}; they take up space; next try in {retry_at:?}"
+                    "shard {number}: cannot remove old segments of the log: {error}; they take up space; next try in {pause:?}"
                 );
             }
             Err(error) if made.checks_space() => {
@@ -247,10 +247,10 @@ impl<D: Disk> LogAppender<D> {
                 log::warn!("shard {}: cannot {}: {error}", self.context.number, made.purpose());
             }
             Err(error) => {
-                let (number, retry_at) = (self.context.number, self.segment_worker.failed(now));
+                let (number, pause) = (self.context.number, self.segment_worker.failed(now));
                 log::error!(
                     "shard {number}: cannot make the log's next segment: {error}; once the last one is full, this \
-                     node refuses writes; next try in {retry_at:?}"
+                     node refuses writes; next try in {pause:?}"
                 );
             }
         }

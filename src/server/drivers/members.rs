@@ -21,11 +21,11 @@ use crate::wire::{Frame, Payload, Traffic};
 impl<D: Disk> Driver<D> {
     /// Handles a new view from the control machine.
     pub(in crate::server) fn on_view(&mut self, view: View) {
-        let fallen = self.lanes.newly_down(&view);
+        let newly_down = self.lanes.newly_down(&view);
         self.lanes.view = Some(view);
         // A new ring may list newly revoked tokens.
         self.close_unauthorised();
-        for member in fallen {
+        for member in newly_down {
             // The member no longer answers heartbeats. Frames in its old connections may arrive in
             // an hour or never, and would delay newer frames once it is back, so it gets new
             // connections.
@@ -186,14 +186,14 @@ impl<D: Disk> Driver<D> {
         &mut self,
         at: usize,
         member: MemberNumber,
-        way: Direction,
+        direction: Direction,
     ) -> bool {
-        let hears = self.lanes.is_link_open(&self.context.links, member, way);
+        let is_open = self.lanes.is_link_open(&self.context.links, member, direction);
         let Some(Connection { role: Role::Lane(lane), .. }) = self.sockets.connections.get_mut(at)
         else {
             return false;
         };
-        match (lane.state, hears) {
+        match (lane.state, is_open) {
             (LaneState::Replaced, _) => return false,
             (LaneState::Lossy, true) => {
                 self.sockets.schedule_close(at, "frames were lost in it");
@@ -202,6 +202,6 @@ impl<D: Disk> Driver<D> {
             (LaneState::Intact | LaneState::Lossy, false) => lane.state = LaneState::Lossy,
             (LaneState::Intact, true) => {}
         }
-        hears
+        is_open
     }
 }

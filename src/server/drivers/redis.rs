@@ -32,7 +32,7 @@ const PREFETCH_COMMANDS: usize = 16;
 const MAX_UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
 
 /// The node's statistics, as Redis clients see them.
-fn figures(context: &DriverContext, uptime: Duration) -> NodeStats {
+fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
     let sum = |count: fn(&Counters) -> u64| -> u64 {
         context.drivers.iter().map(|driver| count(driver.counters())).sum()
     };
@@ -84,7 +84,7 @@ impl<D: Disk> Driver<D> {
 
     /// Runs the commands that a client has sent, and reads more: until a short read or, with
     /// `until_empty`, until a read finds nothing. In both cases the number of reads is limited.
-    pub(in crate::server) fn read_commands(&mut self, at: usize, dry: bool) {
+    pub(in crate::server) fn read_commands(&mut self, at: usize, until_empty: bool) {
         let mut more = true;
         for turn in 0.. {
             self.run_commands(at);
@@ -97,7 +97,8 @@ impl<D: Disk> Driver<D> {
                 break;
             }
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            match connection.receive_commands(&mut self.buffer, dry, &self.context.counters) {
+            match connection.receive_commands(&mut self.buffer, until_empty, &self.context.counters)
+            {
                 Ok(has_more) => more = has_more,
                 Err(error) => return self.close(at, &error.to_string()),
             }
@@ -111,10 +112,10 @@ impl<D: Disk> Driver<D> {
         let (pressure, now) = (self.sockets.pressure(), self.now.elapsed);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
         let (takes, unsent) = (connection.accepts_commands(pressure), connection.unsent());
-        let (is_backed_up, is_stranger) =
+        let (is_backed_up, is_unauthenticated) =
             (connection.is_backed_up(pressure), connection.access.is_unauthenticated());
-        let was_dismissed = connection.closing;
-        connection.stalled = !takes && !was_dismissed;
+        let was_closing = connection.closing;
+        connection.stalled = !takes && !was_closing;
         let Some((redis, _)) = connection.as_redis() else { return false };
         let ended = redis.input.ended;
         if takes && ended {
@@ -127,7 +128,7 @@ impl<D: Disk> Driver<D> {
             // Input is read and discarded, or a client that is still sending would never get to
             // read its last replies.
             redis.input.discard();
-            if unsent == 0 && !was_dismissed {
+            if unsent == 0 && !was_closing {
                 self.sockets.close_after_replies(at, now);
             } else if ended && connection.lingers {
                 self.close(at, "the other end closed it");
@@ -140,7 +141,7 @@ impl<D: Disk> Driver<D> {
         }
         match redis.read_ahead(now, unsent) {
             // Reading ahead takes memory, which a client without a token does not get.
-            ReadAhead::Now if is_stranger => self.close(at, "it neither logs in nor reads"),
+            ReadAhead::Now if is_unauthenticated => self.close(at, "it neither logs in nor reads"),
             ReadAhead::Now => return true,
             ReadAhead::At(due) => self.sockets.read_at(at, due),
             ReadAhead::Later => {}
@@ -203,7 +204,7 @@ impl<D: Disk> Driver<D> {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
         if NodeStats::are_asked_for(&arguments) {
-            redis.session.set_node_stats(figures(&self.context, self.now.elapsed));
+            redis.session.set_node_stats(node_stats(&self.context, self.now.elapsed));
         }
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
@@ -223,8 +224,8 @@ impl<D: Disk> Driver<D> {
             let spec = message.spec();
             let allowed = it.access.check(&spec, self.now.wall_ms);
             let Some((redis, _)) = it.as_redis() else { continue };
-            let begun = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
-            assert!(redis.in_flight.begin(request, begun), "a session numbers its requests");
+            let entry = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
+            assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
             let origin = Origin { driver: self.context.number, connection, request };
             if self.stopping {
                 self.fail(origin, FailureReason::Stopping);
@@ -248,10 +249,10 @@ impl<D: Disk> Driver<D> {
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
-        let begun = redis.in_flight.end(request).expect("a request has one answer");
-        let took = self.now.elapsed.saturating_sub(begun.at);
+        let entry = redis.in_flight.end(request).expect("a request has one answer");
+        let took = self.now.elapsed.saturating_sub(entry.at);
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
-        timings.record(begun.kind, answer.spec().outcome, took);
+        timings.record(entry.kind, answer.spec().outcome, took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
         self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));

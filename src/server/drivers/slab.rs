@@ -31,45 +31,45 @@ impl<T> Slab<T> {
 
     /// Inserts a value, and returns its index.
     pub(in crate::server) fn insert(&mut self, value: T) -> usize {
-        let index_of = self.free.pop().unwrap_or_else(|| {
+        let index = self.free.pop().unwrap_or_else(|| {
             self.entries.push(Entry { generation: 0, value: None });
             self.entries.len() - 1
         });
-        self.entries[index_of].value = Some(value);
-        index_of
+        self.entries[index].value = Some(value);
+        index
     }
 
     /// The value at this index.
-    pub(in crate::server) fn get_mut(&mut self, index_of: usize) -> Option<&mut T> {
-        self.entries.get_mut(index_of)?.value.as_mut()
+    pub(in crate::server) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
+        self.entries.get_mut(index)?.value.as_mut()
     }
 
     /// Removes the value at this index.
-    pub(in crate::server) fn remove(&mut self, index_of: usize) -> Option<T> {
-        let place = self.entries.get_mut(index_of)?;
-        let value = place.value.take()?;
-        place.generation = place.generation.wrapping_add(1);
-        self.free.push(index_of);
+    pub(in crate::server) fn remove(&mut self, index: usize) -> Option<T> {
+        let entry = self.entries.get_mut(index)?;
+        let value = entry.value.take()?;
+        entry.generation = entry.generation.wrapping_add(1);
+        self.free.push(index);
         Some(value)
     }
 
     /// The ID of the value at this index.
-    pub(in crate::server) fn id(&self, index_of: usize) -> u64 {
-        assert!(index_of < u32::MAX as usize, "fewer connections than that");
-        (u64::from(self.entries[index_of].generation) << 32) | index_of as u64
+    pub(in crate::server) fn id(&self, index: usize) -> u64 {
+        assert!(index < u32::MAX as usize, "fewer connections than that");
+        (u64::from(self.entries[index].generation) << 32) | index as u64
     }
 
     /// The index of the value with this ID, unless it has been removed.
     pub(in crate::server) fn index_of(&self, id: u64) -> Option<usize> {
-        let index_of = (id & u64::from(u32::MAX)) as usize;
-        let place = self.entries.get(index_of)?;
-        (place.value.is_some() && u64::from(place.generation) == id >> 32).then_some(index_of)
+        let index = (id & u64::from(u32::MAX)) as usize;
+        let entry = self.entries.get(index)?;
+        (entry.value.is_some() && u64::from(entry.generation) == id >> 32).then_some(index)
     }
 
     /// All values, each with its index.
     pub(in crate::server) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
         let entries = self.entries.iter().enumerate();
-        entries.filter_map(|(index_of, place)| Some((index_of, place.value.as_ref()?)))
+        entries.filter_map(|(index, entry)| Some((index, entry.value.as_ref()?)))
     }
 }
 
@@ -78,16 +78,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_never_finds_a_successor() {
+    fn an_id_never_finds_the_next_value_at_its_index() {
         let mut slab = Slab::default();
-        let index_of = slab.insert("first");
-        let id = slab.id(index_of);
-        assert_eq!(slab.index_of(id), Some(index_of));
-        assert_eq!(slab.remove(index_of), Some("first"));
+        let index = slab.insert("first");
+        let id = slab.id(index);
+        assert_eq!(slab.index_of(id), Some(index));
+        assert_eq!(slab.remove(index), Some("first"));
         assert_eq!(slab.index_of(id), None);
-        assert_eq!(slab.insert("second"), index_of);
+        assert_eq!(slab.insert("second"), index);
         assert_eq!(slab.index_of(id), None);
-        assert_eq!(slab.index_of(slab.id(index_of)), Some(index_of));
+        assert_eq!(slab.index_of(slab.id(index)), Some(index));
         assert_eq!(slab.index_of(u64::MAX), None);
     }
 }

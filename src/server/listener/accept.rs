@@ -28,7 +28,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Accepts connections until the future is dropped.
 pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeContext>) {
     let next_driver = Arc::new(AtomicUsize::new(0));
-    let places = ConnectionLimits::of(raise_limit(), context.shards);
+    let limits = ConnectionLimits::of(raise_limit(), context.shards);
     // These flags make sure that a lasting problem is logged only once.
     let (mut refused, mut crowded) = (false, false);
     loop {
@@ -45,12 +45,12 @@ pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeConte
             }
         };
         refused = false;
-        let Some(permit) = Permit::try_acquire(&context.handshakes_in_flight, places.handshakes)
+        let Some(permit) = Permit::try_acquire(&context.handshakes_in_flight, limits.handshakes)
         else {
             if !std::mem::replace(&mut crowded, true) {
                 log::warn!(
                     "{} connections are in their handshake; further ones are dropped",
-                    places.handshakes
+                    limits.handshakes
                 );
             }
             continue;
@@ -58,7 +58,7 @@ pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeConte
         crowded = false;
         let (context, next_driver) = (Arc::clone(&context), Arc::clone(&next_driver));
         let handshake = async move {
-            if let Err(error) = receive(stream, &context, &next_driver, places, permit).await {
+            if let Err(error) = receive(stream, &context, &next_driver, limits, permit).await {
                 log::debug!("a handshake failed: {error}");
             }
         };
@@ -71,47 +71,48 @@ async fn receive(
     stream: TcpStream,
     context: &Arc<NodeContext>,
     next_driver: &AtomicUsize,
-    places: ConnectionLimits,
-    halfway: Permit,
+    limits: ConnectionLimits,
+    handshake_permit: Permit,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     rt::end_when_gone(&stream)?;
-    let (front, halfway) = match rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await {
-        Ok(front) => (front?, halfway),
-        Err(_) => {
-            // An idle connection must not hold a handshake permit, or a few connection pools could
-            // keep all other callers out.
-            drop(halfway);
-            match wait_for_first_bytes(&stream, context, places).await? {
-                Some(front) => front,
-                None => return Ok(()),
+    let (front, handshake_permit) =
+        match rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await {
+            Ok(front) => (front?, handshake_permit),
+            Err(_) => {
+                // An idle connection must not hold a handshake permit, or a few connection pools
+                // could keep all other callers out.
+                drop(handshake_permit);
+                match wait_for_first_bytes(&stream, context, limits).await? {
+                    Some(front) => front,
+                    None => return Ok(()),
+                }
             }
-        }
-    };
+        };
     let caller = rt::timeout(HANDSHAKE_TIMEOUT, recognise(stream, front, context)).await??;
     if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
         return rt::timeout(HANDSHAKE_TIMEOUT, caller.refuse_plain()).await?;
     }
-    let admitted = caller.admit(context, (next_driver, places.clients), halfway);
+    let admitted = caller.admit(context, (next_driver, limits.clients), handshake_permit);
     rt::timeout(HANDSHAKE_TIMEOUT, admitted).await?
 }
 
 /// Performs the TLS handshake if the caller speaks TLS, and detects the protocol inside it.
 async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io::Result<Caller> {
-    let protection = context.secrets.current();
-    let Some(protection) = protection.filter(|_| front == Front::Tls) else {
+    let security = context.secrets.current();
+    let Some(security) = security.filter(|_| front == Front::Tls) else {
         return Ok(Caller { stream: stream.into(), front, access: Access::Unrestricted });
     };
     let from = stream.peer_addr()?;
-    let strangers = &context.secrets.auth_failures;
-    let accepted = protection.accept(stream).await;
+    let auth_failures = &context.secrets.auth_failures;
+    let accepted = security.accept(stream).await;
     let mut stream = accepted.inspect_err(|error| {
         if is_wrong_secret(error) {
-            strangers.record(from);
+            auth_failures.record(from);
         }
     })?;
     if stream.is_member() {
-        strangers.reset(from);
+        auth_failures.reset(from);
     }
     let front = stream.peek_until(fronts::front_of).await?;
     Ok(Caller { stream, front, access: Access::Unauthenticated })
@@ -122,10 +123,10 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
 async fn wait_for_first_bytes(
     stream: &TcpStream,
     context: &NodeContext,
-    places: ConnectionLimits,
+    limits: ConnectionLimits,
 ) -> io::Result<Option<(Front, Permit)>> {
     let Some(_open) = context.connections.join() else { return Ok(None) };
-    let Some(_place) = Permit::try_acquire(&context.clients, places.clients) else {
+    let Some(_permit) = Permit::try_acquire(&context.clients, limits.clients) else {
         return Ok(None);
     };
     let spoke = async { fronts::recognise(stream).await.map(Some) };
@@ -134,6 +135,6 @@ async fn wait_for_first_bytes(
         Ok(None)
     };
     let front = spoke.or(stops).await?;
-    let halfway = Permit::try_acquire(&context.handshakes_in_flight, places.handshakes);
-    Ok(front.zip(halfway))
+    let handshake_permit = Permit::try_acquire(&context.handshakes_in_flight, limits.handshakes);
+    Ok(front.zip(handshake_permit))
 }

@@ -49,7 +49,7 @@ enum Reason {
     Busy,
     /// This build does not support the caller's protocol.
     #[cfg(not(feature = "http"))]
-    Missing,
+    Unsupported,
 }
 
 impl Caller {
@@ -59,7 +59,7 @@ impl Caller {
             Reason::Forbidden => (Refusal::Other, "403 Forbidden"),
             Reason::Busy => (Refusal::TooMany, "503 Service Unavailable"),
             #[cfg(not(feature = "http"))]
-            Reason::Missing => (Refusal::Other, "501 Not Implemented"),
+            Reason::Unsupported => (Refusal::Other, "501 Not Implemented"),
         };
         match self.front {
             Front::Native | Front::Tls => refuse(self.stream, Refused::new(why, words)).await,
@@ -82,11 +82,11 @@ impl Caller {
         self,
         context: &Arc<NodeContext>,
         (next_driver, clients_max): (&AtomicUsize, usize),
-        halfway: Permit,
+        handshake_permit: Permit,
     ) -> io::Result<()> {
         let closed = match self.front {
             Front::Native | Front::Tls => {
-                return greet(self, context, (next_driver, clients_max), halfway).await;
+                return greet(self, context, (next_driver, clients_max), handshake_permit).await;
             }
             Front::Http => (!context.fronts.http).then_some(HTTP_CLOSED),
             Front::Redis => (!context.fronts.redis).then_some(REDIS_CLOSED),
@@ -94,19 +94,19 @@ impl Caller {
         if let Some(words) = closed {
             return self.reject(Reason::Forbidden, words).await;
         }
-        let Some(place) = Permit::try_acquire(&context.clients, clients_max) else {
+        let Some(permit) = Permit::try_acquire(&context.clients, clients_max) else {
             return self.reject(Reason::Busy, &too_many(clients_max)).await;
         };
-        drop(halfway);
+        drop(handshake_permit);
         let number = next_driver.fetch_add(1, Ordering::Relaxed);
-        self.serve(context, (number, place)).await
+        self.serve(context, (number, permit)).await
     }
 
     /// Serves an HTTP or Redis client.
     async fn serve(
         self,
         context: &Arc<NodeContext>,
-        (number, place): (usize, Permit),
+        (number, permit): (usize, Permit),
     ) -> io::Result<()> {
         match self.front {
             #[cfg(feature = "http")]
@@ -114,7 +114,7 @@ impl Caller {
                 let context = Arc::clone(context);
                 rt::spawn(async move {
                     let (stream, access) = (self.stream, self.access);
-                    if let Err(error) = super::http::serve(stream, access, context, place).await {
+                    if let Err(error) = super::http::serve(stream, access, context, permit).await {
                         log::debug!("an HTTP connection ended: {error}");
                     }
                 })
@@ -124,12 +124,12 @@ impl Caller {
             #[cfg(not(feature = "http"))]
             Front::Http => {
                 let words = "this program was built without HTTP; use the ringdove command";
-                self.reject(Reason::Missing, words).await
+                self.reject(Reason::Unsupported, words).await
             }
             Front::Redis => {
                 context.startup_gate.wait(None).await;
                 let driver = &context.drivers[number % context.drivers.len()];
-                let client = NewClient::new(self.stream, self.access, place)?;
+                let client = NewClient::new(self.stream, self.access, permit)?;
                 driver.complete(Completion::Redis(client, number as u64 + 1));
                 Ok(())
             }
@@ -147,7 +147,7 @@ async fn greet(
     caller: Caller,
     context: &Arc<NodeContext>,
     (next_driver, clients_max): (&AtomicUsize, usize),
-    halfway: Permit,
+    handshake_permit: Permit,
 ) -> io::Result<()> {
     let Caller { mut stream, access, .. } = caller;
     let hello = match greet::read(&mut stream).await {
@@ -181,7 +181,7 @@ async fn greet(
                 Ok(access) => match Permit::try_acquire(&context.clients, clients_max) {
                     Some(permit) => {
                         // Clients that wait at the startup gate do not hold up other handshakes.
-                        drop(halfway);
+                        drop(handshake_permit);
                         let client = (stream, access, permit);
                         let driver = next_driver.fetch_add(1, Ordering::Relaxed);
                         return admit_client(client, (&hello, welcome), context, driver).await;

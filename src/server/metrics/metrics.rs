@@ -52,8 +52,8 @@ macro_rules! counters {
         impl Metrics {
             /// Calls `visit` with the name, help text and value of each counter.
             #[cfg(feature = "http")]
-            pub(in crate::server) fn each(&self, mut tell: impl FnMut(&'static str, &'static str, u64)) {
-                $(tell(stringify!($name), concat!($($doc),+).trim_ascii(), self.$name);)+
+            pub(in crate::server) fn each(&self, mut visit: impl FnMut(&'static str, &'static str, u64)) {
+                $(visit(stringify!($name), concat!($($doc),+).trim_ascii(), self.$name);)+
             }
 
             /// The difference between now and `earlier`.

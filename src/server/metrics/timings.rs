@@ -36,18 +36,25 @@ pub(in crate::server) struct Sums {
 
 impl Timings {
     /// Records a finished request.
-    pub(in crate::server) fn record(&self, kind: MetricLabel, end: RequestOutcome, took: Duration) {
-        self.counters(kind, end, took).into_iter().for_each(|(counter, more)| counter.add(more));
+    pub(in crate::server) fn record(
+        &self,
+        kind: MetricLabel,
+        outcome: RequestOutcome,
+        took: Duration,
+    ) {
+        self.counters(kind, outcome, took)
+            .into_iter()
+            .for_each(|(counter, more)| counter.add(more));
     }
 
     /// Like [`Timings::record`], for timings that only one thread writes.
     pub(in crate::server) fn record_single_writer(
         &self,
         kind: MetricLabel,
-        end: RequestOutcome,
+        outcome: RequestOutcome,
         took: Duration,
     ) {
-        self.counters(kind, end, took)
+        self.counters(kind, outcome, took)
             .into_iter()
             .for_each(|(counter, more)| counter.add_single_writer(more));
     }
@@ -55,17 +62,17 @@ impl Timings {
     fn counters(
         &self,
         kind: MetricLabel,
-        end: RequestOutcome,
+        outcome: RequestOutcome,
         took: Duration,
     ) -> [(&Counter, u64); 3] {
         let seconds = took.as_secs_f64();
-        let class =
+        let bucket =
             BUCKET_BOUNDS.iter().position(|bound| seconds <= *bound).unwrap_or(BUCKET_BOUNDS.len());
         let kind = kind as usize;
         let took = took.as_micros() as u64;
         [
-            (&self.outcomes[kind][end as usize], 1),
-            (&self.buckets[kind][class], 1),
+            (&self.outcomes[kind][outcome as usize], 1),
+            (&self.buckets[kind][bucket], 1),
             (&self.microseconds[kind], took),
         ]
     }
@@ -87,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_in_one_class_and_one_end() {
+    fn a_request_is_counted_in_one_bucket_and_one_outcome() {
         let timings = Timings::default();
         for took in [0, 500, 501, 2_000_000, 60_000_000] {
             timings.record(MetricLabel::Put, RequestOutcome::Ok, Duration::from_micros(took));

@@ -119,8 +119,8 @@ impl Lanes {
         lane: u16,
     ) -> bool {
         let Some(peer) = self.peers.get_mut(&member) else { return false };
-        let index_of = &mut peer.open[usize::from(lane / self.shards)];
-        index_of.take_if(|open| *open == at).is_some()
+        let connection = &mut peer.open[usize::from(lane / self.shards)];
+        connection.take_if(|open| *open == at).is_some()
     }
 
     /// The connections to a member.
@@ -153,14 +153,14 @@ impl Lanes {
         &self,
         links: &Links,
         member: MemberNumber,
-        way: Direction,
+        direction: Direction,
     ) -> bool {
         if links.all_open() {
             return true;
         }
         let Some(view) = &self.view else { return true };
         let addr = |member| view.ring.member(member).map(|member| member.addr);
-        match (addr(view.me), addr(member), way) {
+        match (addr(view.me), addr(member), direction) {
             (Some(me), Some(peer), Direction::To) => links.open(me, peer),
             (Some(me), Some(peer), Direction::From) => links.open(peer, me),
             (None, _, _) | (_, None, _) => true,

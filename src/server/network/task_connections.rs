@@ -70,9 +70,9 @@ impl TaskConnections {
 
     /// Closes all connections, and waits until they have closed. They have `grace` to send their
     /// last responses.
-    pub(in crate::server) async fn end(&self, patience: Duration) {
+    pub(in crate::server) async fn end(&self, grace: Duration) {
         self.finish();
-        let _ = rt::timeout(patience, self.gone.recv()).await;
+        let _ = rt::timeout(grace, self.gone.recv()).await;
         self.aborted.fire();
         let _ = self.gone.recv().await;
     }

@@ -138,14 +138,14 @@ impl Node {
             config: &control,
             listens: addr,
         };
-        let opening = Startup {
+        let startup = Startup {
             config: &config,
             options: &options,
             directory: &mut directory,
             state: &mut state,
             peers,
         };
-        let (prepared, restore_file) = opening.run(restore_file)?;
+        let (prepared, restore_file) = startup.run(restore_file)?;
         let id = state.id;
         let was_member = state.ring.is_some();
         // A node that gave up its ID has no ring yet, but already answers clients, so the
@@ -160,13 +160,13 @@ impl Node {
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
         let ends = log_ends(&prepared);
-        let begins =
+        let parameters =
             StartParameters { id, member: was_member, pages_named: config.pages.is_some() };
-        let (actor_nonce, restore_file) = directory.begin(restore_file, &ends, begins)?;
+        let (actor_nonce, restore_file) = directory.begin(restore_file, &ends, parameters)?;
         let directory = Arc::new(directory);
         let kept_logs = report_kept(&directory, notices.clone());
 
-        let (control_box, control_inbox, said) = control_channel();
+        let (control_mailbox, control_inbox, received) = control_channel();
         let context = Arc::new(NodeContext {
             name,
             advertise,
@@ -180,7 +180,7 @@ impl Node {
             #[cfg(feature = "http")]
             http: super::state::http_state::HttpState::of(&config),
             connections: TaskConnections::new(),
-            control: control_box,
+            control: control_mailbox,
             clients: Arc::new(AtomicUsize::new(0)),
             handshakes_in_flight: Arc::new(AtomicUsize::new(0)),
             closed: AtomicBool::new(false),
@@ -204,7 +204,7 @@ impl Node {
             prepared,
             &failing,
         )?;
-        let looped = ControlLoop {
+        let control_loop = ControlLoop {
             control,
             inbox: control_inbox,
             datagrams,
@@ -212,7 +212,7 @@ impl Node {
             context: Arc::clone(&context),
             clock,
             dialler: Dialler::default(),
-            control_links: ControlLinks::new(said),
+            control_links: ControlLinks::new(received),
             positions: positions.clone(),
             lanes: BTreeMap::new(),
             waiting: WaitingClients::default(),
@@ -221,7 +221,7 @@ impl Node {
         };
         let watch = ThreadGuard::of("the control thread".to_owned(), failing);
         let control = std::thread::Builder::new().name("control".to_owned()).spawn(move || {
-            looped.run();
+            control_loop.run();
             watch.disarm();
         })?;
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
@@ -283,7 +283,7 @@ impl Node {
         &self,
     ) -> impl Fn() -> Option<crate::security::Credentials> + use<> {
         let secrets = Arc::clone(&self.context.secrets);
-        move || secrets.current().map(|protection| protection.secrets().clone().into())
+        move || secrets.current().map(|security| security.secrets().clone().into())
     }
 
     /// Triggers a reload of the secret and certificate files, and returns at once. Without this
@@ -374,13 +374,13 @@ impl Node {
     fn wait_for_clients(&self) {
         // Nothing is sent on this channel. It disconnects when every driver has drained and dropped
         // its sender.
-        let (quiet, all_quiet) = crossbeam_channel::bounded(0);
+        let (drain_guard, drained) = crossbeam_channel::bounded(0);
         for driver in self.context.drivers.iter() {
-            driver.complete(Completion::Stop(quiet.clone()));
+            driver.complete(Completion::Stop(drain_guard.clone()));
         }
-        drop(quiet);
+        drop(drain_guard);
         let until = Instant::now() + DRAIN_TIMEOUT;
-        let late = all_quiet.recv_deadline(until);
+        let late = drained.recv_deadline(until);
         while self.is_busy() && Instant::now() < until {
             std::thread::sleep(DRAIN_POLL_INTERVAL);
         }

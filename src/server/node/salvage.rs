@@ -46,7 +46,7 @@ pub(super) enum SalvageDecision {
 pub(super) fn await_replicas(
     peers: &mut Peers<'_>,
     state: &ControlState,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), String> {
     let mut logged = false;
     let verdict = peers.ask(state, None, |roll_call, now| {
@@ -56,11 +56,11 @@ pub(super) fn await_replicas(
             log::warn!(
                 "waiting up to {} s for the other replicas ({}) before the damaged log is salvaged; if they \
                  are gone or damaged too, start with --salvage",
-                patience.as_secs(),
+                timeout.as_secs(),
                 names.join(", ")
             );
         }
-        (now >= patience).then_some(replicas)
+        (now >= timeout).then_some(replicas)
     });
     match verdict {
         Some(OtherReplicas::Present) => Ok(()),

@@ -91,8 +91,8 @@ impl Startup<'_> {
             // Salvaging loses writes. Without an operator's decision, that is allowed only if other
             // replicas can supply them.
             if decided.is_none() {
-                let patience = self.options.replica_wait.unwrap_or(REPLICA_WAIT);
-                await_replicas(&mut self.peers, self.state, patience).map_err(|reason| {
+                let timeout = self.options.replica_wait.unwrap_or(REPLICA_WAIT);
+                await_replicas(&mut self.peers, self.state, timeout).map_err(|reason| {
                     StartError::Store { shard, why: damaged(format!("{why}; {reason}")) }
                 })?;
             }
@@ -125,19 +125,19 @@ impl Startup<'_> {
         // Ask the cluster only where the answer matters: nothing has marked the directory as a
         // copy, or the operator wants to keep its ID.
         let original_runs = (!is_copy || self.config.keep_id) && self.original_runs();
-        let lacks = went_back || original_runs;
+        let lacks_data = went_back || original_runs;
         let (directory, state) = (&*self.directory, &mut *self.state);
         // A node that began to catch up under its current ID has already given up the ID before it.
         let anew =
             |one: &PreparedDriver| one.store.recovering() && !directory.was_used_by(state.id);
-        if !lacks && !salvaged && !state.forgot && !prepared.iter().any(anew) {
+        if !lacks_data && !salvaged && !state.forgot && !prepared.iter().any(anew) {
             return Ok(None);
         }
         // This comes first, because a new node ID alone would not tell the shards that they must
         // catch up.
         begin_recovering(prepared)?;
         // A copy from before the node joined knows no ring, but the node may have joined since.
-        let member = state.ring.is_some() || lacks && state.bound.is_some();
+        let member = state.ring.is_some() || lacks_data && state.bound.is_some();
         // A node that never was a member has no votes to lose. `keep_id` is ignored while the
         // original runs, because two processes must never share a node ID.
         if !member || self.config.keep_id && !original_runs {
@@ -149,7 +149,7 @@ impl Startup<'_> {
         let mut last = directory.last_state(restore_file)?;
         // A damaged log leaves the control state intact. But if other members remember more than
         // this node (`forgot`), no local file has the newest state.
-        last.is_newest = (last.is_newest || !lacks) && !state.forgot;
+        last.is_newest = (last.is_newest || !lacks_data) && !state.forgot;
         let advertise = self.peers.config.advertise;
         last.alone = self.config.seeds.iter().all(|seed| *seed == advertise.to_string());
         let copied =

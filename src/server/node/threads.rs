@@ -53,7 +53,7 @@ pub(super) fn spawn_drivers(
     let key_memory = config.key_memory.or_else(share).unwrap_or(u64::MAX);
     let start = |(number, one): (usize, PreparedDriver)| {
         let number = number as u16;
-        let around = DriverContext {
+        let driver_context = DriverContext {
             number,
             drivers: Arc::clone(&context.drivers),
             control: context.control.clone(),
@@ -80,12 +80,12 @@ pub(super) fn spawn_drivers(
             key_memory_max: key_memory,
             ..ShardConfig::default()
         };
-        let driver = Driver::new(around, (one.poll, one.inbox), one.store, shard)?;
+        let driver = Driver::new(driver_context, (one.poll, one.inbox), one.store, shard)?;
         let what = format!("the driver of shard {number}");
-        let watch = ThreadGuard::of(what, failing.clone());
+        let guard = ThreadGuard::of(what, failing.clone());
         let run = move || match driver.run() {
-            Ok(()) => watch.disarm(),
-            Err(error) => log::error!("{}: {error}", watch.what),
+            Ok(()) => guard.disarm(),
+            Err(error) => log::error!("{}: {error}", guard.what),
         };
         Ok(std::thread::Builder::new().name(format!("shard-{number}")).spawn(run)?)
     };

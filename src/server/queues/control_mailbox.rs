@@ -69,10 +69,10 @@ pub(in crate::server) enum ControlEvent {
 /// for messages from other control machines.
 pub(in crate::server) fn control_channel()
 -> (ControlMailbox, ControlInbox, async_channel::Sender<ReceivedMessage>) {
-    let (questions, asks_in) = async_channel::bounded(MAX_QUEUED_QUESTIONS);
-    let (events, news_in) = async_channel::unbounded();
-    let (messages, said_in) = async_channel::bounded(MAX_QUEUED_MESSAGES);
-    let inbox = ControlInbox { questions: asks_in, events: news_in, messages: said_in };
+    let (questions, questions_in) = async_channel::bounded(MAX_QUEUED_QUESTIONS);
+    let (events, events_in) = async_channel::unbounded();
+    let (messages, messages_in) = async_channel::bounded(MAX_QUEUED_MESSAGES);
+    let inbox = ControlInbox { questions: questions_in, events: events_in, messages: messages_in };
     (ControlMailbox { questions, events }, inbox, messages)
 }
 
@@ -139,13 +139,13 @@ impl ControlMailbox {
     }
 
     /// Reports a shard's votes on whether these actor IDs may be retired.
-    pub(in crate::server) fn retirement_votes(&self, shard: u16, messages: Vec<(Actor, Verdict)>) {
-        self.send_event(ControlEvent::RetirementVotes(shard, messages));
+    pub(in crate::server) fn retirement_votes(&self, shard: u16, votes: Vec<(Actor, Verdict)>) {
+        self.send_event(ControlEvent::RetirementVotes(shard, votes));
     }
 
     /// Reports that a shard's disk has become writable, full or failed.
-    pub(in crate::server) fn disk_state_changed(&self, shard: u16, disk_state_changed: DiskState) {
-        self.send_event(ControlEvent::DiskStateChanged(shard, disk_state_changed));
+    pub(in crate::server) fn disk_state_changed(&self, shard: u16, disk: DiskState) {
+        self.send_event(ControlEvent::DiskStateChanged(shard, disk));
     }
 
     /// Stops the control thread. If `orderly`, it informs the other members first.
@@ -153,8 +153,8 @@ impl ControlMailbox {
         self.send_event(ControlEvent::Stop { orderly });
     }
 
-    fn send_event(&self, events: ControlEvent) {
+    fn send_event(&self, event: ControlEvent) {
         // The receiver is gone only when the node has stopped.
-        let _ = self.events.try_send(events);
+        let _ = self.events.try_send(event);
     }
 }

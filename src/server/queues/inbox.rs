@@ -295,15 +295,15 @@ impl Inbox {
     /// The next item, completions first. A view comes before all items that were sent after it was
     /// published, however long the driver has been reading.
     pub(in crate::server) fn next(&mut self) -> Option<InboxItem> {
-        let letter = self.deferred.take().or_else(|| self.pop());
+        let item = self.deferred.take().or_else(|| self.pop());
         // The view is read after the item, because both may have arrived since the last call.
         let view = self.shared.view.lock().unwrap_or_else(PoisonError::into_inner).take();
         match view {
             Some(view) => {
-                self.deferred = letter;
+                self.deferred = item;
                 Some(InboxItem::View(view))
             }
-            None => letter,
+            None => item,
         }
     }
 
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn no_letter_overtakes_its_view_while_both_are_sent() {
+    fn no_item_overtakes_its_view_while_both_are_sent() {
         let (_poll, waker) = crate::server::drivers::driver::poll().expect("a poll");
         let (mailbox, mut inbox) = inbox(waker, Arc::default());
         let last = 20_000;

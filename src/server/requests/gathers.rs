@@ -279,6 +279,6 @@ fn name_of(ring: Option<&Ring>, member: MemberNumber) -> String {
     }
 }
 
-fn counted(add_shard_counts: u64, one: &str, many: &str) -> String {
-    format!("{add_shard_counts} {}", if add_shard_counts == 1 { one } else { many })
+fn counted(count: u64, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
 }

@@ -83,12 +83,12 @@ pub(in crate::server) struct StartupGate {
 impl StartupGate {
     /// A gate that opens by itself after `latest`.
     pub(in crate::server) fn new(latest: Duration) -> Self {
-        let (shut, opened) = async_channel::bounded(1);
-        StartupGate { until: Instant::now() + latest, _closed: shut, opened }
+        let (closed, opened) = async_channel::bounded(1);
+        StartupGate { until: Instant::now() + latest, _closed: closed, opened }
     }
 
     /// Opens the gate, because the other members can be reached.
-    pub(in crate::server) fn connections(&self) {
+    pub(in crate::server) fn open(&self) {
         self.opened.close();
     }
 

@@ -13,7 +13,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub struct Http(TcpStream, SocketAddr);
 impl Http {
     pub fn to(addr: SocketAddr) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Http(stream, addr)
     }
 

@@ -6,7 +6,7 @@ use std::net::Shutdown;
 use ringdove::server::{Limits, Node, NodeConfig};
 
 use super::{Redis, Reply, encoded};
-use crate::{Cluster, PATIENCE, eventually};
+use crate::{Cluster, TIMEOUT, eventually};
 
 const MIB: usize = 1 << 20;
 
@@ -23,7 +23,7 @@ fn restart_with(cluster: &mut Cluster, change: impl Fn(&mut NodeConfig)) {
 /// A client that fails, and does not hang, if the node stops reading. Its key `big` has 1 MiB.
 fn with_big_value(cluster: &Cluster) -> (Redis, Vec<u8>) {
     let (mut redis, value) = (Redis::to(cluster.addrs[0]), vec![b'v'; MIB]);
-    redis.0.get_ref().set_write_timeout(Some(PATIENCE)).unwrap();
+    redis.0.get_ref().set_write_timeout(Some(TIMEOUT)).unwrap();
     redis.send(&[b"SET", b"big", &value]);
     assert_eq!(redis.reply().text(), "OK");
     (redis, value)

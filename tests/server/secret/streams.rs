@@ -101,7 +101,7 @@ fn a_removed_line_of_the_secret_file_ends_the_streams_that_depend_on_it() {
 
     let plain = || {
         let socket = TcpStream::connect(at).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     };
     check_that_streams_end(&cluster, (plain, None), || keep(&[&new, &old]), "has a secret");

@@ -109,9 +109,9 @@ pub(super) async fn ask(
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
-    let end =
+    let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
-    context.http.timings.record(kind, end, began.elapsed());
+    context.http.timings.record(kind, outcome, began.elapsed());
     match reply? {
         Ok(Response::Failure(failure)) => Err(Some(failure.into())),
         Ok(reply) => Ok(reply),

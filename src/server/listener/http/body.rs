@@ -38,16 +38,20 @@ impl AsRef<[u8]> for Counted {
 }
 
 /// Reserves memory for `bytes`, and returns bytes that release it when they are dropped.
-pub(super) fn counted(room: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem> {
-    let held = room.try_reserve(bytes.len())?;
-    Ok(if held.is_uncounted() { bytes } else { Bytes::from_owner(Counted(bytes, held)) })
+pub(super) fn counted(budget: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem> {
+    let reservation = budget.try_reserve(bytes.len())?;
+    Ok(if reservation.is_uncounted() {
+        bytes
+    } else {
+        Bytes::from_owner(Counted(bytes, reservation))
+    })
 }
 
 /// Charges a response's body to the budget. Returns an error response instead if the budget is used
 /// up.
-pub(super) fn sized(room: &BodyBudget, response: FullResponse) -> Response<Content> {
+pub(super) fn sized(budget: &BodyBudget, response: FullResponse) -> Response<Content> {
     let (head, body) = response.into_parts();
-    let response = match counted(room, body) {
+    let response = match counted(budget, body) {
         Ok(body) => Response::from_parts(head, body),
         Err(problem) => problem.response(),
     };
@@ -84,7 +88,7 @@ impl Upload {
     /// read.
     pub(super) async fn read(
         &mut self,
-        room: &BodyBudget,
+        budget: &BodyBudget,
         most: usize,
     ) -> Result<(Bytes, Reservation), Problem> {
         let Some(body) = &mut self.body else { return Err(Problem::wrong_answer()) };
@@ -100,7 +104,7 @@ impl Upload {
             return Err(too_large());
         }
         self.waits = false;
-        let all = collect(room, body, most, too_large);
+        let all = collect(budget, body, most, too_large);
         rt::timeout(BODY_TIMEOUT, all).await.unwrap_or_else(|_| {
             let message = format!("the body took longer than {BODY_TIMEOUT:?}; nothing was done");
             Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again"))
@@ -130,12 +134,12 @@ impl Upload {
 }
 
 async fn collect(
-    room: &BodyBudget,
+    budget: &BodyBudget,
     body: &mut Incoming,
     most: usize,
     too_large: impl Fn() -> Problem,
 ) -> Result<(Bytes, Reservation), Problem> {
-    let (mut all, mut held) = (BytesMut::new(), room.try_reserve(0)?);
+    let (mut all, mut reservation) = (BytesMut::new(), budget.try_reserve(0)?);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             let message = format!("the body did not arrive: {error}; nothing was done");
@@ -149,11 +153,11 @@ async fn collect(
         // The buffer grows by doubling, and the reservation must cover its capacity.
         if all.len() + data.len() > all.capacity() {
             let wanted = (all.len() + data.len()).max(2 * all.capacity()).min(most);
-            let more = room.try_reserve(wanted)?;
+            let more = budget.try_reserve(wanted)?;
             all.reserve(wanted - all.len());
-            held = more;
+            reservation = more;
         }
         all.extend_from_slice(&data);
     }
-    Ok((all.freeze(), held))
+    Ok((all.freeze(), reservation))
 }

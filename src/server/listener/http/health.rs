@@ -83,7 +83,7 @@ fn unhealthy(message: String) -> Problem {
 /// `timeout`.
 pub(super) async fn shard_gauges(
     context: &NodeContext,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<Option<ShardGauges>> {
     let asked = context.drivers.iter().map(|driver| {
         let (reply_to, answer) = async_channel::bounded(1);
@@ -91,23 +91,20 @@ pub(super) async fn shard_gauges(
         answer
     });
     let asked: Vec<_> = asked.collect();
-    let mut shard_gauges = Vec::with_capacity(asked.len());
+    let mut gauges = Vec::with_capacity(asked.len());
     // One deadline for all, so that a hanging disk under many shards does not outlast a probe's
     // timeout.
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     for answer in asked {
         let left = deadline.saturating_duration_since(Instant::now());
-        shard_gauges.push(rt::timeout(left, answer.recv()).await.ok().and_then(Result::ok));
+        gauges.push(rt::timeout(left, answer.recv()).await.ok().and_then(Result::ok));
     }
-    shard_gauges
+    gauges
 }
 
 async fn live(context: &NodeContext) -> Vec<Check> {
-    let silent = shard_gauges(context, PROBE_TIMEOUT)
-        .await
-        .iter()
-        .filter(|shard_gauges| shard_gauges.is_none())
-        .count();
+    let silent =
+        shard_gauges(context, PROBE_TIMEOUT).await.iter().filter(|shard| shard.is_none()).count();
     let shards = match silent {
         0 => Ok(()),
         some => {
@@ -123,9 +120,8 @@ async fn live(context: &NodeContext) -> Vec<Check> {
 async fn ready(context: &NodeContext) -> Vec<Check> {
     let ring = context.ring().map(drop);
     let ring = ring.ok_or_else(|| "this node is in no cluster yet".to_owned());
-    let shard_gauges = shard_gauges(context, PROBE_TIMEOUT).await;
-    let worst =
-        shard_gauges.iter().map(|shard_gauges| shard_gauges.map(|shard_gauges| shard_gauges.disk));
+    let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
+    let worst = gauges.iter().map(|shard| shard.map(|shard| shard.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
         Some(Some(DiskState::Fine)) => Ok(()),
         Some(Some(DiskState::Full)) => Err("the disk is full, so writes are refused".to_owned()),

@@ -25,10 +25,10 @@ impl LocalClient {
         context: &NodeContext,
         message: Request,
     ) -> Result<PendingReply, Stopped> {
-        let desk = &context.local_client;
-        let Some((request, answer)) = desk.begin() else { return Err(Stopped) };
+        let client = &context.local_client;
+        let Some((request, answer)) = client.begin() else { return Err(Stopped) };
         if let Err(failure) = send(context, request, message) {
-            desk.answer(request, Response::Failure(failure));
+            client.answer(request, Response::Failure(failure));
         }
         Ok(answer)
     }
@@ -40,11 +40,11 @@ impl LocalClient {
         context: &NodeContext,
         question: Question,
     ) -> Result<Response, Stopped> {
-        let desk = &context.local_client;
-        let Some((request, answer)) = desk.begin() else { return Err(Stopped) };
+        let client = &context.local_client;
+        let Some((request, answer)) = client.begin() else { return Err(Stopped) };
         let origin = Origin { driver: 0, connection: LOCAL_CONNECTION, request };
         if !context.control.ask(origin, question) {
-            desk.answer(request, Response::Failure(FailureReason::QueueFull));
+            client.answer(request, Response::Failure(FailureReason::QueueFull));
         }
         answer.reply().await
     }

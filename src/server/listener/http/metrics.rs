@@ -46,16 +46,16 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     // timeout.
     let control =
         zip(ask_control(context, Question::Status), ask_control(context, Question::Members));
-    let ((figures, disk), (status, all)) =
+    let ((reports, disk), (status, all)) =
         zip(zip(shard_gauges(context, SHARD_TIMEOUT), measure_disk(context)), control).await;
-    shards(&mut page, &figures);
+    shards(&mut page, &reports);
     // The counts that a stalled shard published last may be arbitrarily old.
-    let books: Option<Vec<ShardStats>> = figures
+    let stats: Option<Vec<ShardStats>> = reports
         .iter()
         .all(Option::is_some)
         .then(|| context.drivers.iter().map(Mailbox::stats).collect());
-    hints(&mut page, books.as_deref());
-    log(&mut page, books.as_deref(), disk);
+    hints(&mut page, stats.as_deref());
+    log(&mut page, stats.as_deref(), disk);
     if let Some(Answer::Status(status)) = status {
         cluster(&mut page, context, &status);
     }
@@ -133,22 +133,22 @@ fn requests(page: &mut Page, context: &NodeContext) {
 
 /// The sums over the shards. A sum has no sample unless all shards answered: it would be too small,
 /// and Prometheus would take a counter that falls for a restart.
-fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
-    let silent = figures.iter().filter(|it| it.is_none()).count();
-    page.gauge("ringdove_shards", "Shards of this node.", &[(&[], figures.len())]);
+fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
+    let stalled = reports.iter().filter(|it| it.is_none()).count();
+    page.gauge("ringdove_shards", "Shards of this node.", &[(&[], reports.len())]);
     let help = "Shards that did not answer this scrape. Sums over shards are absent meanwhile.";
-    page.gauge("ringdove_shards_stalled", help, &[(&[], silent)]);
+    page.gauge("ringdove_shards_stalled", help, &[(&[], stalled)]);
     let sum = |of: &dyn Fn(&ShardGauges) -> u64| {
-        figures.iter().try_fold(0u64, |sum, it| Some(sum.saturating_add(of(it.as_ref()?))))
+        reports.iter().try_fold(0u64, |sum, it| Some(sum.saturating_add(of(it.as_ref()?))))
     };
     // One disk that refuses writes decides this, whatever the stalled shards would report.
-    let refuses = figures.iter().flatten().any(|it| it.disk != DiskState::Fine);
-    let writable = (refuses || silent == 0).then_some(u64::from(!refuses));
+    let refuses = reports.iter().flatten().any(|it| it.disk != DiskState::Fine);
+    let writable = (refuses || stalled == 0).then_some(u64::from(!refuses));
     let gauges: [(&str, &str, Option<u64>); 8] = [
         ("keys", "Keys with a value on this node.", sum(&|it| it.keys)),
         ("key_memory_bytes", "Memory that the keys take.", sum(&|it| it.key_memory)),
         ("conflicts", "Keys with conflicting values on this node.", sum(&|it| it.shard.conflicts)),
-        ("requests_open", "Requests under way in the shards.", sum(&|it| it.shard.requests)),
+        ("requests_open", "Requests in flight in the shards.", sum(&|it| it.shard.requests)),
         (
             "requests_open_bytes",
             "Bytes of keys and values that they hold.",
@@ -169,20 +169,16 @@ fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
     let counters: [(&str, &str, Option<u64>); 10] = [
-        ("usual_frames", "Frames about keys that took the short path.", sum(&|it| it.shard.fast)),
-        (
-            "unusual_frames",
-            "Frames about keys that something unusual kept off it.",
-            sum(&|it| it.shard.slow),
-        ),
+        ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
+        ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
         (
             "overloads",
-            "Requests refused because too many were under way.",
+            "Requests refused because too many were in flight.",
             sum(&|it| it.shard.overloads),
         ),
         ("repairs", "Repairs of replicas after reads.", sum(&|it| it.shard.repairs)),
-        ("sync_rounds", "Rounds of slot sync.", sum(&|it| it.shard.sync_rounds)),
+        ("sync_rounds", "Rounds of anti-entropy.", sum(&|it| it.shard.sync_rounds)),
         (
             "slots_synced",
             "Slots made equal to another replica's.",
@@ -198,8 +194,8 @@ fn shards(page: &mut Page, figures: &[Option<ShardGauges>]) {
 }
 
 /// Hinted handoff: the writes kept for other members.
-fn hints(page: &mut Page, books: Option<&[ShardStats]>) {
-    let hints = books.map(|books| books.iter().map(|books| books.hints).sum::<HintStats>());
+fn hints(page: &mut Page, stats: Option<&[ShardStats]>) {
+    let hints = stats.map(|stats| stats.iter().map(|stats| stats.hints).sum::<HintStats>());
     let of = |field: fn(HintStats) -> u64| known(hints.map(field));
     let help = "Hints kept for members that are down.";
     page.gauge("ringdove_hints_pending", help, &of(|it| it.pending));
@@ -210,11 +206,11 @@ fn hints(page: &mut Page, books: Option<&[ShardStats]>) {
 }
 
 /// The log and its disk.
-fn log(page: &mut Page, books: Option<&[ShardStats]>, disk: Option<(Option<u64>, u64)>) {
-    let copied = books.map(|books| books.iter().map(|books| books.copied).sum());
+fn log(page: &mut Page, stats: Option<&[ShardStats]>, disk: Option<(Option<u64>, u64)>) {
+    let copied = stats.map(|stats| stats.iter().map(|stats| stats.copied).sum());
     let help = "Bytes copied from other members, to catch up or to rebalance.";
     page.counter("ringdove_copied_bytes_total", help, &known(copied));
-    let log = books.map(|books| books.iter().map(|books| books.log).sum::<LogStats>());
+    let log = stats.map(|stats| stats.iter().map(|stats| stats.log).sum::<LogStats>());
     let of = |field: fn(LogStats) -> u64| known(log.map(field));
     let bytes = log.zip(disk).map(|(log, (_, key_files))| log.bytes + key_files);
     page.gauge("ringdove_log_bytes", "Size of the log on the disk.", &known(bytes));

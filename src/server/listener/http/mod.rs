@@ -64,7 +64,7 @@ pub(in crate::server) async fn serve(
     stream: Stream,
     access: Access,
     context: Arc<NodeContext>,
-    _place: Permit,
+    _permit: Permit,
 ) -> io::Result<()> {
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();

@@ -32,13 +32,13 @@ impl BodyBudget {
     /// Reserves `bytes`, or fails if the budget is used up.
     pub(in crate::server) fn try_reserve(&self, bytes: usize) -> Result<Reservation, Problem> {
         let bytes = if bytes <= UNCOUNTED_BODY_BYTES { 0 } else { bytes as u64 };
-        let held = Reservation { used: Arc::clone(&self.used), bytes };
+        let reservation = Reservation { used: Arc::clone(&self.used), bytes };
         // Count first, so that two tasks cannot both take the last bytes. On failure, dropping the
         // reservation undoes the count.
         if self.used.fetch_add(bytes, Ordering::AcqRel) + bytes > self.limit && bytes > 0 {
             return Err(FailureReason::TooManyLargeBodies.into());
         }
-        Ok(held)
+        Ok(reservation)
     }
 }
 
@@ -60,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_given_back() {
-        let room = BodyBudget::new(100_000);
-        let first = room.try_reserve(60_000).unwrap();
-        assert_eq!(room.try_reserve(60_000).unwrap_err().code, "overloaded");
-        assert!(room.try_reserve(UNCOUNTED_BODY_BYTES).unwrap().is_uncounted());
+    fn a_dropped_reservation_is_released() {
+        let budget = BodyBudget::new(100_000);
+        let first = budget.try_reserve(60_000).unwrap();
+        assert_eq!(budget.try_reserve(60_000).unwrap_err().code, "overloaded");
+        assert!(budget.try_reserve(UNCOUNTED_BODY_BYTES).unwrap().is_uncounted());
         drop(first);
-        assert!(!room.try_reserve(100_000).unwrap().is_uncounted());
+        assert!(!budget.try_reserve(100_000).unwrap().is_uncounted());
     }
 }

@@ -17,7 +17,7 @@ use super::differences::ALWAYS_WELL_FORMED;
 ///
 /// `a|b` is one of the two, `a,b` is both, and `a?` may be left out. A word with `$` is made up by
 /// [`Generator::placeholder`].
-const ROWS: &[(u32, &str)] = &[
+const FORMS: &[(u32, &str)] = &[
     (12, "GET $key"),
     (8, "SET $key $value"),
     (14, "SET $key $value GET? $expiry|$expiry|KEEPTTL GET?"),
@@ -100,7 +100,7 @@ impl Generator {
 
     /// The next command. Some have an argument too few or too many, or are in small letters.
     pub fn command(&mut self) -> Command {
-        let (_, form) = ROWS.choose_weighted(&mut self.rng, |(weight, _)| *weight).unwrap();
+        let (_, form) = FORMS.choose_weighted(&mut self.rng, |(weight, _)| *weight).unwrap();
         let mut command = self.expand(form);
         let may_be_wrong = !ALWAYS_WELL_FORMED.iter().any(|name| form.starts_with(name));
         match self.rng.random_range(0..30) {
@@ -154,7 +154,7 @@ impl Generator {
                 (0..self.rng.random_range(1..4)).flat_map(|_| self.pick(&pieces).bytes()).collect()
             }
             "name" => self.pick(&["ann", "bob", "", "two words"]).into(),
-            other => panic!("a row has the unknown placeholder ${other}"),
+            other => panic!("a form has the unknown placeholder ${other}"),
         };
         vec![word]
     }

@@ -206,5 +206,5 @@ fn random_commands_have_the_replies_of_redis() {
     let supported = Redis::to(cluster.addrs[0]).ask("COMMAND LIST");
     let supported = supported.items().iter().map(|name| name.text().to_uppercase());
     let untested: Vec<_> = supported.filter(|name| !worked.contains(name)).collect();
-    assert!(untested.is_empty(), "{untested:?} never succeeded; add rows to commands.rs");
+    assert!(untested.is_empty(), "{untested:?} never succeeded; add entries to commands.rs");
 }

@@ -29,7 +29,7 @@ fn the_first_client_of_a_restarted_member_is_served() {
 }
 
 #[test]
-fn who_has_little_time_hears_in_it_what_a_member_alone_can_do() {
+fn a_client_with_a_short_timeout_is_served_in_time_by_an_isolated_member() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     put(&cluster.client(0), "k", "v", Level::All);
     cluster.nodes.iter_mut().for_each(|node| node.take().unwrap().stop());
@@ -45,7 +45,7 @@ fn who_has_little_time_hears_in_it_what_a_member_alone_can_do() {
 }
 
 #[test]
-fn who_was_away_while_rows_moved_serves_its_first_client() {
+fn a_member_that_was_down_during_a_rebalancing_serves_its_first_client() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.nodes[2].take().unwrap().stop();
     for node in 3..6 {
@@ -53,7 +53,7 @@ fn who_was_away_while_rows_moved_serves_its_first_client() {
         cluster.wait_for_up(node, node as u32);
     }
     let client = cluster.client(0);
-    eventually("no row moves any more", || match rt::block_on(client.ask(Question::Ring)) {
+    eventually("the rebalancing is over", || match rt::block_on(client.ask(Question::Ring)) {
         Ok(Answer::Ring(ring)) => {
             let rests = |at: &PartitionInfo| at.change.is_empty() && at.goal.is_empty();
             let moving = ring.partitions.iter().filter(|at| !rests(at)).count();
