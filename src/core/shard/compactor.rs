@@ -1,7 +1,7 @@
-//! When segments of the log are emptied, and when they can go.
+//! Schedules the steps of log compaction, and the release of the emptied segments.
 //!
-//! Invariant: a segment stays while a request or a read of the disk may need a value from it. Not here: what is moved
-//! (`storage::compact`), and the thread that removes files (`server`).
+//! Invariant: a segment stays while a request or a disk read may need a value from it. Not here:
+//! which records are moved (`storage`), and the thread that removes the files (`server`).
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use super::core::Core;
 use crate::rules::{Rule, holds};
 use crate::storage::{CompactionProgress, Counters, Disk, HintId, VictimSegments};
 
-/// The pause between two steps, so that requests come in between.
+/// The pause between two steps, in which requests are served.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
-/// The least time between the beginnings of two passes, unless there is much to free: each looks at all keys. It is up
-/// to half as long again, by chance, because replicas have the same dead data and should not all be slow together.
+/// The least time between the starts of two passes, unless there is much to free. Each pass looks
+/// at all keys.
 const MIN_PASS_INTERVAL: Duration = Duration::from_secs(4);
-/// How soon to look again whether a segment is still read from.
+/// How soon to check again whether an emptied segment is still being read.
 const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The pause when there is no room to move anything.
+/// The pause when the disk has no room to move anything.
 const NO_SPACE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause after a value that cannot be read. It may be repaired meanwhile.
 const READ_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// The state of the compaction.
+/// The schedule of the compaction.
 #[derive(Debug, Default)]
 pub(super) struct Compactor {
     /// When the next step may come.
@@ -39,8 +39,9 @@ impl Compactor {
         (core.store.compacts() || core.store.emptied().is_some()).then_some(next)
     }
 
-    /// Takes the next step if it is due. `needed` says whether a request may still need a value from the given
-    /// segments. Returns a hint that has rotted, and must go before the next step.
+    /// Takes the next step if it is due. `needed` says whether a request may still need a value
+    /// from the given segments. Returns a corrupt hint, which must be discarded before the next
+    /// step.
     pub(super) fn step<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -52,8 +53,11 @@ impl Compactor {
         }
         let Core { store, config, counters, retired_counters: retired, rng, .. } = core;
         if store.begins_pass() {
+            // Replicas have the same dead data. Jitter keeps them from all slowing down together.
             self.next_pass = now + MIN_PASS_INTERVAL.mul_f64(rng.random_range(1.0..1.5));
         }
+        // A checkpoint records the counters of the actor ID that this process began with, even if
+        // it is retired, because the next process may resume that ID.
         let reached = || retired.as_ref().unwrap_or(counters).reached().collect();
         let wait = match store
             .compact(|| Counters { actor_nonce: config.actor_nonce, reached: reached() })
@@ -61,6 +65,7 @@ impl Compactor {
             Ok(CompactionProgress::More) => STEP_PAUSE,
             Ok(CompactionProgress::NoRoom) => NO_SPACE_RETRY_DELAY,
             Ok(CompactionProgress::Emptied) => RELEASE_RETRY_DELAY,
+            // A hint has no other copy to repair it from, and it would block the compaction.
             Err(value) if value.corrupt_hint.is_some() => {
                 log::error!(
                     "shard {}: a write of key {} that was kept for another node is damaged on this disk; it is dropped",
@@ -77,10 +82,12 @@ impl Compactor {
                     value.key,
                     value.why
                 );
+                // Scrubbing fetches the value from another replica before the next attempt.
                 core.report_corrupt(value.slot, &value.key);
                 READ_RETRY_DELAY
             }
         };
+        // Requests and disk reads in flight may still point into the emptied segments.
         let free = |going| core.loads.len() == 0 && !needed(going) || !holds(Rule::ReadsFirst);
         if core.store.emptied().is_some_and(free) {
             core.store.release();

@@ -1,10 +1,13 @@
-//! Copies that will be dropped, because the replica set of their slot lost this node, or no ring knows of them.
+//! Handoff: this node keeps its copy of a slot that it no longer replicates until the replicas have
+//! the data.
 //!
-//! The replicas copy from them first. In each round a replica is asked for its durable clocks; the copy goes once those
-//! of all replicas cover it.
+//! A slot is *outgoing* if this node was removed from its replica set, or if the copy is a *stray*:
+//! one that the ring does not know of, such as a dropped copy that came back with a backup. The
+//! replicas pull from an outgoing slot by anti-entropy. In each round this node asks a replica for
+//! its durable clocks, and it drops the copy once the clocks of all replicas cover it.
 //!
-//! Invariant: a copy that came back after it was dropped goes the same way, and a node does not leave before that. Not
-//! here: the dropping itself (`changes`), steps towards a new replica (`core::seats`).
+//! Invariant: a stray copy is handed off like any other, and a node does not leave before that. Not
+//! here: the dropping itself (`ring_changes`), and the steps of a new replica (`replica_sets`).
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,17 +24,19 @@ use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage};
 
-/// How many slots' clocks are asked for at once before a copy is dropped. An answer is no longer than a page.
+/// The most slots whose clocks one request asks for. The answer is no longer than a page.
 const MAX_CLOCKS_PER_REQUEST: usize = 1024;
 
 /// A slot whose copy will be dropped.
 #[derive(Debug)]
 struct OutgoingSlot {
-    /// The epoch of its replica set: a member of another set may have had a copy, and dropped it.
+    /// The epoch of the slot's replica set. Confirmations hold only for that set, because a member
+    /// may have dropped its copy under another one.
     since: Epoch,
     /// The replicas that durably have everything in this copy.
     confirmed_by: BTreeSet<MemberNumber>,
-    /// The actors that the copy names, computed on first use: it accepts no more writes.
+    /// The actors that the copy names. They are computed once, because the copy accepts no more
+    /// writes.
     actors: OnceCell<BTreeSet<Actor>>,
 }
 
@@ -40,11 +45,11 @@ impl OutgoingSlot {
         OutgoingSlot { since, confirmed_by: BTreeSet::new(), actors: OnceCell::new() }
     }
 
-    /// Whether enough replicas have it: all of them. A leaving node does not wait for those that are down if a majority
-    /// has it.
+    /// Whether the copy may be dropped, because all replicas have its data.
     fn is_covered(&self, view: &View, replica_set: &[MemberNumber]) -> bool {
         let having =
             replica_set.iter().filter(|replica| self.confirmed_by.contains(replica)).count();
+        // A leaving node does not wait for replicas that are down, if a majority has the data.
         let leaves = view.leaves() && having > replica_set.len() / 2;
         replica_set
             .iter()
@@ -52,13 +57,14 @@ impl OutgoingSlot {
     }
 }
 
-/// The copies here that will be dropped.
+/// The slots whose copies on this shard will be dropped.
 #[derive(Debug, Default)]
 pub(super) struct OutgoingSlots {
     slots: BTreeMap<Slot, OutgoingSlot>,
-    /// The last request to each peer, by class, and the slot where the next one begins.
+    /// The ID of the last request to each peer, by class of slots, and the slot at which the next
+    /// request begins.
     asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
-    /// Clocks that are sent once they are durable.
+    /// Answers to other nodes' handoffs: clocks that are sent once they are durable.
     waiting: BTreeMap<u64, (MemberNumber, Head, Epoch, Clocks)>,
     next: u64,
 }
@@ -69,8 +75,7 @@ impl OutgoingSlots {
         !self.slots.is_empty()
     }
 
-    /// Replicas that have not confirmed that they have a copy that came back here after it was dropped. No step waits
-    /// for that.
+    /// The replicas that are up and have not confirmed a stray copy. No ring step waits for them.
     pub(super) fn stray_peers<D: Disk>(
         &self,
         core: &Core<D>,
@@ -86,8 +91,8 @@ impl OutgoingSlots {
         peers.filter(|peer| view.is_up(*peer)).collect()
     }
 
-    /// Copies that no ring knows of: one that came back after it was dropped, or one from when this node was another
-    /// member.
+    /// The stray copies: those that came back after they were dropped, or that date from when this
+    /// node was another member.
     fn strays<'a, D: Disk>(
         &'a self,
         core: &'a Core<D>,
@@ -100,22 +105,22 @@ impl OutgoingSlots {
         })
     }
 
-    /// The actors that these copies name.
+    /// The actors that the stray copies name.
     pub(super) fn stray_actors<D: Disk>(&self, core: &Core<D>) -> BTreeSet<Actor> {
         let strays = core.view.iter().flat_map(|view| self.strays(core, view));
         let named = strays.map(|(slot, going)| going.actors.get_or_init(|| core.actors_in(slot)));
         named.flatten().copied().collect()
     }
 
-    /// Whether there is such a copy of a slot.
+    /// Whether this shard has a stray copy of a slot.
     pub(super) fn is_stray<D: Disk>(&self, core: &Core<D>, slot: Slot) -> bool {
         core.view
             .as_ref()
             .is_some_and(|view| self.strays(core, view).any(|(other, _)| other == slot))
     }
 
-    /// Members that are up and that a ring step waits for: this node must copy from them, or they must have the data
-    /// that it drops.
+    /// The members that are up and that a ring step waits for: either this node must pull from
+    /// them, or they must confirm the data that it drops.
     pub(super) fn transition_peers<D: Disk>(
         &self,
         core: &Core<D>,
@@ -134,19 +139,20 @@ impl OutgoingSlots {
         peers
     }
 
-    /// A leaving node reports that it keeps nothing for others any more. Until then it stays.
+    /// Reports that a leaving node holds no hints and no stray copies any more. It stays in the
+    /// ring until then.
     pub(super) fn report_delivered<D: Disk>(&self, core: &mut Core<D>, hints: &Hints) {
         let Some(view) = core.view.as_ref().filter(|view| view.is_member() && view.leaves()) else {
             return;
         };
-        // A copy that no ring knows of may hold data that no other node has.
+        // A stray copy may hold data that no other node has, and no ring step waits for it.
         if hints.pending() == 0 && self.strays(core, view).next().is_none() {
             let (first, since) = (view.ring.partitions[0].first, view.ring.partitions[0].since);
             core.report(Report { first, since, by: view.me, stage: Stage::Delivered });
         }
     }
 
-    /// Asks a replica for its clocks of slots whose copy here will be dropped.
+    /// Asks a replica for its clocks of the outgoing slots that it has not confirmed yet.
     pub(super) fn request_clocks<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -160,9 +166,11 @@ impl OutgoingSlots {
                 slot.shard(classes) == class
                     && !going.confirmed_by.contains(&peer)
                     && view.ring.replica_set(**slot).contains(&peer)
+                    // A settling replica may still need this copy as a source.
                     && view.ring.partition(**slot).settling().is_none()
                     && !core.store.clock(**slot).is_empty()
             };
+            // A request holds a limited number of slots, so each goes on where the last one ended.
             let after = self.slots.range(from..).chain(self.slots.range(..from));
             let slots: Vec<Slot> =
                 after.filter(wanted).map(|(slot, _)| *slot).take(MAX_CLOCKS_PER_REQUEST).collect();
@@ -175,7 +183,8 @@ impl OutgoingSlots {
         }
     }
 
-    /// Sends clocks once they are durable: the requester drops what they cover.
+    /// Answers another node's handoff once the clocks are durable, because that node drops the data
+    /// that they cover.
     pub(super) fn send_clocks_after_fsync<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -183,6 +192,7 @@ impl OutgoingSlots {
         head: Head,
         clocks: Clocks,
     ) {
+        // Dropping the request is safe: the peer asks again in a later round.
         if core.unsynced.len() >= core.config.unsynced_max {
             return;
         }
@@ -192,14 +202,15 @@ impl OutgoingSlots {
         core.when_synced(AfterFsync::Clocks(self.next));
     }
 
-    /// The clocks are durable now, or never will be.
+    /// Sends clocks that are durable now, or drops them if the fsync failed.
     pub(super) fn on_clocks_durable<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
         durable: bool,
     ) {
-        // Under a newer ring they would pass for clocks sent after its fence.
+        // A frame names the current epoch. Under a newer ring, these clocks would pass for clocks
+        // from after its fence.
         if let Some((to, head, epoch, clocks)) = self.waiting.remove(&id)
             && durable
             && epoch == core.epoch()
@@ -208,8 +219,7 @@ impl OutgoingSlots {
         }
     }
 
-    /// A new ring: notes which copies will be dropped, and returns their slots. What is known of one stays while its
-    /// replica set does.
+    /// Finds the outgoing slots under a new ring, and returns them.
     pub(super) fn on_view<D: Disk>(&mut self, core: &Core<D>, view: &View) -> Vec<Slot> {
         let mut known = std::mem::take(&mut self.slots);
         let all = view.ring.partitions.iter().enumerate();
@@ -224,6 +234,7 @@ impl OutgoingSlots {
         for slot in lost.chain(strays) {
             self.add(view, slot);
             let going = self.slots.get_mut(&slot).zip(known.remove(&slot));
+            // Confirmations carry over only while the replica set stays the same.
             if let Some((going, known)) = going.filter(|(going, known)| going.since == known.since)
             {
                 *going = known;
@@ -232,13 +243,13 @@ impl OutgoingSlots {
         self.slots.keys().copied().collect()
     }
 
-    /// The copy of a slot will be dropped: the replica set lost this node, or a repaired log brought back a dropped
-    /// copy.
+    /// Marks a slot as outgoing, because this node left its replica set, or a repaired log brought
+    /// back a dropped copy. copy.
     pub(super) fn add(&mut self, view: &View, slot: Slot) {
         self.slots.insert(slot, OutgoingSlot::new(view.ring.partition(slot).since));
     }
 
-    /// The slots whose data all replicas have, although the copy here is still there.
+    /// The outgoing slots whose data all replicas have, but which have not been dropped yet.
     pub(super) fn covered_slots<D: Disk>(&self, core: &Core<D>, view: &View) -> Vec<Slot> {
         let covered = self.slots.iter().filter(|(slot, going)| {
             going.is_covered(view, view.ring.replica_set(**slot))
@@ -247,8 +258,8 @@ impl OutgoingSlots {
         covered.map(|(slot, _)| *slot).collect()
     }
 
-    /// A replica's durable clocks of slots whose copy here will be dropped. Returns the slots that all replicas have now,
-    /// or `None` when the clocks were not asked for here.
+    /// Notes a replica's durable clocks of outgoing slots. Returns the slots that may be dropped
+    /// now, or `None` if the clocks do not answer a request of the handoff.
     pub(super) fn on_clocks<D: Disk>(
         &mut self,
         core: &Core<D>,
@@ -262,7 +273,8 @@ impl OutgoingSlots {
             return None;
         }
         let mut covered = Vec::new();
-        // A peer whose ring makes this node a replica again sends clocks that are not durable yet.
+        // Under another ring the peer may take this node for a replica, and then it sends clocks
+        // that are not durable yet.
         for (slot, clock) in clocks.clocks.iter().filter(|_| head.epoch == view.ring.epoch) {
             let has_all = core.store.clock(*slot).is_within(clock) || !holds(Rule::DropCovered);
             if let Some(going) = self.slots.get_mut(slot).filter(|_| has_all) {

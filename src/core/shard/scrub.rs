@@ -1,17 +1,19 @@
-//! Scrubbing: all stored values are read from time to time, and rotten ones are fetched from another replica.
+//! Scrubbing: all stored values are read from time to time, and corrupt ones are fetched from
+//! another replica.
 //!
-//! ```text
-//! now and then a walk, in the order of the slots: a few entries in each round of slot sync
-//!   │ all values can be read: on to the next
-//!   ▼ one cannot (or a read of a client or peer found it so)
-//! another replica is asked for the key ──▶ its value, which never changes, is written over the rotten one
-//!   └─ it lacks the value: the next replica is asked; if none has it, `doctor` names the key and the next walk retries
-//! ```
+//! 1. A scan reads a few entries in each round of anti-entropy, in the order of the slots.
+//! 2. If the scan, or a read of a client or peer, finds a corrupt value, another replica is asked
+//!    for the key. The value of a dot never changes, so its bytes are written over the corrupt
+//!    ones.
+//! 3. If that replica lacks the value, the next one is asked. If none has it, `doctor` names the
+//!    key, and the next scan tries again.
 //!
-//! A former replica gets no deletes any more. It drops an unreadable value when a replica's answer shows that it was deleted.
+//! A former replica gets no deletes any more. It drops an unreadable value when a replica's answer
+//! shows that the value was deleted.
 //!
-//! Invariant: otherwise only bytes change, never a dot or a clock: the value stored again is the one that another replica stored
-//! under the very same dot. Not here: damage of the log, which is found when it is opened (`storage`).
+//! Invariant: apart from that, only bytes change, never a dot or a clock. The repaired value is the
+//! one that another replica stored under the same dot. Not here: damage to the log's records, which
+//! recovery finds (`storage`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,27 +29,30 @@ use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::storage::{Body, Disk, Position, ValuePointer};
 use crate::wire::{Fetch, Fetched, PeerMessage};
 
-/// Where the walk over all entries is.
+/// The position of the scan, and the repairs in flight.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
     /// The slot, and the last key in it that was read.
     at: Option<(Slot, Position)>,
-    /// When the next walk begins. `None` before the first round: everything was read at the start.
+    /// When the next scan begins. `None` before the first round. The first scan waits for a whole
+    /// interval, because everything was read at the start.
     next_walk: Option<Duration>,
-    /// Keys being read or healed: each once at a time.
+    /// The keys that are being read or repaired, so that none is handled twice at once.
     busy: BTreeSet<Key>,
-    /// Rotten values being fetched from other replicas.
+    /// The keys whose corrupt values are being fetched from other replicas.
     pub(super) repairs: Waiting<ValueRepair>,
 }
 
-/// A key of which values are fetched from other replicas.
+/// The repair of one key's corrupt values.
 #[derive(Debug)]
 pub(super) struct ValueRepair {
     slot: Slot,
     key: Key,
     /// The unreadable values, and where they are stored.
     corrupt: BTreeMap<Dot, ValuePointer>,
+    /// The replica whose answer is awaited.
     asked: MemberNumber,
+    /// The replicas that are still to be asked.
     candidates: VecDeque<MemberNumber>,
     /// The replicas that may have the values, because they have not said otherwise.
     unanswered: BTreeSet<MemberNumber>,
@@ -96,13 +101,15 @@ impl Scrub {
         key: Key,
         entry: Entry<ValuePointer>,
     ) {
+        // While the disk is busy the key is skipped. A later scan or read comes back to it.
         if core.loads.len() < core.config.loads_max && self.busy.insert(key.clone()) {
             let places = entry.values().to_vec();
             core.load(places.clone(), AfterRead::Scrub(slot, key, places));
         }
     }
 
-    /// Asks the next replica that is up.
+    /// Asks the next replica that is up for the corrupt values. If none is left, the repair ends
+    /// and is logged as failed.
     pub(super) fn ask_next_replica<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -113,8 +120,9 @@ impl Scrub {
             if core.is_up(replica) {
                 let token = Token::of(&heal.key);
                 let entry = core.local_entry(heal.slot, &heal.key);
+                // A replica sends bytes only for the dots that are not named here.
                 let have = entry.dots().filter(|dot| !heal.corrupt.contains_key(dot)).collect();
-                // A former replica acts on a delete in the answer, so that must not be lost afterwards.
+                // A former replica acts on a delete in the answer, so that delete must be durable.
                 let synced = !core.view.as_ref().is_some_and(|view| view.is_replica(heal.slot));
                 let fetch = Fetch { key: heal.key.clone(), have, synced };
                 core.send(replica, Head::key(token, id), PeerMessage::Fetch(fetch));
@@ -128,6 +136,8 @@ impl Scrub {
         let dots: Vec<String> = heal.corrupt.keys().map(Dot::to_string).collect();
         let fact =
             format!("values {} of key {} cannot be read from this disk", dots.join(" "), heal.key);
+        // The operator is advised to give a value up only once every replica has said that it
+        // cannot supply it.
         if !heal.unanswered.is_empty() {
             log::error!("{fact}, and not all other replicas answer; the node will ask again later");
         } else if core.note_unreadable(&heal.key, heal.corrupt.into_keys().collect()) {
@@ -138,7 +148,8 @@ impl Scrub {
         }
     }
 
-    /// A replica says that it cannot read its own copy. Returns whether the request was one of the scrubbing.
+    /// Handles a replica's answer that it cannot read its own copy. Returns whether the request
+    /// belonged to a repair.
     pub(super) fn on_declined<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -151,7 +162,7 @@ impl Scrub {
         true
     }
 
-    /// The replica asked will not answer.
+    /// Moves on to the next replica if the one that was asked will not answer.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -166,7 +177,7 @@ impl Scrub {
         }
     }
 
-    /// A replica answered with its copy: values that rotted here are stored again.
+    /// Stores the values from a replica's answer in place of the corrupt ones.
     pub(super) fn on_fetched<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -183,13 +194,14 @@ impl Scrub {
         let mut brought: BTreeMap<Dot, Value> = BTreeMap::new();
         fetched.entry.map(|dot, value| brought.extend(value.map(|value| (dot, value))));
         let corrupt = heal.corrupt.len();
+        // Overwriting in place also repairs the segment, which recovery and compaction read.
         heal.corrupt.retain(|dot, place| {
             !brought.get(dot).is_some_and(|value| core.store.repair_value(*place, value))
         });
         let mut healed = (corrupt - heal.corrupt.len()) as u64;
         let before = core.local_entry(heal.slot, &heal.key);
         let count = before.values().len();
-        // A value that cannot be overwritten in place is stored anew, and can at least be read.
+        // A value that cannot be overwritten in place is appended anew, and can at least be read.
         let entry = before.map(|dot, place| {
             let same = heal.corrupt.get(&dot) == Some(&place);
             match brought.remove(&dot).filter(|_| same) {
@@ -200,7 +212,8 @@ impl Scrub {
                 None => Body::Kept(place),
             }
         });
-        // Staged even if nothing in it is new: the repaired bytes are synced with the next batch.
+        // The entry is staged even if it is unchanged, so that the next fsync covers the repaired
+        // bytes.
         if healed > 0 && count > 0 && core.can_accept_pages() {
             core.put_entry(heal.slot, &heal.key, count, &[], &[], entry);
             core.metrics.healed += healed;
@@ -209,7 +222,7 @@ impl Scrub {
                 heal.key
             );
         }
-        // Values replaced meanwhile need not be healed.
+        // Values that were replaced meanwhile need no repair.
         let now = core.local_entry(heal.slot, &heal.key);
         heal.corrupt.retain(|dot, place| now.value(*dot) == Some(place));
         if heal.corrupt.is_empty() {
@@ -221,7 +234,8 @@ impl Scrub {
         }
     }
 
-    /// Fetches values that cannot be read here from another replica.
+    /// Begins to fetch a key's corrupt values from other replicas. With none, it only ends the
+    /// key's check.
     pub(super) fn begin_repair<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -238,6 +252,7 @@ impl Scrub {
         };
         let others =
             view.ring.replica_set(slot).iter().copied().filter(|replica| *replica != view.me);
+        // A member whose data was given up will never answer, and is not waited for.
         let unheard = others.clone().filter(|replica| !view.ring.lost.contains(replica)).collect();
         let heal = ValueRepair {
             slot,
@@ -254,12 +269,13 @@ impl Scrub {
     }
 }
 
-/// Whether this node is no longer a replica of a slot, and keeps its copy until the replicas have all of it.
+/// Whether this node is no longer a replica of a slot, and keeps its copy until the replicas have
+/// all of it.
 fn is_former(view: &View, slot: Slot) -> bool {
     view.ring.partition(slot).is_party(view.me) && !view.takes(slot)
 }
 
-/// Has a former replica drop the unreadable values that a replica has seen deleted or replaced.
+/// On a former replica, drops the unreadable values that a replica has seen deleted or replaced.
 fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &ValueRepair, fetched: &Fetched) {
     if !core.view.as_ref().is_some_and(|view| is_former(view, heal.slot))
         || !core.can_accept_pages()
@@ -267,11 +283,12 @@ fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &ValueRepair, fetched: &Fetch
         return;
     }
     let covered = fetched.entry.covered(&fetched.clock);
+    // A replica that knows a dot and lacks its value has seen the value go.
     let is_deleted = |dot: Dot| covered.contains(dot) && fetched.entry.value(dot).is_none();
     let mut context = DotSet::EMPTY;
     heal.corrupt.keys().filter(|dot| is_deleted(**dot)).for_each(|dot| context.insert(*dot));
     if !context.is_empty() {
-        // It needs no dot of its own, because the replicas spread the delete that they have.
+        // The delta needs no dot of its own, because the replicas spread the original delete.
         let delta = Delta { context, ..Delta::renew(Renewals::NONE) };
         core.apply(heal.slot, &heal.key, delta);
     }

@@ -1,11 +1,24 @@
-//! Slots that start over: copies that are older than the ring's list of retired actors (`closing` says why), and
-//! dropped ones. Also hints that are discarded, because they can take dots of the own actor with them in the same way.
+//! Resets stale slots, so that they are copied again, and discards unreadable hints. Both may lose
+//! dots of this shard's actor.
 //!
-//! Invariant: the counters of the own actor stay, because its dots are known elsewhere. Answers to requests of the old
-//! copy do not count. Data that came since this process began are applied again, because perhaps no other copy has
-//! them. That is as safe as a late delta: it is the same delta. Their values are read from the log, which takes a
-//! moment. Deletes leave none, but recent writes that this shard coordinated are remembered (`operations`). Older data
-//! that only the old copy had are lost.
+//! A slot is stale if it was restored from a backup that is older than the ring's list of retired
+//! actors. It may have dots that no replica had when their actor was folded. These dots cover the
+//! values that they replaced, and the other replicas' `closed` covers these dots. Joining the two
+//! would lose both the old values and the new ones.
+//!
+//! A stale slot can be told from one that merely has not folded yet. Every member's log records the
+//! fence before an actor is listed, so a log that learns of the listing and has no fence is older.
+//! A backup from between the fence and the listing has no more dots than the shard reported, and
+//! these do no harm.
+//!
+//! Writes that arrived since this process began are applied again after the reset, because perhaps
+//! no other replica has them. That is as safe as a late delta, because it is the same delta. Their
+//! values are read from the log, which takes a moment. Deletes leave no value, but the shard
+//! remembers the recent writes that it coordinated (`put::dedup_cache`). Older data that only the
+//! stale slot had is lost.
+//!
+//! Invariant: the counters of this shard's actor survive a reset, because other nodes know its
+//! dots. Answers to requests from before the reset do not count.
 
 use std::collections::BTreeSet;
 
@@ -24,17 +37,17 @@ use crate::wire::StoreReason;
 /// Values of a key, and where they are stored.
 type KeyValues = (Slot, Key, Vec<(Dot, ValuePointer)>);
 
-/// Bytes of values that are written again before they are made durable.
+/// How many bytes of values a rebuild writes between two fsyncs.
 const REBUILD_BATCH_BYTES: u64 = 16 << 20;
 
-/// The data that are applied again once slots have started over.
+/// The writes that are applied again after slots were reset.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     written: Vec<(Key, Delta<Value>)>,
     values: Vec<KeyValues>,
 }
 
-/// The values of a slot that are stored in such places, by key, without those of retired actors.
+/// The values of a slot whose pointers are wanted, by key, without those of retired actors.
 fn values_of<D: Disk>(
     core: &Core<D>,
     slot: Slot,
@@ -49,7 +62,8 @@ fn values_of<D: Disk>(
     core.store.walk(slot, None).filter_map(of_key).collect()
 }
 
-/// The renewals of a slot as deltas, without those of retired actors and of their values.
+/// The renewals of a slot as deltas, except those in which the renewal or its value belongs to a
+/// retired actor.
 fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key, Delta<Value>)> {
     let is_left = |(dot, renewal): &&(Dot, Renewal)| {
         !dead.contains(&dot.actor) && !dead.contains(&renewal.value.actor)
@@ -61,17 +75,20 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key,
     core.store.complex_entries(slot).filter_map(of_key).collect()
 }
 
-/// Applies a delta again, as it was written: as if it had been on its way all the time.
+/// Applies an original delta again, as if it had been in flight all the time.
 fn reapply<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<Value>) {
+    // Like a hint, it is an old write. It passes the fence until its actor is listed.
     if !core.is_fenced(slot, key, &delta, StoreReason::Hint) {
         core.apply(slot, key, delta);
     }
 }
 
 impl<D: Disk> Shard<D> {
-    /// Starts over the slots that hold dots of listed actors that this copy never refused. Returns the data that came
-    /// since this process began: perhaps no other copy has them.
+    /// Resets the slots that hold dots of newly listed actors which this shard never fenced.
+    /// Returns the writes that arrived since this process began, which must be applied again.
     pub(super) fn reset_stale_slots(&mut self, listed: &[Actor]) -> Replay {
+        // Every shard fenced these actors before they were listed. A log without that record was
+        // restored from an older backup.
         let never: Vec<Actor> =
             listed.iter().copied().filter(|actor| !self.core.store.refuses(*actor)).collect();
         if never.is_empty() || !holds(Rule::StartOver) {
@@ -91,14 +108,18 @@ impl<D: Disk> Shard<D> {
             self.core.config.shard,
             slots.len()
         );
+        // This is recorded before the reset, so that the emptied slots count for no read even after
+        // a restart.
         if !self.core.store.recovering() {
             self.core.store.stage_recovering(true);
             self.core.staged();
         }
+        // Deletes leave no value in the log, so they come from the recently coordinated writes.
         let mut written = self.puts.dedup_cache.writes_in(&slots, self.core.store.retired());
-        // The index does not tell which renewals are new. Old ones do no harm: they are like late deltas.
+        // The index does not tell which renewals are new. Old ones do no harm: they are like late
+        // deltas.
         written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, listed)));
-        // Perhaps no other copy has the data that came since this process began.
+        // Perhaps no other replica has the values that arrived since this process began.
         let new = |place| self.core.store.is_new(place);
         let values =
             slots.iter().flat_map(|slot| values_of(&self.core, *slot, listed, new)).collect();
@@ -108,31 +129,34 @@ impl<D: Disk> Shard<D> {
         Replay { written, values }
     }
 
-    /// Applies the data again that came since this process began: remembered writes at once, the rest when it is read.
+    /// Applies writes again after a reset: remembered deltas at once, and values as they are read
+    /// from the log.
     pub(super) fn replay(&mut self, again: Replay) {
         for (key, delta) in again.written {
             reapply(&mut self.core, Token::of(&key).slot(), &key, delta);
         }
         for (slot, key, values) in again.values {
             self.core.load(values, AfterRead::Reapply(slot, key));
-            // At once, or the values of all keys would be in memory together.
+            // Each key is finished at once, or the values of all keys would be in memory together.
             self.run_ready();
         }
     }
 
-    /// Values that must be applied again were read.
+    /// Applies values again that were read from the log.
     pub(super) fn replay_values(&mut self, slot: Slot, key: &Key, values: Values) {
         for (dot, value) in values {
             reapply(&mut self.core, slot, key, as_written(dot, value));
         }
+        // If this node is not a replica of the slot, the rebuilt copy must be handed off.
         self.mark_outgoing_again(slot);
     }
 
-    /// Drops a hint that cannot be read. If this node coordinated its write, or one that it replaced, no other node may
-    /// have that dot.
+    /// Drops a hint that cannot be read.
     pub(super) fn discard_hint(&mut self, hint: HintId) {
         if let Some(HintHead { slot, delta, .. }) = self.core.store.hint(hint) {
             let mut dots = delta.dots().chain(delta.replaced.iter().copied());
+            // If this node coordinated the write, or one that it replaced, perhaps no other node
+            // has that dot.
             if dots.any(|dot| Some(dot.actor) == self.core.actor()) {
                 self.core.counters.note_discarded(*slot);
             }
@@ -141,9 +165,11 @@ impl<D: Disk> Shard<D> {
         self.core.retire_if_dots_are_lost();
     }
 
-    /// For a node that starts anew with another member's disk, when it gets its first ring. Where that member's copy
-    /// counted, replicas may have folded retired actors without its dots, so such copies must not name these actors any
-    /// more. Blocks: no request is served yet, and there may be much to do.
+    /// Rebuilds the slots that a new member inherited with another member's disk, if they name
+    /// retired actors. Replicas may have folded these actors without the dots of that copy.
+    ///
+    /// Runs when the node gets its first ring, and blocks, because no request is served yet and
+    /// there may be much to do.
     pub(super) fn rebuild_inherited_slots(&mut self, view: &View) {
         let nobodys = |slot: &Slot| {
             let partition = view.ring.partition(*slot);
@@ -156,6 +182,7 @@ impl<D: Disk> Shard<D> {
         let mut staged = 0;
         for slot in slots.collect::<Vec<_>>() {
             staged += self.rebuild(slot, view);
+            // Staged values are held in memory until they are written.
             if staged >= REBUILD_BATCH_BYTES {
                 staged = 0;
                 if let Err(why) = self.core.store.make_durable() {
@@ -165,8 +192,9 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Rebuilds a copy as if its values had just been written, each by its own writer: it claims nothing else. Values
-    /// of retired actors and unreadable ones are left out. Returns how many bytes the kept values have.
+    /// Rebuilds a slot by applying the original delta of each of its values, so that its clock
+    /// claims nothing else. Unreadable values and those of retired actors are left out. Returns the
+    /// bytes of the values that are read again.
     pub(super) fn rebuild(&mut self, slot: Slot, view: &View) -> u64 {
         let values = values_of(&self.core, slot, view.ring.dead.actors(), |_| true);
         let places = values.iter().flat_map(|(_, _, values)| values);

@@ -1,7 +1,21 @@
-//! Actor IDs: the one that this shard writes as, and those of which it accepts no write any more.
+//! The actor ID that this shard writes as, and the fence against actors that are being retired.
 //!
-//! Invariant: a dot is never minted twice, because a new actor ID is random. Not here: when an actor may be listed as
-//! retired (`listing`), and what follows (`closing`).
+//! A shard keeps its counters whatever happens to its copy, because other nodes know its dots. But
+//! some dots may be lost for good: with a slot that is reset, with an unreadable hint, or with the
+//! disks of the replicas. Every clock would then have a gap there, and every entry a residual
+//! context, for as long as the actor ID is in use. So the shard *retires* the ID, and goes on under
+//! a new one. The node's other shards do the same, because an ID that is in use cannot be listed.
+//!
+//! A replica sees such a gap in its own clock. A node that is not a replica of the slot cannot see
+//! it. It retires the ID when it discards such data, or when an operator gives up the data of a
+//! member.
+//!
+//! The new ID is not recorded on the disk. After a restart the process draws another one, or
+//! resumes the previous process's first ID if the restore-detection file is intact. If a gap, a
+//! fence or the list forbids that ID, it is retired again.
+//!
+//! Invariant: a dot is never minted twice, because a new actor ID is random. Not here: when an
+//! actor may be listed as retired (`vote`), and what follows (`fold`).
 
 use std::collections::BTreeSet;
 
@@ -27,10 +41,8 @@ impl<D: Disk> Core<D> {
         self.counters.last(slot)
     }
 
-    /// Whether a delta has a dot of a refused or listed actor that was not joined here before. (A dot that only
-    /// `closed` covers may be one that no replica had: the values that its delta replaced are still there.) Hints are
-    /// accepted until the actor is listed, because they must be delivered before that. Slot sync goes on, because it
-    /// makes copies equal.
+    /// Whether a delta must be refused, because it has a dot of a fenced or listed actor that was
+    /// never applied here.
     pub(in crate::shard) fn is_fenced(
         &self,
         slot: Slot,
@@ -40,7 +52,9 @@ impl<D: Disk> Core<D> {
     ) -> bool {
         let (refused, listed) = match reason {
             StoreReason::Write | StoreReason::Repair => (true, true),
+            // Hints must be delivered before the actor can be listed, so they pass until then.
             StoreReason::Hint => (false, true),
+            // Anti-entropy always passes, because the replicas must converge before they fold.
             StoreReason::Sync => (false, false),
         };
         let dead = self.store.retired();
@@ -48,6 +62,8 @@ impl<D: Disk> Core<D> {
             |actor: Actor| refused && self.store.refuses(actor) || listed && dead.contains(actor);
         let clock = self.store.clock(slot);
         let joined = |dot: Dot| {
+            // A dot that only `closed` covers may be one that no replica ever had. The values that
+            // its delta replaced are then still there, and must stay.
             let named = clock.contains(dot) && !clock.covers_all_of(dot.actor);
             named || self.local_entry(slot, key).value(dot).is_some()
         };
@@ -55,52 +71,60 @@ impl<D: Disk> Core<D> {
         delta.dots().any(stray) && holds(Rule::LifeFence)
     }
 
-    /// Whether a delta has a dot of a refused or listed actor, known here or not: no hint of it is kept any more.
+    /// Whether a delta has a dot of a fenced or listed actor, whether or not it was applied here.
+    /// No new hint of such a delta is kept.
     pub(in crate::shard) fn has_retired_dot(&self, delta: &Delta<Value>) -> bool {
         delta.dots().any(|dot| self.is_retired(dot.actor)) && holds(Rule::LifeFence)
     }
 
-    /// Whether an actor is refused or listed.
+    /// Whether an actor is fenced here, or listed as retired.
     pub(in crate::shard) fn is_retired(&self, actor: Actor) -> bool {
         self.store.refuses(actor) || self.store.retired().contains(actor)
     }
 
-    /// Changes to a new actor ID if the current one is refused or listed, or if some of its dots may be lost for good.
-    /// A context that names a later dot could then never be stripped while the ID is in use.
+    /// Changes to a new actor ID if the current one is fenced or listed, or if some of its dots may
+    /// be lost for good. A context that names a later dot could then never be stripped while the ID
+    /// is in use.
     pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
         let over = self.store.refuses(own) || self.store.retired().contains(own);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
-        // Where this node is no replica, it normally lacks its own dots because the replicas have them. That is in
-        // doubt once it has discarded data, or an operator has given up the copies of a member.
+        // In a slot of which this node is not a replica, it normally lacks its own dots, because
+        // the replicas have them. That is in doubt once it has discarded data, or an operator has
+        // given up the data of a member.
         let lost_here = gaps.iter().any(|slot| !view.is_replica(*slot) && discarded.contains(slot));
         let given_up_before = self.view.as_ref().map_or(0, |before| before.ring.lost.len());
         let lost_elsewhere = view.ring.lost.len() > given_up_before && !gaps.is_empty();
+        // A replica applies its own writes at once, so a gap in its own dots means a loss.
         let lost = lost_here || lost_elsewhere || gaps.iter().any(|slot| view.is_replica(*slot));
         let lost = lost && holds(Rule::Retire);
         if !over && !lost {
             return;
         }
         if lost_here && !over && self.store.poisoned().is_none() {
-            // The next process may resume this actor ID, and nothing else in the log would tell it of the loss.
+            // The next process may resume this actor ID, and nothing else in the log would tell it
+            // of the loss.
             self.store.stage_refused(own);
             self.staged();
         }
         let new = Actor::new(view.me.0, self.rng.random::<u64>() & ((1 << Actor::NONCE_BITS) - 1));
         self.retire(own, new);
+        // The node passes this on to its other shards, which use the same ID.
         self.effects.push(Effect::Retired(own, new));
     }
 
-    /// Checks for lost dots between two views, after data were discarded.
+    /// Checks for lost dots after data was discarded, without waiting for the next view.
     pub(in crate::shard) fn retire_if_dots_are_lost(&mut self) {
         if let Some(view) = self.view.clone() {
             self.retire_if_needed(&view);
         }
     }
 
-    /// Another shard of this node retired its actor ID. It will be listed, so no shard may go on under it.
+    /// Follows another shard of this node, which has retired the actor ID. The ID will be listed,
+    /// so no shard may go on using it.
     pub(in crate::shard) fn on_retire(&mut self, old: Actor, new: Actor) {
+        // This shard may have retired the ID by itself already.
         if old.nonce() == self.actor_nonce && holds(Rule::RetireTogether) {
             self.retire(old, new);
         }
@@ -109,6 +133,8 @@ impl<D: Disk> Core<D> {
     /// Changes to a new actor ID.
     fn retire(&mut self, old: Actor, new: Actor) {
         let before = std::mem::take(&mut self.counters);
+        // The next process may resume this process's first ID, so checkpoints must go on recording
+        // how far that ID had counted.
         if self.actor_nonce == self.config.actor_nonce {
             self.retired_counters = Some(before);
         }
@@ -117,7 +143,8 @@ impl<D: Disk> Core<D> {
         log::info!("shard {}: actor ID {old} is retired; new writes use {new}", self.config.shard);
     }
 
-    /// The actors that a slot's clock, the residual contexts of its keys and their waiting renewals name.
+    /// The actors that are named by a slot's clock, by the residual contexts of its keys, and by
+    /// renewals that wait for their values.
     pub(in crate::shard) fn actors_in(&self, slot: Slot) -> BTreeSet<Actor> {
         let residues = self.entry_counts.residues_of(slot);
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));

@@ -1,46 +1,27 @@
-//! Closing of retired actor IDs: the single dots of a retired actor become one number.
+//! Folding, the last stage of actor retirement: in a slot's clock, the single dots of a listed
+//! actor are replaced with the number `closed`.
 //!
-//! Every actor ID that a node ever used would stay in every clock and token for ever. The ring's list of retired actors
-//! gives each a place, and a set of dots says `closed = n` instead of naming the dots of the first n. Two parts make
-//! that safe.
-//!
-//! **Listing**, the ring's part. Before an actor may be listed, every shard of every member confirms (`listing`) that
-//! it durably *refuses* the actor, which means that it accepts no delta with a dot of the actor that it does not have,
-//! and that it holds no hint with such a dot. From then on, any dot of the actor that a replica will ever have is
-//! already on some replica's disk.
-//!
-//! **Folding**, the slot's part, place by place. In each round of slot sync a replica asks the others which dots of
-//! listed actors they have durably. It folds the next actor when it has all of their dots, and no replica lacks any:
+//! Once an actor is listed, every dot of it that a replica will ever have is already on some
+//! replica's disk. So the replicas only have to agree on these dots. In each round of anti-entropy,
+//! a replica asks its peer which dots of listed actors it has:
 //!
 //! ```text
-//!   ClosingWanted  slots that are behind the ring's list ─▶
-//!                  ◀─ Closing  per slot the durable dots of listed actors, once they are durable
+//!   ClosingWanted  the slots whose clocks lag behind the ring's list ─▶
+//!                  ◀─ Closing  each slot's dots of listed actors, once they are durable
 //! ```
 //!
-//! Once one replica has folded, the others do not fold: slot sync brings them what they lack, then the folded clock.
+//! Actors are folded in the order of the list. A replica folds the next one when it has all the
+//! dots that the others reported, and no replica lacks one of its own. Once one replica has folded,
+//! the others do not fold by themselves. Anti-entropy brings them the values that they lack, and
+//! then the folded clock.
 //!
-//! **A copy that went back in time** may bring dots that no replica had when the actor was folded. Those dots cover
-//! what they replaced, and so does the `closed` of the others: values that both replaced would be lost. So such a copy
-//! must not be believed, and starts the slot over. It differs from a copy that merely has not folded yet: every
-//! member's log records the refusal before the actor is listed, so a log that hears of the listing and has no refusal
-//! is older than the listing. (A copy from between the two has no more dots than it reported, which do no harm.) Its
-//! ring may have gone back with it, and it cannot know that before it has the newer one, so members with a newer ring
-//! do not use what it says.
+//! A node that was restored from a backup may have dots that no replica had when the actor was
+//! folded, so its data must not be trusted (`shard::slot_reset` says why). Its ring may be as old
+//! as its data, and it cannot know that it is stale before it gets the newer ring. Until then,
+//! members with the newer ring ignore its data ([`is_outdated`]).
 //!
-//! **Own gaps.** A shard keeps its counters whatever happens to its copy, because its dots are known elsewhere. Some
-//! may be lost for good: with a slot that starts over, with an unreadable hint, or with the disks of the replicas. Every
-//! clock would then have a gap there, and every entry a residual context, for as long as the actor is in use. So the
-//! shard *retires* the actor and goes on under a new one. A replica sees the gap in its own clock. Any other node cannot
-//! see it, and retires the actor when it discards such data, or when the ring gives up the copies of a member. Each
-//! other shard of the node does the same, because an actor in use cannot be listed. The new actor needs no note on the
-//! disk: it is random, so it never comes twice. After a restart the process has another one, or, when its
-//! restore-detection file is whole, the previous one, which no gap, refusal or listing forbids, or which is retired
-//! again.
-//!
-//! Invariant: the sets of an incoming message are resolved with the list that this shard's log knows. A message that
-//! speaks of more retired actors comes from a node with a newer ring: it has no effect, and its sender is told.
-//! Not here: how a slot starts over (`start_over`), what a shard says before an actor is listed (`listing`), and the
-//! decision to list one (`control`).
+//! Invariant: the dot sets of an incoming message are resolved with the list in this shard's log. A
+//! message that covers more retired actors comes from a node with a newer ring, and has no effect.
 
 use std::collections::BTreeMap;
 
@@ -59,33 +40,34 @@ use crate::wire::{
     RetiredDotsRequest,
 };
 
-/// Slots asked about in a round with one peer.
+/// The most slots that one round asks a peer about.
 const SLOTS_PER_ROUND: usize = 1_024;
 
-/// What the shard remembers between rounds, and about refusals.
+/// The state of folding: the peers' reports, and the newest ring that each peer has had.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Folding {
-    /// What other replicas have of listed actors, for slots that are behind the list.
+    /// Each peer's dots of listed actors, for the slots whose clocks lag behind the list.
     reports: BTreeMap<Slot, BTreeMap<MemberNumber, DotSet>>,
-    /// How many actors each slot's clock has closed at least, by slot number. Each round asks, and a look at all clocks would hold
-    /// up requests for milliseconds.
+    /// A lower bound of `closed` in each slot's clock, by slot number. Every round needs it, and
+    /// reading all clocks would hold up requests for milliseconds.
     closed: Vec<u32>,
-    /// The last question to each peer, for one class of slots, and the last slot in it.
+    /// The ID of the last request to each peer, by class of slots, and the last slot in it.
     asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
-    /// Reports that wait until they are durable.
+    /// This shard's reports that wait for an fsync.
     waiting: BTreeMap<u64, (MemberNumber, Head, Reports)>,
     next: u64,
-    /// The newest ring that each member is known to have, per class of slots: its shards learn of a ring one by one.
+    /// The newest ring that each member is known to have had, by class of slots, because the shards
+    /// of a member learn of a ring one by one.
     epochs: BTreeMap<(MemberNumber, u16), Epoch>,
-    /// Some of them, because every frame asks: the last ones that were looked up.
+    /// The entries of `epochs` that were looked up last, because every frame needs one.
     epoch_cache: Vec<(MemberNumber, u16, Epoch)>,
 }
 
-/// As many as there are other replicas, usually.
+/// Large enough for the other replicas in a typical cluster.
 const EPOCH_CACHE_SIZE: usize = 4;
 
 impl Folding {
-    /// A slot starts over.
+    /// Forgets what is known of a slot that is reset or dropped.
     pub(in crate::shard) fn forget(&mut self, slot: Slot) {
         self.reports.remove(&slot);
         if let Some(closed) = self.closed.get_mut(usize::from(slot.number())) {
@@ -93,19 +75,21 @@ impl Folding {
         }
     }
 
-    /// Whether the clock of a slot has yet to close some listed actors.
+    /// Whether the clock of a slot has yet to fold some listed actors.
     fn is_behind<D: Disk>(&mut self, core: &Core<D>, slot: Slot) -> bool {
         self.closed.resize(usize::from(SLOTS), 0);
         let listed = core.store.retired().count();
         let closed = &mut self.closed[usize::from(slot.number())];
+        // `closed` only grows, so a slot that has reached the list needs no further look.
         if *closed < listed {
             *closed = core.store.clock(slot).closed();
         }
         *closed < listed
     }
 
-    /// The newest ring that a member is known to have in a class, given its current message. The first message in a
-    /// class is compared with what the member said in other classes.
+    /// The newest ring that a member is known to have had in a class, including the `epoch` of its
+    /// current message. The first message in a class is compared with the member's epochs in other
+    /// classes.
     #[inline]
     fn newest_epoch(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
         let known = self.epoch_cache.iter().find(|latest| (latest.0, latest.1) == (from, class));
@@ -132,7 +116,8 @@ impl Folding {
 }
 
 impl<D: Disk> Shard<D> {
-    /// The newest ring that a member is known to have in the shard of this slot, now that it names this one.
+    /// Notes that a member's frame for this slot names `epoch`. Returns the newest ring that the
+    /// member's shard of the slot is known to have had.
     pub(in crate::shard) fn newest_ring_of(
         &mut self,
         from: MemberNumber,
@@ -144,8 +129,8 @@ impl<D: Disk> Shard<D> {
         self.anti_entropy.folding.newest_epoch(from, slot.shard(classes), epoch)
     }
 
-    /// Makes the sets of a member's message usable. `false` when it must not be used: it then counts as lost, and a
-    /// request that waits for it goes on.
+    /// Resolves the dot sets of a member's message. Returns `false` if the message must not be
+    /// used. It then counts as lost, and a request that waits for it goes on without it.
     pub(in crate::shard) fn resolve_frame(
         &mut self,
         from: MemberNumber,
@@ -168,6 +153,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         match kind.part() {
+            // The sender waits for an acknowledgement, so it is told why none will come.
             ExchangeRole::Brings => {
                 self.core.send(from, head, PeerMessage::Declined(Decline::OtherRing))
             }
@@ -179,18 +165,22 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Whether a message describes a copy that lags behind the ring: its sender is known to have had a newer ring
-/// (`newest`), or it names dots that could be folded only because that sender knew they were listed.
+/// Whether a message carries the data of a replica that may have been restored from a backup.
+/// `newest` is the newest ring that its sender is known to have had.
 fn is_outdated<D: Disk>(core: &Core<D>, frame: &Frame<Payload>, newest: Epoch) -> bool {
     let Some(clock) = frame.message.spec().replica_clock else { return false };
+    // A running node's epoch never falls.
     let went_back = frame.epoch < newest;
     let own = core.store.clock(frame.slot);
+    // Folding here took the sender's report, so the sender had the ring that lists the actor. A
+    // message under an older ring that still names the actor's dots may predate that report.
     let folded = || clock.by_actor().any(|(actor, _)| own.covers_all_of(actor));
     (went_back || frame.epoch < core.epoch() && folded()) && holds(Rule::RingWentBack)
 }
 
 impl Folding {
-    /// Asks a peer which dots of listed actors it has, for slots that are behind the list.
+    /// Asks a peer which dots of listed actors it has, in the slots whose clocks lag behind the
+    /// list.
     pub(in crate::shard) fn request_fold_reports<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -210,6 +200,7 @@ impl Folding {
                 && view.share(*slot, peer)
         };
         let all = Vec::from_iter(core.store.slots());
+        // A request holds a limited number of slots, so each goes on where the last one ended.
         let (before, after) = all.split_at(all.partition_point(|slot| Some(*slot) <= upto));
         let in_turn = after.iter().chain(before).copied();
         let slots: Vec<Slot> = in_turn.filter(behind).take(SLOTS_PER_ROUND).collect();
@@ -221,7 +212,7 @@ impl Folding {
         }
     }
 
-    /// A peer asks which dots of listed actors are here. The answer waits until they are durable.
+    /// Answers a peer's request for this shard's dots of listed actors, once they are durable.
     pub(in crate::shard) fn on_fold_request<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -230,6 +221,7 @@ impl Folding {
         wanted: RetiredDotsRequest,
     ) {
         let Some(view) = core.view.clone() else { return };
+        // Dropping the request is safe: the peer asks again in a later round.
         if core.unsynced.len() >= core.config.unsynced_max {
             return;
         }
@@ -252,10 +244,11 @@ impl Folding {
         let id = self.next;
         let listed = core.store.retired().count();
         self.waiting.insert(id, (from, head, Reports { listed, reports }));
+        // The peer folds on the strength of this report, so a crash must not undo it.
         core.when_synced(AfterFsync::FoldReport(id));
     }
 
-    /// The contents of a report are durable now, or never will be.
+    /// Sends a report whose contents are durable now, or drops it if the fsync failed.
     pub(in crate::shard) fn send_fold_report<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -269,7 +262,8 @@ impl Folding {
         }
     }
 
-    /// A peer reports its dots of listed actors: perhaps some actors can be folded now.
+    /// Notes a peer's dots of listed actors, and folds the actors for which that was the last thing
+    /// missing.
     pub(in crate::shard) fn on_fold_report<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -279,7 +273,8 @@ impl Folding {
     ) {
         let Some(view) = core.view.clone() else { return };
         let asked = self.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
-        // The report covers the actors that the peer knew to be listed, and no others.
+        // A report covers only the actors that the peer knew to be listed. One from a shorter list
+        // would wrongly show no dots of the others.
         if asked != Some(head.request) || reports.listed < core.store.retired().count() {
             return;
         }
@@ -291,13 +286,15 @@ impl Folding {
         }
     }
 
-    /// Folds the next listed actors of a slot, as far as the own copy has every dot of them that any replica has.
+    /// Folds the next listed actors of a slot, as long as the replicas agree on their dots.
     fn fold_covered_actors<D: Disk>(&mut self, core: &mut Core<D>, view: &View, slot: Slot) {
         let own = core.store.clock(slot);
-        // A joining replica, or an old one that has not dropped its copy, may have dots that no replica has yet.
+        // A joining replica, or a former one that has not dropped its copy, may have dots that no
+        // replica has yet. So they must report, too.
         let parties = view.ring.partition(slot).parties();
         let none = BTreeMap::new();
         let reports = self.reports.get(&slot).unwrap_or(&none);
+        // The report of a member that has gone since must not block folding.
         let reports: BTreeMap<MemberNumber, &DotSet> = reports
             .iter()
             .filter(|(party, _)| parties.contains(party))
@@ -307,20 +304,24 @@ impl Folding {
         let replica_set = view.ring.replica_set(slot);
         let covered = |actor: &Actor| {
             let mine = own.about(|other| other == *actor);
-            // Dots that no other replica has would be lost with this copy, and undetectably, because folded dots have
-            // no names.
+            // Their dots must be here, or the folded clock would mark their values as deleted. Ours
+            // must be on every replica, or they could be lost with this copy. That would go
+            // unnoticed, because folded dots have no names.
             reports.iter().all(|(party, theirs)| {
                 theirs.about(|other| other == *actor).is_within(own)
                     && (!replica_set.contains(party) || mine.is_within(theirs))
             })
         };
-        // A peer no longer knows the single dots of actors that it has folded: slot sync brings them.
+        // A peer that has folded more cannot report those dots any more. Anti-entropy brings its
+        // values, and then its folded clock.
         let first = reports.values().all(|theirs| theirs.closed() <= own.closed());
         let (dead, closed) = (core.store.retired(), own.closed());
         let open = &dead.actors()[closed as usize..];
         let folded = if !holds(Rule::CloseCovered) {
             open.len()
         } else if all && first {
+            // `closed` counts a prefix of the list, so the first actor that is not ready blocks the
+            // later ones.
             open.iter().take_while(|actor| covered(actor)).count()
         } else {
             0
@@ -331,7 +332,7 @@ impl Folding {
         }
     }
 
-    /// Folds slots that no other member has, and so none reports.
+    /// Folds in the slots that no other member holds, for which no report will come.
     pub(in crate::shard) fn fold_unshared_slots<D: Disk>(&mut self, core: &mut Core<D>) {
         let Some(view) = core.view.clone() else { return };
         let listed = core.store.retired().count();
@@ -346,11 +347,13 @@ impl Folding {
 
     fn fold<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, fold: &DotSet) {
         core.merge_clock(slot, fold);
-        // A replica behind the mark is sent a full list, so the mark rises only where it can forget something.
+        // A replica behind the low-water mark is sent a full key list, which is expensive. So the
+        // mark is raised only if that lets it forget dots of the folded actors.
         if core.store.mark(slot).by_actor().any(|(actor, _)| fold.covers_all_of(actor)) {
             core.store.stage_mark(slot, fold);
             core.staged();
         }
+        // The clock now covers all dots of these actors, even those that no replica ever had.
         for key in core.entry_counts.residues_of(slot) {
             core.strip_residual(slot, &key);
         }
@@ -358,7 +361,7 @@ impl Folding {
         core.metrics.slots_folded += 1;
     }
 
-    /// What other replicas reported of listed actors does not cover those that were listed since.
+    /// Forgets all reports and requests, because they do not cover newly listed actors.
     pub(in crate::shard) fn forget_reports(&mut self) {
         self.reports.clear();
         self.asked.clear();

@@ -6,15 +6,18 @@ use crate::shard::Shard;
 use crate::storage::Disk;
 
 impl<D: Disk> Shard<D> {
-    /// A new view: adds the actors that its ring lists and that are not known here yet.
+    /// Appends the actors that a new view's ring lists to the list in this shard's log.
     pub(in crate::shard) fn update_retired_actors(&mut self, view: &View) {
         if self.core.view.is_none() {
-            // The record that they were delivered may be in a part of the log that was lost.
+            // Hints of listed actors were delivered before the listing, but the record of that may
+            // be in a part of the log that was lost.
             let known = self.core.store.retired().actors().to_vec();
             self.hints.drop_retired(&mut self.core, &known);
         }
         let (known, listed) = (self.core.store.retired().actors(), view.ring.dead.actors());
         let Some(more) = listed.strip_prefix(known) else {
+            // The log may know more retired actors than an older ring. Any other difference means
+            // that the log belongs to another history of the cluster.
             assert!(
                 known.starts_with(listed),
                 "the data here belong to a ring that was replaced; start this node with an empty directory"
@@ -23,16 +26,19 @@ impl<D: Disk> Shard<D> {
         };
         if !more.is_empty() {
             let more = more.to_vec();
+            // This comes first, because listing an actor removes the record of its fence, which
+            // tells a current slot from a stale one.
             let again = self.reset_stale_slots(&more);
             self.core.store.stage_retired(&more);
             self.core.staged();
             self.replay(again);
-            // Data that a peer read before it refused these actors may still be on its way.
+            // Pages that a peer read before it fenced these actors may still be in flight.
             self.anti_entropy.end_exchanges(&mut self.core, |_| true);
             self.hints.drop_retired(&mut self.core, &more);
             // Earlier reports do not cover these actors.
             self.anti_entropy.folding.forget_reports();
         }
+        // On its first view, a node that lost data may be a new member on an old member's disk.
         if self.core.view.is_none() && self.core.store.recovering() && holds(Rule::StartOver) {
             self.rebuild_inherited_slots(view);
         }

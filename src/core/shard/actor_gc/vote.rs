@@ -1,22 +1,22 @@
-//! Retiring actor IDs: which of them this shard still sees, and whether the ring may list one.
+//! Reports the actor IDs that this shard still sees, and votes on listing them as retired.
 //!
-//! Every clock names the actors whose dots it holds, and residual contexts of keys name others. From time to time a
-//! shard tells its node which of them the ring does not list ([`Effect::Seen`]). Only an actor's own member can say
-//! that it is out of use, and no node can once that member is gone. Before the ring lists an actor, each shard is asked
-//! twice or more ([`Event::Refuse`](crate::shard::Event::Refuse)), until it says that the actor may be listed. It says so once
-//! everything that the answer rests on is durable: the refusal, and the end of the last hint.
+//! A clock names the actors whose dots it holds, and residual contexts may name others. From time
+//! to time a shard reports those that the ring does not list ([`Effect::Seen`]). Only an actor's
+//! own member can tell that the ID is out of use, and no node can once that member is gone. Before
+//! the ring lists an actor, each shard is asked twice or more
+//! ([`Event::Refuse`](crate::shard::Event::Refuse)), until it agrees. It answers only once
+//! everything that its vote rests on is durable: the fence, and the removal of the last hint.
 //!
-//! ```text
-//!   Refuse actors ─▶ it writes as that actor itself                          Mine
-//!                    it holds a hint of it that is not delivered yet,         NotYet
-//!                    or a copy with its dots that no ring knows of
-//!                    neither: from now on it accepts no write of it           MayList
-//! ```
+//! - `Mine`: the shard writes as that actor.
+//! - `NotYet`: it holds an undelivered hint of the actor, or a stray copy with its dots. A stray
+//!   copy is one that the ring does not know of.
+//! - `MayList`: it holds neither, and accepts no write of the actor from now on.
 //!
-//! Invariant: a shard that said `MayList` says so for ever, whatever arrives and however often it starts, as long as
-//! its disk does not go back: it accepts no write of the actor any more, as a copy or as a hint. (Data that others held
-//! already still come by their hints until the actor is listed, and by slot sync for ever.) Not here: what follows once
-//! it is listed (`closing`), and the requests (`control::closing`).
+//! Invariant: a shard that voted `MayList` does so for ever, whatever arrives and however often it
+//! restarts, unless its disk is rolled back. It accepts no new write of the actor, neither as a
+//! replica nor as a hint. Data that other nodes held already still arrives by their hints until the
+//! actor is listed, and by anti-entropy for ever. Not here: what follows the listing (`fold`), and
+//! the leader's requests (`control::actor_gc`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,34 +32,34 @@ use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replica_sets::classes::leading_slot;
 use crate::storage::Disk;
 
-/// Clocks and contexts checked at a time. The last slot is always finished.
+/// The most clocks and contexts that one step of the scan checks. It always finishes its last slot.
 const SETS_PER_SCAN: usize = 1_024;
-/// Actors reported at a time. Once some of them are listed there is room for more.
+/// The most actors in one report. Once some of them are listed, there is room for more.
 const MAX_REPORTED_ACTORS: usize = 4_096;
 
-/// The walk over all clocks.
+/// The scan of all clocks for unlisted actors, and the votes that wait for an fsync.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct ActorVotes {
-    /// When it goes on. `None` before the first view.
+    /// When the scan takes its next step. `None` before the first view.
     next: Option<Duration>,
-    /// The slot where it goes on.
+    /// The slot at which the scan continues.
     at: Option<Slot>,
-    /// The actors that this walk has seen so far.
+    /// The actors that this scan has seen so far.
     seen: BTreeSet<Actor>,
-    /// The actors that the previous walk reported.
+    /// The actors that the previous scan reported.
     reported: BTreeSet<Actor>,
-    /// Answers that wait until they are durable.
+    /// The votes that wait for an fsync.
     answers: BTreeMap<u64, Vec<(Actor, Verdict)>>,
     next_answer: u64,
 }
 
 impl ActorVotes {
-    /// When the walk goes on.
+    /// When the scan takes its next step.
     pub(in crate::shard) fn next_deadline(&self) -> Option<Duration> {
         self.next
     }
 
-    /// The ring will list these actors as retired: accepts no write of them any more, except of this shard's own actor.
+    /// Fences actors that are proposed for retirement, except this shard's own, and votes on each.
     pub(in crate::shard) fn on_refuse<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -68,10 +68,11 @@ impl ActorVotes {
         actors: Vec<Actor>,
     ) {
         if core.store.poisoned().is_some() {
-            // Nothing will be durable any more in this process.
+            // The disk has failed, so no fence can become durable in this process.
             let not_yet = actors.into_iter().map(|actor| (actor, Verdict::NotYet));
             return core.effects.push(Effect::Refused(not_yet.collect()));
         }
+        // The ID in use is not fenced: once it was listed, its new writes would count as replaced.
         let spared = |actor: Actor| core.actor() == Some(actor) && holds(Rule::OwnLifeSpared);
         let known = |actor| core.store.refuses(actor) || core.store.retired().contains(actor);
         let new = actors.iter().copied().filter(|actor| !known(*actor) && !spared(*actor));
@@ -84,12 +85,15 @@ impl ActorVotes {
         self.next_answer += 1;
         let id = self.next_answer;
         self.answers.insert(id, verdicts);
+        // The vote is a promise that must survive a crash. The fsync also covers the removal of
+        // hints, which a crash could otherwise bring back.
         core.when_synced(AfterFsync::FenceVerdict(id));
     }
 }
 
 impl ActorVotes {
-    /// Checks some more clocks for actors that the ring does not list. `true` when all have been.
+    /// Takes the next step of the scan for actors that the ring does not list. Returns `true` when
+    /// the scan is complete.
     pub(in crate::shard) fn look_for_retired_actors<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -107,6 +111,7 @@ impl ActorVotes {
         };
         let mut looked = 0;
         for slot in core.store.slots().skip_while(|slot| *slot < from) {
+            // The scan goes in steps, so that it does not hold up requests.
             if looked >= SETS_PER_SCAN {
                 self.at = Some(slot);
                 return false;
@@ -118,7 +123,8 @@ impl ActorVotes {
                 looked += 1;
                 let entry = core.store.entry(slot, &key);
                 self.seen.extend(entry.iter().flat_map(|entry| others(entry.residual())));
-                // So may a renewal whose value was lost everywhere. It goes when that actor ID is retired.
+                // So may a renewal whose value was lost everywhere. It is removed when that value's
+                // actor is folded.
                 self.seen.extend(entry.iter().flat_map(|entry| others(&entry.awaited().collect())));
             }
         }
@@ -133,7 +139,7 @@ impl ActorVotes {
         true
     }
 
-    /// The contents of an answer are durable, or never will be.
+    /// Sends votes whose basis is durable now, or drops them if the fsync failed.
     pub(in crate::shard) fn send_verdicts<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -148,15 +154,16 @@ impl ActorVotes {
     }
 }
 
-/// Whether the ring may list an actor as retired, as far as this shard is concerned, once all that is staged is
-/// durable.
+/// This shard's vote on listing an actor as retired. It holds once everything staged is durable.
 fn verdict<D: Disk>(core: &Core<D>, hints: &Hints, actor: Actor, strays: bool) -> Verdict {
     let own = core.actor();
     if own == Some(actor) && holds(Rule::OwnLifeSpared) {
         return Verdict::Mine;
     }
     let refused = core.store.refuses(actor) || core.store.retired().contains(actor);
+    // A hint may be the only copy of a write, and replicas refuse it after the listing.
     let hinted = hints.has_dot_of(actor) && holds(Rule::NoHintsListed);
+    // Replicas fold without asking a stray copy, so they must have pulled its dots first.
     let strays = strays && holds(Rule::NoStraysListed);
     let may = own.is_some() && refused && !hinted && !strays;
     if may { Verdict::MayList } else { Verdict::NotYet }

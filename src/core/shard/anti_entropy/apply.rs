@@ -1,6 +1,6 @@
-//! How a page is joined into the own copy of its slot.
+//! Validates a page, and joins it into this shard's copy of the slot.
 //!
-//! Not here: what a page contains, and which one is expected (`page`).
+//! Not here: what a page contains, and which page is expected (`page`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +13,8 @@ use crate::shard::core::Core;
 use crate::storage::{Body, Disk, Position};
 use crate::wire::AntiEntropyPage;
 
-/// Whether a page is valid for this copy. An invalid one comes from a peer with a fault, or that lost its memory
-/// during the exchange.
+/// Whether a page can be applied to this copy. A malformed page comes from a faulty peer, or from
+/// one that lost data during the exchange.
 pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> bool {
     let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
     let positions: Vec<Position> = page.entries.iter().map(|(key, _)| position(key)).collect();
@@ -24,6 +24,8 @@ pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntr
         && upto.as_ref().is_none_or(|upto| after.as_ref().is_none_or(|after| upto > after))
         && positions.iter().all(|(token, _)| token.slot() == slot);
     let clock = core.store.clock(slot);
+    // The sender omits the bytes of values that this copy knew when it asked. If the copy does not
+    // know one, adopting the clock would mark that value as deleted.
     let left_out_known = page.entries.iter().all(|(key, entry)| {
         let own = core.local_entry(slot, key);
         entry.values().iter().all(|(dot, value)| {
@@ -35,12 +37,13 @@ pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntr
     taken
         && page.deletes.iter().all(|(_, key)| listed.contains(key))
         && in_order
+        // A clock only grows. If the sender's has shrunk, it lost data since the first page.
         && page.began.is_within(&page.clock)
         && core.can_accept_pages()
         && (left_out_known || !holds(Rule::AnswerNonce))
 }
 
-/// Joins a page into the own copy of the slot.
+/// Joins a page into this shard's copy of the slot.
 pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEntropyPage) {
     let last = page.upto.is_none();
     let whole_slot = last && page.after.is_none() && page.began == page.clock;
@@ -48,6 +51,8 @@ pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEnt
         core.merge_clock(slot, &page.began);
     }
     if whole_slot {
+        // The entries get no residual context in this case, so they are only safe together with the
+        // clock. One batch makes that atomic.
         core.store.keep_together(batch_bytes(core, slot, page));
     }
     let mut deleted: BTreeMap<&Key, Vec<Dot>> = BTreeMap::new();
@@ -59,25 +64,33 @@ pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEnt
         apply_entry(core, slot, key, entry, &deletes, &page.clock, whole_slot);
     }
     if let Some(mark) = &page.mark {
+        // In a full list, an omitted key is an empty entry. Joining that drops the values which the
+        // sender's clock covers, and keeps newer ones.
         let gone = if holds(Rule::NotListedIsGone) { not_listed(core, slot, page) } else { vec![] };
         for key in gone {
             apply_entry(core, slot, &key, &Entry::default(), &[], &page.clock, whole_slot);
         }
+        // This copy never saw the trimmed deletes, so it must send full lists to other replicas
+        // that lack them.
         if holds(Rule::InheritMark) && !mark.is_within(core.store.mark(slot)) {
             core.store.stage_mark(slot, mark);
             core.staged();
         }
     }
     if last {
+        // The clock comes last, so that a broken exchange claims nothing that it did not bring. The
+        // sender's current clock may have writes to keys that earlier pages had passed, so the
+        // clock from the start is adopted.
         let whole = if holds(Rule::AdoptBegan) { &page.began } else { &page.clock };
         core.merge_clock(slot, whole);
+        // The clock now covers most of what the earlier pages left in residual contexts.
         for key in core.entry_counts.residues_of(slot) {
             core.strip_residual(slot, &key);
         }
     }
 }
 
-/// The own keys in a page's range that the page does not list.
+/// The local keys in a page's range that the page does not list.
 fn not_listed<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> Vec<Key> {
     let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
     let listed: BTreeSet<&Key> = page.entries.iter().map(|(key, _)| key).collect();
@@ -86,8 +99,8 @@ fn not_listed<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> Ve
     own.map(|(_, key)| key).filter(|key| !listed.contains(key)).collect()
 }
 
-/// Joins one entry of a page, and the deletes of its key. When the page's clock is adopted in the
-/// same batch, it need not go into the residual context.
+/// Joins one entry of a page, and the deletes of its key. `adopted` says that the page's clock is
+/// adopted in the same batch.
 fn apply_entry<D: Disk>(
     core: &mut Core<D>,
     slot: Slot,
@@ -97,22 +110,28 @@ fn apply_entry<D: Disk>(
     page_clock: &DotSet,
     adopted: bool,
 ) {
+    // Every value that the sender knows of and does not list was replaced or deleted.
     let mut context = page_clock.clone();
     context.union(theirs.residual());
     let before = core.local_entry(slot, key);
     let values = theirs.values().iter().filter_map(|(dot, value)| match value {
         Some(value) => Some((*dot, Body::New(value.clone()))),
-        // It was left out because it is here, unless it has been replaced since.
+        // The bytes were omitted because this copy had them, unless it has replaced the value
+        // since.
         None => before.value(*dot).map(|place| (*dot, Body::Kept(*place))),
     });
     let delta =
         Delta { values: values.collect(), context, ..Delta::renew(theirs.renewals().clone()) };
     let count = before.values().len();
+    // This works on a copy of the clock. The store adds the dots when the entry is staged.
     let mut clock = core.store.clock(slot).clone();
     let mut entry = before.clone().map(|_, place| Body::Kept(place));
     let applied = entry.apply(&mut clock, delta);
+    // New deletes go into the delete log here too, so that this replica can pass them on.
     let deletes: Vec<Dot> = deletes.iter().copied().filter(|dot| !clock.contains(*dot)).collect();
     deletes.iter().for_each(|dot| clock.insert(*dot));
+    // The page's clock must stay with the key until the slot's clock covers it, or a late delta
+    // could revive a replaced value. If it is adopted in this batch, that is unnecessary.
     let residual = if adopted {
         let mut residual = before.residual().clone();
         residual.union(theirs.residual());
@@ -134,7 +153,7 @@ fn apply_entry<D: Disk>(
     }
 }
 
-/// How many bytes of a batch a page may take, generously.
+/// An upper estimate of the bytes that applying a page adds to a batch.
 fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> u64 {
     let dots = set_bytes;
     let value = |value: &Option<Value>| {
@@ -144,6 +163,7 @@ fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> u
         })
     };
     let mut own: BTreeMap<Key, u64> = BTreeMap::new();
+    // Local entries count too, because the page may rewrite or strip any of them.
     for ((_, key), entry) in core.store.walk(slot, None) {
         let size = dots(entry.residual()) + DOT_BYTES * 2 * entry.values().len() as u64;
         own.insert(key, size + 2 * entry.renewals().bytes());

@@ -1,35 +1,39 @@
-//! While a node serves requests, it asks for small pages a few at a time.
+//! Limits how many small pages a node requests at once while it serves clients.
 //!
-//! A small page costs both nodes far more time than its bytes suggest, so the rate of bytes does not hold them back: thousands
-//! would come at once, and requests would wait behind them.
+//! A small page costs both nodes far more CPU time than its bytes suggest, so the limit on bytes
+//! per second does not hold such pages back. Thousands would arrive at once, and requests would
+//! wait behind them.
 //!
-//! Invariant: a burst has at least one page, so one copy of all slots is delayed by less than a minute and a half. Not here: the
-//! rate of bytes (`core::pace`), and how many slots are under way (`pull`).
+//! Invariant: a burst has at least one page, so pulling all slots once is delayed by less than a
+//! minute and a half. Not here: the limit on bytes per second (`flow_control`), and the number of
+//! slots in flight (`pull`).
 
 use std::time::Duration;
 
 /// The time from one burst to the next.
 const BURST_INTERVAL: Duration = Duration::from_millis(5);
-/// A burst ends when its pages will have so many bytes.
+/// A burst ends once its pages are expected to have this many bytes.
 const BURST_BYTES: u64 = 8 << 10;
-/// A page counts for so many more, because even an empty one must be asked for and answered.
+/// The bytes that are charged for each page besides its contents, because even an empty page must
+/// be requested and answered.
 const PAGE_OVERHEAD: u64 = 512;
-/// Pages for a ring step count so many times. Other pages are more urgent: a slot that has missed writes slows its requests.
+/// The factor by which pages for a replica set change are charged more. Other pages are more
+/// urgent, because a slot that has missed writes slows its requests.
 const TRANSITION_WEIGHT: u64 = 3;
 
-/// The present burst.
+/// The budget of the current burst.
 #[derive(Debug, Default)]
 pub(super) struct BurstLimiter {
-    /// When the next one may begin.
+    /// When the next burst may begin.
     next: Duration,
-    /// The bytes that this one has left.
+    /// The bytes that this burst has left.
     bytes_left: u64,
-    /// Whether a page was put off until the next one.
+    /// Whether a page was deferred to the next burst.
     has_deferred: bool,
 }
 
 impl BurstLimiter {
-    /// Begins a new one if it is time.
+    /// Begins a new burst if it is time.
     pub(super) fn refill(&mut self, now: Duration) {
         if now >= self.next {
             *self = BurstLimiter {
@@ -40,15 +44,16 @@ impl BurstLimiter {
         }
     }
 
-    /// Whether a page of about this size may be asked for now.
+    /// Charges a page of about this size. Returns whether it may be requested now.
     pub(super) fn try_take(&mut self, bytes: u64, is_for_step: bool) -> bool {
         let weight = if is_for_step { TRANSITION_WEIGHT } else { 1 };
+        // Any rest of the budget admits a page, so that a large page is never starved.
         self.has_deferred = self.bytes_left == 0;
         self.bytes_left = self.bytes_left.saturating_sub((bytes + PAGE_OVERHEAD) * weight);
         !self.has_deferred
     }
 
-    /// When the next one begins, if a page waits for it.
+    /// When the next burst begins, if a page waits for it.
     pub(super) fn deferred_until(&self) -> Option<Duration> {
         self.has_deferred.then_some(self.next)
     }

@@ -1,7 +1,9 @@
-//! Comparing copies with a peer: fingerprints of partitions, then of slots, then clocks.
+//! Compares this shard's slots with a peer's: first fingerprints of partitions, then those of
+//! slots, and then clocks.
 //!
-//! Invariant: unless this node is far behind, a slot is copied only for dots that the peer had a round ago or that were skipped here.
-//! It counts as caught up only with what the peer had under the ring that it named.
+//! Invariant: unless this node is far behind, a slot is pulled only for dots that the peer had a
+//! round ago, or that were overtaken here. A slot counts as caught up only with what the peer had
+//! under the ring that its message named.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
@@ -20,10 +22,13 @@ use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 
-/// A node is behind if it lacks dots in this share of the slots that differ. Otherwise the peer is, and hurries itself.
+/// A node is far behind if it lacks dots in at least a quarter of the compared slots. Otherwise it
+/// is the peer that lags, and the peer speeds up its own rounds.
 const FAR_BEHIND_DIVISOR: usize = 4;
 
 impl AntiEntropy {
+    /// Begins a round for one class of slots: sends the peer a fingerprint of each shared
+    /// partition.
     pub(in crate::shard) fn begin_round<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -36,10 +41,11 @@ impl AntiEntropy {
         let round = self.rounds.entry((peer, class)).or_default();
         round.is_repeat = round.request != 0;
         round.request = request;
+        // What the peer had in the last round should have arrived by now, if it was in flight.
         round.clocks_before = std::mem::take(&mut round.clocks_now);
         let fingerprints = partition_fingerprints(core, &view.ring, class, classes);
         let shared = self.shared.get(&peer).into_iter().flatten();
-        // A former replica only lets others copy.
+        // A former replica pulls nothing. It only lets the others pull from it.
         let pulled = shared.filter(|index| view.ring.partitions[**index].is_sent(view.me));
         let partitions = pulled.map(|index| {
             let fingerprint = fingerprints.get(index).copied().unwrap_or(0);
@@ -49,12 +55,14 @@ impl AntiEntropy {
         if partitions.is_empty() {
             return;
         }
+        // The peer is normally silent about equal partitions. A recovering or joining replica needs
+        // to hear of them, because equality shows that it has caught up.
         let recovering = core.is_recovering() || core.has_incoming();
         let summary = Summary { class, classes, partitions, recovering };
         core.send(peer, Head::slot(leading_slot(class), request), PeerMessage::Summary(summary));
     }
 
-    /// A peer begins a round: answers which slots differ in the partitions that differ.
+    /// Answers a peer's summary with the fingerprints of all slots in the partitions that differ.
     pub(in crate::shard) fn on_summary<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -72,6 +80,8 @@ impl AntiEntropy {
         let (mut equal, mut lacking) = (Vec::new(), Vec::new());
         for (first, fingerprint) in theirs {
             let Some(index) = core.shared_partition(from, &view, first) else { continue };
+            // The peer must know whether this copy lost data itself: catching up with such a copy
+            // proves less.
             lacking.extend(core.is_recovering_partition(&view.ring, index).then_some(first));
             let same = own.get(&index).copied().unwrap_or(0) == fingerprint;
             if same && holds(Rule::EqualIsQuiet) {
@@ -82,6 +92,7 @@ impl AntiEntropy {
                 partitions.push(first);
             }
         }
+        // Equal replicas send no answer, so idle traffic is one summary for each round.
         if !partitions.is_empty() || !equal.is_empty() {
             let recovering = lacking;
             let hashes = SlotHashes { slots, partitions, class, classes, equal, recovering };
@@ -89,7 +100,7 @@ impl AntiEntropy {
         }
     }
 
-    /// The peer reports its slots: asks for its clocks of those that differ.
+    /// Compares a peer's slot fingerprints, and asks for its clocks of the slots that differ.
     pub(in crate::shard) fn on_slot_hashes<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -101,6 +112,7 @@ impl AntiEntropy {
         let SlotHashes { slots, partitions, class, classes, equal, recovering } = hashes;
         let answers_for = core.holds_class(class, classes);
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
+        // An answer to an earlier round is dropped.
         if !answers_for || round.request != head.request {
             return;
         }
@@ -112,6 +124,7 @@ impl AntiEntropy {
         }
         // A peer with another ring may mean another partition by the same first slot.
         let same_ring = head.epoch == view.ring.epoch;
+        // The peer leaves out its empty slots, whose fingerprint is 0.
         let (mut differ, mut theirs) = (Vec::new(), vec![0; usize::from(SLOTS)]);
         slots.into_iter().for_each(|(slot, hash)| theirs[usize::from(slot.number())] = hash);
         core.store.refresh_fingerprints();
@@ -121,7 +134,7 @@ impl AntiEntropy {
             for slot in view.ring.slots_of(index).filter(|slot| slot.shard(classes) == class) {
                 let theirs = theirs[usize::from(slot.number())];
                 let equal = theirs == core.store.clock_fingerprint(slot);
-                // There is nothing to copy from a peer that has nothing.
+                // There is nothing to pull from a peer whose slot is empty.
                 if !equal && theirs != 0 {
                     differ.push(slot);
                     continue;
@@ -132,13 +145,14 @@ impl AntiEntropy {
                 if equal {
                     self.note_equal_slot(core, from, slot);
                 }
+                // The peer has the same dots or none, so this copy has everything that it has.
                 self.note_caught_up(core, slot, from, head.epoch);
             }
         }
         self.ask_for_clocks(core, (from, class), head, differ);
     }
 
-    /// Asks the peer of a round for its clocks of as many of these slots as a round takes.
+    /// Asks the peer of a round for its clocks of these slots, as many as one round takes.
     fn ask_for_clocks<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -151,14 +165,16 @@ impl AntiEntropy {
         if differ.is_empty() {
             return;
         }
-        // First those checked a round ago, then the others in turn.
+        // The slots of the previous round come first, because a pull needs two comparisons in a
+        // row. The others take turns.
         let again = |slot: &Slot| round.clocks_before.contains_key(slot);
         differ.sort_by_cached_key(|slot| (!again(slot), Some(*slot) <= round.last_compared, *slot));
         round.deferred = differ.split_off(differ.len().min(core.config.clocks_max));
         core.send(from, head, PeerMessage::ClocksWanted(ClocksWanted { slots: differ }));
     }
 
-    /// A peer asks for the clocks of slots.
+    /// Answers a peer's request for clocks. The peer is either comparing slots, or handing off a
+    /// copy.
     pub(in crate::shard) fn on_clocks_wanted<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -175,13 +191,15 @@ impl AntiEntropy {
                 continue;
             }
             if !view.share(slot, from) {
-                // The peer's dropped copy came back. It will be dropped again, and may hold data that no other node
-                // has.
+                // The peer has a stray copy, which it will drop. No round covers it, and it may
+                // hold data that no other node has, so it is pulled now.
                 self.pull_from(slot, from);
             }
+            // A peer that is handing off drops what these clocks cover, so they must be durable.
             durable |= !view.ring.partition(slot).is_sent(from);
             let clock = core.store.clock(slot).clone();
             let bytes = set_bytes(&clock);
+            // The first clock is always sent, so that an oversized one cannot block progress.
             if bytes > room && !clocks.is_empty() {
                 break;
             }
@@ -196,7 +214,8 @@ impl AntiEntropy {
         self.pull_more(core);
     }
 
-    /// The peer's clocks: copies the slots in which it had more a round ago than is here now, or that have a gap here.
+    /// Compares a peer's clocks. Queues the slots that still lack what the peer had a round ago, or
+    /// that have a gap which the peer can fill.
     pub(in crate::shard) fn on_clocks<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -220,16 +239,20 @@ impl AntiEntropy {
             let before = round.clocks_before.get(&slot);
             let had_more = before.is_some_and(|(_, before)| !before.is_within(own));
             let has_more = !clock.is_within(own);
+            // Dots that the peer got only recently may still be in flight to this node. Those that
+            // it had a round ago, or that later dots have overtaken, were missed.
             let must_copy = had_more || own.has_gap_in(&clock);
             behind.extend(has_more.then_some(slot));
-            // The first round with a peer shows the writes from before the start.
+            // In the first round with a peer, a difference stems from before this node's start.
             missed += usize::from((must_copy || is_first) && lacks_writes(own, &clock));
-            // The own copy has all that the peer has now, or had then.
+            // This copy has caught up if it has all that the peer has now, or had a round ago.
+            // Under steady writes only the latter may ever hold.
             let then = before.filter(|_| !had_more).map(|(epoch, _)| *epoch);
             let level = if has_more { then } else { Some(head.epoch) };
             if must_copy && !self.in_flight.contains(&slot) {
                 self.pull_from(slot, from);
             } else if has_more {
+                // The next round shows whether these dots were only in flight.
                 round.clocks_now.insert(slot, (head.epoch, clock));
             }
             if let Some(epoch) = level {
@@ -239,7 +262,8 @@ impl AntiEntropy {
         let are_many =
             |some: usize| !left_out.is_empty() && some * FAR_BEHIND_DIVISOR >= compared.max(1);
         if are_many(missed) {
-            // As after an outage. To compare the others first would cost more than the few needless pages.
+            // This is typical after an outage. Comparing the other slots first would cost more than
+            // a few needless pages.
             behind.into_iter().chain(left_out).for_each(|slot| self.pull_from(slot, from));
         } else if are_many(behind.len()) {
             self.schedule_soon(core);
@@ -247,8 +271,8 @@ impl AntiEntropy {
         self.pull_more(core);
     }
 
-    /// The own copy has everything that another replica had of a slot at some moment of this process, when that replica
-    /// had the ring of this epoch.
+    /// Notes that this copy of a slot has everything that another replica had at some moment of
+    /// this process, when that replica had the ring of `epoch`.
     pub(in crate::shard) fn note_caught_up<D: Disk>(
         &self,
         core: &mut Core<D>,
@@ -262,13 +286,15 @@ impl AntiEntropy {
         let Some(view) = &core.view else { return };
         let first = view.ring.partition(slot).first;
         let recovers = self.is_peer_recovering(with, slot.shard(core.classes_with(with)), first);
+        // A source that lost data may lack acknowledged writes, so it does not count for a replica
+        // set change. Recovery notes it, but as a weaker source.
         if !recovers {
             core.on_transition_pulled(slot, with, epoch);
         }
         core.on_recovery_pulled(slot, with, recovers);
     }
 
-    /// The same, for all slots of a partition that lie in a class.
+    /// Calls [`Self::note_caught_up`] for each slot of a partition that lies in a class.
     pub(in crate::shard) fn note_partition_caught_up<D: Disk>(
         &self,
         core: &mut Core<D>,
@@ -288,15 +314,16 @@ impl AntiEntropy {
     }
 }
 
-/// Whether a peer's clock names dots that the own one lacks. That it has closed more retired actors does not count.
+/// Whether a peer's contiguous bases go beyond this copy's. It does not count that the peer has
+/// folded more retired actors.
 fn lacks_writes(own: &DotSet, theirs: &DotSet) -> bool {
     theirs
         .by_actor()
         .any(|(actor, runs)| !own.covers_all_of(actor) && own.base(actor) < runs.base())
 }
 
-/// For each partition a hash of the clocks of its slots of one class. Partitions without any are
-/// left out, and count as 0.
+/// For each partition, a hash of the clocks of its slots in one class. Partitions without any clock
+/// are left out, and count as 0.
 pub(super) fn partition_fingerprints<D: Disk>(
     core: &Core<D>,
     ring: &Ring,
@@ -311,6 +338,7 @@ pub(super) fn partition_fingerprints<D: Disk>(
         let next = ring.partitions.get(index + 1).map(|next| next.first);
         let mut hasher = SipHasher24::new();
         while let Some(slot) = slots.next_if(|slot| next.is_none_or(|next| *slot < next)) {
+            // Little-endian, so that machines of either byte order get the same hash.
             hasher.write_u16(slot.number().to_le());
             hasher.write_u64(core.store.clock_fingerprint(slot).to_le());
         }
@@ -319,6 +347,7 @@ pub(super) fn partition_fingerprints<D: Disk>(
     fingerprints
 }
 
+/// The fingerprints of a partition's slots in one class, without those of empty slots.
 pub(super) fn slot_hashes<'a, D: Disk>(
     core: &'a Core<D>,
     ring: &'a Ring,

@@ -1,12 +1,15 @@
-//! The delete log: which deletes may leave it, and when.
+//! Trims the delete log at the low-water mark.
 //!
-//! A delete leaves no bytes in the entry that it emptied. The log (dot and key) tells it to replicas that have not
-//! heard of it, until all are believed to have it. Below this *low-water mark* its line goes, and the slot's mark
-//! rises. The belief may be wrong: a replica that turns out to lack deletes below the mark (restored, returned,
-//! misjudged) is sent the full list of the slot instead. So only cost depends on it. (Low-Water Mark.)
+//! A delete leaves no tombstone in its entry. Instead its dot and key stay in the delete log, from
+//! which anti-entropy sends it to replicas that lack it. Once all replicas are believed to have a
+//! delete, it is trimmed from the log, and the slot's *low-water mark* rises above it.
 //!
-//! Invariant: every delete in a slot's clock is in its log or under its mark. Not here: the answers (`page`), the bytes
-//! (`storage`).
+//! The belief may be wrong, for example about a replica that is restored from a backup. A replica
+//! that turns out to lack dots below the mark is sent the slot's full key list instead. So only the
+//! cost depends on the belief, never the result.
+//!
+//! Invariant: every delete in a slot's clock is in its delete log or below its mark. Not here: the
+//! pages (`page`), and the log's records (`storage`).
 
 use std::collections::BTreeMap;
 
@@ -24,7 +27,7 @@ pub(in crate::shard) struct PeerClocks {
 }
 
 impl AntiEntropy {
-    /// A peer sent its clock of a slot.
+    /// Notes a peer's clock of a slot, if the slot has deletes to trim.
     pub(in crate::shard) fn note_peer_clock<D: Disk>(
         &mut self,
         core: &Core<D>,
@@ -39,12 +42,12 @@ impl AntiEntropy {
         }
     }
 
-    /// The slot starts over: other replicas must report their clocks of it again.
+    /// Forgets the peers' clocks of a slot. They must report them again before anything is trimmed.
     pub(in crate::shard) fn forget_peer_clocks(&mut self, slot: Slot) {
         self.peer_clocks.by_slot.remove(&slot);
     }
 
-    /// A peer's clock of a slot equals the own one.
+    /// Notes that a peer's clock of a slot equals this shard's.
     pub(in crate::shard) fn note_equal_slot<D: Disk>(
         &mut self,
         core: &Core<D>,
@@ -54,7 +57,7 @@ impl AntiEntropy {
         self.note_peer_clock(core, from, slot, core.store.clock(slot));
     }
 
-    /// A peer's clocks of all slots of a partition and class equal the own ones.
+    /// Notes that a peer's clocks equal this shard's in all slots of a partition and class.
     pub(in crate::shard) fn note_equal_partition<D: Disk>(
         &mut self,
         core: &Core<D>,
@@ -71,7 +74,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Removes from the log the deletes that all replicas are believed to have. Called once a round.
+    /// Removes from the log the deletes that all replicas are believed to have. Called once a
+    /// round.
     pub(in crate::shard) fn trim_deletes<D: Disk>(&mut self, core: &mut Core<D>) {
         for slot in core.store.slots_with_deletes().collect::<Vec<_>>() {
             if !holds(Rule::TrimDeletes) {
@@ -80,6 +84,8 @@ impl AntiEntropy {
             let low = self.low_water_mark(core, slot);
             self.trim(core, slot, &low);
         }
+        // While a replica is away, the log would grow without bound. Trimming early is safe, and
+        // only costs that replica a full key list.
         while core.store.delete_count() > core.config.delete_log_max {
             let Some(slot) = core.store.slots_with_deletes().next() else { return };
             let clock = core.store.clock(slot).clone();
@@ -95,6 +101,7 @@ impl AntiEntropy {
         for replica in view.ring.replica_set(slot).iter().filter(|replica| **replica != view.me) {
             match heard.iter().find(|(member, _)| member == replica) {
                 Some((_, theirs)) => low = low.meet(theirs),
+                // Nothing is known of this replica, so it may lack any delete.
                 None => return DotSet::EMPTY,
             }
         }
@@ -102,6 +109,7 @@ impl AntiEntropy {
     }
 
     fn trim<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, low: &DotSet) {
+        // A higher mark sends more replicas a full key list, so it rises only to trim something.
         if !core.store.deletes(slot).any(|(dot, _)| low.contains(dot)) {
             return;
         }

@@ -1,21 +1,31 @@
-//! Slot sync: replicas compare fingerprints of their clocks, then the clocks, and copy what they lack.
+//! Anti-entropy: replicas compare fingerprints of their clocks, then the clocks themselves, and
+//! pull what they lack.
+//!
+//! Dynamo compares Merkle trees of the data. Here each slot's clock already names every write that
+//! a replica has applied, so comparing clocks is enough (Gonçalves et al., *DottedDB*, 2017).
+//!
+//! Each round goes to the next peer that is up and shares partitions with this node:
 //!
 //! ```text
-//! each round, with the next peer that is up and shares partitions:
-//!   Summary       per partition one fingerprint ─▶
-//!                 ◀─ SlotHashes  per slot one, for partitions that differ
-//!   ClocksWanted  of slots that differ ─▶
+//!   Summary       one fingerprint for each partition ─▶
+//!                 ◀─ SlotHashes  one for each slot of the partitions that differ
+//!   ClocksWanted  the slots that differ ─▶
 //!                 ◀─ Clocks
-//!   Ask           for slots of which the peer had more a round ago, and still has ─▶
+//!   Ask           a slot in which the peer had more a round ago, and still has ─▶
 //!                 ◀─ Page, see `page`
 //! ```
 //!
-//! The node that asks copies; the peer copies in rounds of its own. A slot is copied only for dots that the peer had
-//! one round ago already, or that later ones have overtaken, so that writes under way cause no traffic. (Goncalves et al., *DottedDB*, 2017, for clocks
-//! instead of Merkle trees.) A node that has missed writes in many slots copies all that differ, without further comparison.
+//! Only the node that begins a round pulls. The peer pulls in rounds of its own. A slot is pulled
+//! only for dots that the peer had a round ago already, or that later dots have overtaken, so
+//! writes in flight cause no traffic. A node that has missed writes in many slots pulls all slots
+//! that differ, without further comparison.
 //!
-//! Invariant: at most one exchange per slot, a bounded number at a time, each given up when it makes no progress. An
-//! exchange lives in memory: it ends with the process that began it.
+//! Two nodes may have different numbers of shards. So a round covers one *class* of slots, which
+//! lies within one shard on both nodes.
+//!
+//! Invariant: there is at most one exchange for each slot, and a bounded number at a time. An
+//! exchange is given up when it makes no progress. It lives in memory, and ends with the process
+//! that began it.
 
 mod apply;
 mod bursts;
@@ -46,44 +56,48 @@ use page::Exchange;
 
 pub(super) use page::{push_values, send_page};
 
-/// Rounds for ring steps between two ordinary ones.
+/// How many rounds may serve replica set changes between two ordinary rounds.
 const TRANSITION_ROUNDS: u32 = 4;
-/// After so many frames of requests between two rounds, ring steps make way for clients: their rounds are ...
+/// From this many request frames between two rounds, replica set changes slow down for the sake of
+/// clients.
 const SLOW_TRANSITION_FRAMES: u64 = 2_000;
-/// ... so many times as far apart.
+/// The factor by which their rounds are then further apart.
 const TRANSITION_SLOWDOWN: u32 = 4;
-/// After so many, slots are copied a few at a time. A node that joins gets few requests while its peers serve many.
+/// From this many request frames between two rounds, pages are requested in small bursts. The
+/// threshold is low because a joining node gets few requests while its peers serve many.
 const BURST_LIMIT_FRAMES: u64 = 200;
-/// So many keys show whether it pays to strip more.
+/// How many residual contexts are stripped before checking whether it pays to go on.
 const STRIP_BATCH: usize = 256;
 
-/// What the shard remembers between rounds.
+/// The state of anti-entropy in one shard.
 #[derive(Debug, Default)]
 pub(super) struct AntiEntropy {
     /// When the next round begins. `None` before the first view.
     next_round: Option<Duration>,
     /// The peer of the last round.
     last_peer: Option<MemberNumber>,
-    /// The peer of the last round for a ring step.
+    /// The peer of the last round for a replica set change.
     last_transition_peer: Option<MemberNumber>,
-    /// Rounds for ring steps since the last ordinary one.
+    /// The rounds for replica set changes since the last ordinary one.
     transition_rounds: u32,
-    /// The count of the frames of requests at the last round, and how many had come since the one before.
+    /// The total count of request frames at the last round.
     frames: u64,
+    /// How many request frames arrived between the last two rounds.
     recent_frames: u64,
     bursts: BurstLimiter,
     /// The ring that `shared` is made from.
     ring: Option<Arc<Ring>>,
-    /// Indexes of the partitions of which this node and a peer both have a copy.
+    /// For each peer, the indexes of the partitions of which both nodes have a copy.
     shared: BTreeMap<MemberNumber, Vec<usize>>,
+    /// The last round with each peer, by class of slots.
     rounds: BTreeMap<(MemberNumber, u16), Round>,
-    /// Slots to be copied, and the peer for each.
+    /// The slots that wait to be pulled, and the peer for each.
     queue: BTreeMap<Slot, MemberNumber>,
-    /// Slots being copied.
+    /// The slots that are being pulled.
     in_flight: BTreeSet<Slot>,
-    /// The usual size of a page, in bytes.
+    /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
-    /// The exchanges about them.
+    /// The exchange of each slot in `in_flight`.
     pub(super) exchanges: Waiting<Exchange>,
     pub(super) peer_clocks: PeerClocks,
     pub(super) folding: Folding,
@@ -97,38 +111,43 @@ struct Round {
     request: u64,
     /// Whether there was a round with the peer before this one since the process began.
     is_repeat: bool,
-    /// The peer's clocks in the round before, of slots in which it had more, and its epoch then.
+    /// The peer's clocks in the previous round, with its epoch then, for the slots in which it had
+    /// more.
     clocks_before: BTreeMap<Slot, (Epoch, DotSet)>,
+    /// The clocks of this round that will be `clocks_before` in the next.
     clocks_now: BTreeMap<Slot, (Epoch, DotSet)>,
-    /// The slots that differ, and for which it has no room.
+    /// The slots that differ, but did not fit into this round's request for clocks.
     deferred: Vec<Slot>,
-    /// The last slot whose clock was received: the next round goes on after it.
+    /// The last slot whose clock was received. The next round continues after it.
     last_compared: Option<Slot>,
-    /// First slots of the partitions in which the peer lost synced data itself, by its last report.
+    /// The first slots of the partitions in which the peer is recovering from lost data, by its
+    /// last report.
     peer_recovering: BTreeSet<Slot>,
 }
 
 impl AntiEntropy {
-    /// When the next round begins, if there is a peer for it: one that shares a slot, or needs data that will be
-    /// dropped here.
+    /// When the next round begins, if there is a peer for it: one that shares a slot, or that must
+    /// confirm an outgoing slot.
     pub(super) fn next_round(&self, has_outgoing: bool) -> Option<Duration> {
         self.next_round.filter(|_| !self.shared.is_empty() || has_outgoing)
     }
 
-    /// When more slots are copied, if they wait only because copying is paced.
+    /// When the next pull may begin, if pulls wait only because they are paced.
     pub(super) fn next_pull<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        // While pulls are in flight, the end of one starts the next, and no timer is needed.
         let paced = || self.in_flight.is_empty().then(|| core.pacer.next_pull_at());
         if self.queue.is_empty() { None } else { self.bursts.deferred_until().or_else(paced) }
     }
 
-    /// Whether anything is being copied, or waits to be.
+    /// Whether any slot is being pulled, or waits to be.
     pub(super) fn is_pulling(&self) -> bool {
         !self.queue.is_empty() || !self.in_flight.is_empty()
     }
 
-    /// In how many slots of a class this node knows that it missed writes. Right after a start the first comparison with a
-    /// peer tells; later a slot counts once the peer had more for a whole round, because writes under way are no gap.
+    /// In how many slots of a class this node knows that it missed writes.
     pub(super) fn slots_behind(&self, class: u16, classes: u16) -> u64 {
+        // Right after a start, the first comparison with a peer counts. Later a slot counts only
+        // once it is to be pulled, because the difference may be a write in flight.
         let fresh = self.rounds.values().filter(|round| !round.is_repeat);
         let fresh = fresh.flat_map(|round| round.clocks_now.keys());
         let known = fresh.chain(self.queue.keys()).chain(&self.in_flight);
@@ -150,18 +169,19 @@ impl AntiEntropy {
                 known.for_each(|member| self.shared.entry(member).or_default().push(index));
             }
         }
+        // The new ring may have taken slots from this node or from its peers.
         self.queue.retain(|slot, peer| view.takes(*slot) && view.share(*slot, *peer));
         self.rounds.retain(|(peer, _), _| self.shared.contains_key(peer));
         self.ring = Some(view.ring.clone());
     }
 
-    /// Whether a peer is catching up itself in the partition that begins there, by its report in the last round of a
-    /// class.
+    /// Whether a peer is itself recovering in the partition that begins at `first`, by its report
+    /// in the last round of a class.
     pub(super) fn is_peer_recovering(&self, peer: MemberNumber, class: u16, first: Slot) -> bool {
         self.rounds.get(&(peer, class)).is_some_and(|round| round.peer_recovering.contains(&first))
     }
 
-    /// Whether a round is due. If so, the next one is set.
+    /// Whether a round is due. If so, the one after it is scheduled.
     pub(super) fn take_due_round<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -177,11 +197,13 @@ impl AntiEntropy {
         due
     }
 
-    /// The next of the peers that a ring step waits for, except for one round in some.
+    /// The next of the peers that a replica set change waits for. `None` if there is none, or if it
+    /// is time for an ordinary round.
     pub(super) fn next_transition_peer(
         &mut self,
         waited_for: &BTreeSet<MemberNumber>,
     ) -> Option<MemberNumber> {
+        // A long rebalancing must not starve anti-entropy with the other peers.
         if waited_for.is_empty() || self.transition_rounds >= TRANSITION_ROUNDS {
             self.transition_rounds = 0;
             return None;
@@ -191,7 +213,8 @@ impl AntiEntropy {
         self.last_transition_peer
     }
 
-    /// The next in turn of these peers and all that share a slot.
+    /// The peer of an ordinary round: the next in turn of `peers` and all live members that share a
+    /// slot.
     pub(super) fn next_peer(
         &mut self,
         view: &View,
@@ -202,7 +225,7 @@ impl AntiEntropy {
         self.last_peer
     }
 
-    /// Begins a round with a peer: one for each class of slots that this shard answers for.
+    /// Begins a round with a peer, once for each class of slots that this shard holds.
     pub(super) fn begin_rounds<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -218,7 +241,7 @@ impl AntiEntropy {
     }
 }
 
-/// The peer after `last`, in a circle.
+/// The peer after `last`, in round-robin order.
 fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Option<MemberNumber> {
     let later = peers.iter().find(|peer| Some(**peer) > last);
     later.or_else(|| peers.first()).copied()
@@ -228,12 +251,13 @@ impl AntiEntropy {
     pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
         self.update_shared(&view);
+        // A replica set change should not wait for the next ordinary round.
         if self.next_round.is_none() || !old.transition_peers(core, &view).is_empty() {
             self.schedule(core, old);
         }
     }
 
-    /// Sets when the next round begins, unless one begins sooner.
+    /// Schedules the next round, unless one is scheduled sooner.
     fn schedule<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
         let waits =
             core.view.as_ref().is_some_and(|view| !old.transition_peers(core, view).is_empty());
@@ -245,13 +269,14 @@ impl AntiEntropy {
         self.schedule_within(core, interval);
     }
 
-    /// This node may be behind in more slots than one round takes. The next one begins soon, because a slot with gaps costs
-    /// each of its requests the long way.
+    /// Schedules an early round, because this node may be behind in more slots than one round
+    /// compares. A slot with gaps sends all its requests down the slow path.
     fn schedule_soon<D: Disk>(&mut self, core: &mut Core<D>) {
         self.schedule_within(core, core.config.transition_interval);
     }
 
     fn schedule_within<D: Disk>(&mut self, core: &mut Core<D>, interval: Duration) {
+        // Jitter of half an interval either way keeps the nodes' rounds out of step.
         let wait = interval / 2 + interval.mul_f64(core.rng.random::<f64>());
         let next = core.now.elapsed + wait;
         self.next_round = Some(self.next_round.map_or(next, |set| set.min(next)));
@@ -259,8 +284,8 @@ impl AntiEntropy {
 }
 
 impl AntiEntropy {
-    /// Strips a few keys, going round all that have a residual context: a clock also grows by the
-    /// writes of other keys. It ends early where that is of little use, as in slots that have yet to catch up.
+    /// Strips the residual contexts of some keys, in turn. The writes of other keys also advance a
+    /// slot's clock, so a context can become redundant without any write to its own key.
     pub(super) fn strip_residuals<D: Disk>(&mut self, core: &mut Core<D>) {
         let mut left = core.config.strips_per_round;
         while left > 0 {
@@ -270,6 +295,8 @@ impl AntiEntropy {
             self.strip_from = some.last().and_then(|(slot, _)| Slot::new(slot.number() + 1));
             let stripped =
                 some.iter().filter(|(slot, key)| core.strip_residual(*slot, key)).count();
+            // If fewer than half could be stripped, as in slots that have yet to catch up, trying
+            // more would be of little use.
             if stripped * 2 < wanted || self.strip_from.is_none() {
                 return;
             }

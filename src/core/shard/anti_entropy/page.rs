@@ -1,24 +1,27 @@
-//! The exchange about one slot: what a page contains, and how the requester applies it.
+//! The exchange that pulls one slot, page by page, and what the sender puts into a page.
 //!
-//! A page lists what the requester lacks in a range of the slot, in (token, key) order: entries with dots that are not
-//! in its clock or with a residual context, deletes from the log, and the sender's clock at that moment. The requester
-//! joins the range, entry by entry, and asks for the next one. Only with the last page it adopts the clock that the
-//! sender had when the exchange *began*: everything in that clock has been in some page, or the requester had it. Dots
-//! that a page's clock covers above that stay in the residual contexts of the listed entries.
+//! A page lists what the requester lacks in a range of the slot, in (token, key) order. It has the
+//! entries with dots that the requester's clock lacks, the entries with a residual context, the
+//! deletes from the delete log, and the sender's clock at that moment.
 //!
-//! When the requester's clock does not cover the sender's *mark*, it may lack a delete that the log no longer names.
-//! Then the page lists all entries of its range: an entry that the clock covers and the page does not list is gone. The
-//! requester takes over the mark, because it cannot name those deletes either.
+//! The requester joins the entries and asks for the next page. Only with the last page does it
+//! adopt a clock: the one that the sender had when the exchange *began*. Every dot in that clock
+//! has been in some page, or the requester had it. Newer dots in a page's clock stay in the
+//! residual contexts of the listed entries. If the slot fits into one page, the clock and the
+//! entries are adopted in one batch, and no residual context is needed.
 //!
-//! When the slot fits into one page, clock and entries are adopted in one batch, and no residual context is needed in
-//! between.
+//! If the requester's clock does not cover the sender's low-water mark, it may lack a delete that
+//! was trimmed from the log. The page is then a *full list* of the entries in its range: a value
+//! that the clock covers and the page omits has been deleted. The requester adopts the mark,
+//! because it cannot name those deletes either.
 //!
-//! An entry whose missing values do not fit into a frame is not paged: its values are sent one by one, as they were
-//! written, and the exchange ends there. The next round has fewer left to send. The same goes for the values beside
-//! one that cannot be read.
+//! An entry whose missing values do not fit into a frame is not paged. Its values are pushed one by
+//! one as their original deltas, and the exchange ends there. The next round has fewer left to
+//! send. The readable values of a page with an unreadable one are pushed in the same way.
 //!
-//! Invariant: a page counts only for the exchange, in the process, that asked for it, and once: values were left out of
-//! it because *that* requester had them. A page that leaves out others is dropped.
+//! Invariant: a page counts once, and only for the exchange and the process that requested it,
+//! because it omits the values that *this* requester had. A page that omits other values is
+//! dropped.
 
 use std::collections::BTreeMap;
 
@@ -37,18 +40,18 @@ use crate::shard::replies::Head;
 use crate::storage::{Disk, Position, ValuePointer};
 use crate::wire::{AntiEntropyPage, Decline, PageRequest, PeerMessage, Store, StoreReason};
 
-/// A slot being copied from a peer.
+/// The state of a slot that is being pulled from a peer.
 #[derive(Debug)]
 pub(in crate::shard) struct Exchange {
     pub(in crate::shard) peer: MemberNumber,
     pub(in crate::shard) slot: Slot,
-    /// Drawn for this exchange; pages repeat it.
+    /// A random number that the pages of this exchange repeat.
     pub(in crate::shard) nonce: u64,
-    /// Where the last page ended.
+    /// The key at which the last page ended.
     pub(in crate::shard) after: Option<Key>,
     /// The peer's clock when the exchange began.
     pub(in crate::shard) began: Option<DotSet>,
-    /// The ring's epoch at the peer then.
+    /// The epoch of the peer's ring when the exchange began.
     pub(in crate::shard) epoch: Option<Epoch>,
 }
 
@@ -56,15 +59,16 @@ pub(in crate::shard) struct Exchange {
 struct PagePlan {
     entries: Vec<(Key, Entry<ValuePointer>)>,
     deletes: Vec<(Dot, Key)>,
+    /// The values that the requester lacks, which must be read from the log.
     wanted: Vec<(Dot, ValuePointer)>,
-    /// Whether the slot goes on after it.
+    /// Whether the slot has more entries after this page.
     more: bool,
     /// The next entry, when it is too large for any page.
     too_large: Option<(Key, Vec<(Dot, ValuePointer)>)>,
 }
 
 impl AntiEntropy {
-    /// A peer copies a slot.
+    /// Answers a peer's request for the next page of a slot.
     pub(in crate::shard) fn on_ask<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -73,21 +77,27 @@ impl AntiEntropy {
         ask: PageRequest,
     ) {
         let slot = head.slot;
-        // A replica may also copy from a copy that came back here, and that no longer belongs to any replica.
+        // A replica may also pull from a stray copy here, which the ring does not know of.
         let may =
             |view: &View| view.share(slot, from) || view.ring.replica_set(slot).contains(&from);
+        // Dropping the request is safe: the exchange times out, and a later round begins anew.
         if !core.view.as_ref().is_some_and(may) || core.loads.len() >= core.config.loads_max {
             return;
         }
         let clock = core.store.clock(slot).clone();
         let PageRequest { nonce, clock: theirs, after, began } = ask;
+        // The requester carries the first page's clock along, so the sender keeps no state.
         let began = began.unwrap_or_else(|| clock.clone());
         self.note_peer_clock(core, from, slot, &theirs);
         let mark = core.store.mark(slot);
+        // Deletes below the mark were trimmed from the log. A requester that may lack one can only
+        // learn of it from the key's absence in a full list.
         let full = !mark.is_within(&theirs) && holds(Rule::Mark);
         let mark = full.then(|| mark.clone());
         let stretch = plan_page(core, slot, after.as_ref(), &theirs, full);
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
+        // The entries before an oversized one go first, as a page. It is pushed when it is the next
+        // one.
         if let (true, Some((key, values))) = (stretch.entries.is_empty(), stretch.too_large) {
             return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
         }
@@ -95,12 +105,13 @@ impl AntiEntropy {
         let upto = if stretch.more { last } else { None };
         let (entries, deletes) = (Vec::new(), stretch.deletes);
         let page = AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark };
+        // The page describes this moment, but its values may be read under a newer ring.
         let epoch = core.epoch();
         let drafted = PendingPage { to: from, head, epoch, page, entries: stretch.entries };
         core.load(stretch.wanted, AfterRead::Page(drafted));
     }
 
-    /// A page arrived. Only the exchange that asked for it uses it.
+    /// Applies a page, and requests the next one or ends the exchange.
     pub(in crate::shard) fn on_page<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -109,11 +120,14 @@ impl AntiEntropy {
         page: AntiEntropyPage,
     ) {
         let asked = self.take_exchange(from, head, &page);
+        // The page omits what its requester had. After a restart or a reset, this copy may lack
+        // those values, and would take them for deleted.
         if asked.is_none() && holds(Rule::AnswerNonce) {
             return;
         }
         let fit = is_valid_page(core, head.slot, &page);
         let bytes = page_size(&page);
+        // An invalid page used the network as well, so it counts for pacing.
         core.pacer.record_pulled(core.now.elapsed, bytes);
         self.note_page_size(bytes);
         core.metrics.bytes_copied += bytes;
@@ -122,7 +136,8 @@ impl AntiEntropy {
             core.metrics.pages += 1;
         }
         let Some(mut exchange) = asked else { return };
-        // The data of earlier pages are as old as the first page.
+        // The exchange adopts the clock of its first page, so that page's epoch decides whether it
+        // came after a fence.
         let epoch = *exchange.epoch.get_or_insert(head.epoch);
         match page.upto {
             Some(upto) if fit => {
@@ -140,6 +155,7 @@ impl AntiEntropy {
         }
     }
 
+    /// Takes the exchange that a page answers out of the waiting list, if there is one.
     fn take_exchange(
         &mut self,
         from: MemberNumber,
@@ -148,6 +164,8 @@ impl AntiEntropy {
     ) -> Option<Exchange> {
         let exchange = self.exchanges.take(head.request)?;
         let began = exchange.began.as_ref().is_none_or(|began| *began == page.began);
+        // The nonce rejects pages for an earlier process, whose request IDs may recur. `after`
+        // rejects a duplicate of an earlier page.
         if (exchange.peer, exchange.slot) == (from, head.slot)
             && exchange.nonce == page.nonce
             && exchange.after == page.after
@@ -176,10 +194,13 @@ fn plan_page<D: Disk>(
         let lacks_renewal = entry.renewals().dots().any(|dot| !theirs.contains(dot))
             && holds(Rule::AntiEntropyRenewals);
         let is_known = lacking.is_empty() && deleted.is_empty() && !lacks_renewal;
+        // An entry with a residual context is always sent, because the clock does not tell the
+        // requester what that context has replaced.
         if !full && is_known && entry.residual().is_empty() {
             continue;
         }
         let bytes: u64 = lacking.iter().map(|(_, place)| u64::from(place.len)).sum();
+        // A single value always fits into a frame.
         if bytes > core.config.frame_values_max && lacking.len() > 1 {
             (more, too_large) = (true, Some((key, core.limit_to_one_request(lacking))));
             break;
@@ -188,6 +209,7 @@ fn plan_page<D: Disk>(
             DOT_BYTES * (entry.values().len() + deleted.len()) as u64 + entry.renewals().bytes();
         let keys = key.as_bytes().len() * (1 + deleted.len());
         let size = ENTRY_OVERHEAD + keys as u64 + dots + set_bytes(entry.residual()) + bytes;
+        // A page has at least one entry, so that the exchange makes progress.
         if used + size > core.config.page_bytes && !entries.is_empty() {
             more = true;
             break;
@@ -200,8 +222,8 @@ fn plan_page<D: Disk>(
     PagePlan { entries, deletes, wanted, more, too_large }
 }
 
-/// The keys of a slot after a position, in order: those with an entry, and those with deletes in
-/// the log that are not in `theirs`.
+/// The keys of a slot after a position, in order: those with an entry, and those with logged
+/// deletes that `theirs` lacks. Each comes with its entry and the dots of these deletes.
 fn entries_and_deletes<'a, D: Disk>(
     core: &'a Core<D>,
     slot: Slot,
@@ -220,6 +242,7 @@ fn entries_and_deletes<'a, D: Disk>(
     std::iter::from_fn(move || {
         let next = entries.peek().map(|(at, _)| at);
         let emptied = deleted.first_key_value().map(|(at, _)| at);
+        // A deleted key may have no entry any more, so its deletes come with an empty one.
         if emptied.is_some_and(|emptied| next.is_none_or(|next| emptied < next)) {
             let ((_, key), dots) = deleted.pop_first()?;
             return Some((key, Entry::default(), dots));
@@ -230,7 +253,7 @@ fn entries_and_deletes<'a, D: Disk>(
     })
 }
 
-/// The values of a page are loaded.
+/// Sends a page whose values were read. `whole` is false if some of them could not be read.
 pub(in crate::shard) fn send_page<D: Disk>(
     core: &mut Core<D>,
     drafted: PendingPage,
@@ -239,11 +262,13 @@ pub(in crate::shard) fn send_page<D: Disk>(
 ) {
     let PendingPage { to, head, epoch, mut page, entries } = drafted;
     if epoch != core.epoch() {
-        // It describes the time before this node heard of the ring that the frame would name.
+        // The frame would name the new ring, but the page is from before this node knew it. A new
+        // replica would count it as pulled after the fence.
         return core.send(to, head, PeerMessage::Declined(Decline::OtherRing));
     }
     if !whole {
-        // A page without a value that the requester lacks would say that the value is gone. The others must not wait for it.
+        // A page without a value that the requester lacks would say that the value is gone. So no
+        // page is sent, and the readable values are pushed instead of waiting for the repair.
         for (key, entry) in entries {
             if entry.dots().any(|dot| !values.contains_key(&dot)) {
                 core.report_corrupt(head.slot, &key);
@@ -259,7 +284,7 @@ pub(in crate::shard) fn send_page<D: Disk>(
     core.send(to, head, PeerMessage::Page(page));
 }
 
-/// Sends values that no page can carry, one by one.
+/// Sends values that no page can carry, one by one, as their original deltas.
 pub(in crate::shard) fn push_values<D: Disk>(
     core: &mut Core<D>,
     pushed: PendingPush,

@@ -1,6 +1,6 @@
-//! Copying slots from peers: a few at a time, each page by page, as fast as the pace allows.
+//! Pulls the queued slots from peers: a few at a time, each page by page, as fast as pacing allows.
 //!
-//! Invariant: at most one exchange per slot. Not here: what a page contains (`page`).
+//! Invariant: there is at most one exchange for each slot. Not here: what a page contains (`page`).
 
 use rand::RngExt;
 
@@ -13,13 +13,14 @@ use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{PageRequest, PeerMessage};
 
-/// At most so many slots with small pages are copied in the place of one with full pages.
+/// The most slots with small pages that are pulled in the place of one slot with full pages.
 const MAX_CONCURRENCY_FACTOR: u64 = 16;
-/// The same while the driver's rounds are long: pages come together, and requests wait until all of them are applied.
+/// The limit on that factor while the driver is busy. Pages arrive together, and requests wait
+/// until all of them are applied.
 const BUSY_CONCURRENCY_FACTOR: usize = 4;
 
 impl AntiEntropy {
-    /// A slot starts over: it must catch up like one that was never here.
+    /// Empties a slot, which must then catch up as if it had never been here.
     pub(in crate::shard) fn reset_slot<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -27,29 +28,33 @@ impl AntiEntropy {
         slot: Slot,
     ) {
         self.forget_slot(core, gets, slot);
+        // This may be the only copy of some dots, and then the actor ID must be retired.
         core.counters.note_discarded(slot);
         core.restart_recovery(slot);
         core.metrics.slots_started_over += 1;
     }
 
-    /// Drops everything known of a slot. The counters of the own actor stay, because its dots are known elsewhere.
+    /// Drops all data and state of a slot, except the counters of this shard's actor, whose dots
+    /// other nodes know.
     pub(in crate::shard) fn forget_slot<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         gets: &mut Gets,
         slot: Slot,
     ) {
+        // Pages and read answers in flight omit values that the old copy had.
         self.end_exchanges(core, |other| other == slot);
         gets.abort_reads(core, slot);
         core.store.stage_slot_reset(slot);
         core.staged();
         core.entry_counts.forget(slot);
+        // The counter stays, but the empty clock no longer has the dots that it counted.
         core.counters.mark_possible_gap(slot);
         self.forget_peer_clocks(slot);
         self.folding.forget(slot);
     }
 
-    /// Ends the exchanges about some slots: an answer belongs to the copy that asked for it.
+    /// Ends the exchanges of some slots, so that their pages in flight are ignored.
     pub(in crate::shard) fn end_exchanges<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -62,27 +67,28 @@ impl AntiEntropy {
         }
     }
 
-    /// Queues a slot to be copied from a peer, unless it is being copied already.
+    /// Queues a slot to be pulled from a peer, unless it is queued or being pulled already.
     pub(in crate::shard) fn pull_from(&mut self, slot: Slot, peer: MemberNumber) {
         if !self.in_flight.contains(&slot) {
             self.queue.entry(slot).or_insert(peer);
         }
     }
 
-    /// How many slots are copied at a time: so many with full pages, and more of those that bring little. After a short
-    /// outage nearly all slots lack a few writes, and each would wait for those before it.
+    /// How many slots are pulled at a time: `full` if pages are full, and more if they are small.
+    /// After a short outage nearly all slots lack a few writes, and each would otherwise wait for
+    /// the round trips of those before it.
     fn concurrency(&self, full: usize, page_bytes: u64) -> usize {
         let little = page_bytes / self.average_page_bytes.unwrap_or(page_bytes).max(1);
         full * little.clamp(1, MAX_CONCURRENCY_FACTOR) as usize
     }
 
-    /// A page had so many bytes.
+    /// Adds a page to the moving average of page sizes.
     pub(super) fn note_page_size(&mut self, bytes: u64) {
         self.average_page_bytes =
             Some(self.average_page_bytes.map_or(bytes, |fast| (fast * 7 + bytes) / 8));
     }
 
-    /// Begins exchanges for queued slots, as many as may be under way.
+    /// Begins exchanges for queued slots, as far as the limits on concurrency and pace allow.
     pub(in crate::shard) fn pull_more<D: Disk>(&mut self, core: &mut Core<D>) {
         let mut at_once = self.concurrency(core.config.asks_max, core.config.page_bytes);
         if core.load_shedder.is_busy() {
@@ -90,22 +96,26 @@ impl AntiEntropy {
         }
         self.bursts.refill(core.now.elapsed);
         while self.in_flight.len() < at_once && !self.queue.is_empty() {
+            // Pages are charged when they arrive, so those in flight are estimated.
             let coming = self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0);
             if !core.pacer.may_pull(core.now.elapsed, coming) {
                 return;
             }
             let page = self.average_page_bytes.unwrap_or(core.config.page_bytes);
             let is_for_step = self.queue.keys().next().is_some_and(|slot| core.is_incoming(*slot));
+            // Bursts only protect clients. A node with few requests pulls without them.
             if self.recent_frames >= BURST_LIMIT_FRAMES && !self.bursts.try_take(page, is_for_step)
             {
                 return;
             }
             let Some((slot, peer)) = self.queue.pop_first() else { return };
             let up = core.view.as_ref().is_some_and(|view| view.is_up(peer));
+            // The slot leaves the queue. A later round finds the difference again.
             if !up || !core.can_accept_pages() {
                 continue;
             }
             self.in_flight.insert(slot);
+            // Random, so that a page for an earlier process cannot match this exchange.
             let nonce = core.rng.random();
             let exchange = Exchange { peer, slot, nonce, after: None, began: None, epoch: None };
             let id = core.ids.draw();
@@ -115,7 +125,7 @@ impl AntiEntropy {
         }
     }
 
-    /// A page was applied and there are more.
+    /// Requests the next page of an exchange, and restarts its timeout.
     pub(in crate::shard) fn request_next_page<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -127,7 +137,7 @@ impl AntiEntropy {
         self.exchanges.restore(id, exchange);
     }
 
-    /// An exchange is done, or given up until another round.
+    /// Ends an exchange that is complete, or that is given up until another round.
     pub(in crate::shard) fn end_exchange<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -139,7 +149,7 @@ impl AntiEntropy {
         self.pull_more(core);
     }
 
-    /// The lane to a member broke.
+    /// Ends an exchange if its peer is the member whose connection broke.
     pub(in crate::shard) fn exchange_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -158,6 +168,8 @@ impl AntiEntropy {
 pub(super) fn request_page<D: Disk>(core: &mut Core<D>, id: u64, exchange: &Exchange) {
     let ask = PageRequest {
         nonce: exchange.nonce,
+        // The current clock is sent each time, so that the page omits writes that arrived
+        // meanwhile.
         clock: core.store.clock(exchange.slot).clone(),
         after: exchange.after.clone(),
         began: exchange.began.clone(),

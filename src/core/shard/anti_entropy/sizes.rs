@@ -1,4 +1,4 @@
-//! The sizes of entries and pages, estimated generously, and the order of keys in a page.
+//! Upper estimates of the sizes of entries and pages, and the order of keys in a page.
 
 use crate::causality::{Entry, Value};
 use crate::key::Key;
@@ -8,10 +8,10 @@ use crate::wire::AntiEntropyPage;
 
 pub(super) use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 
-/// Bytes of an entry in a page and in a batch besides its key, dots and values, generously.
+/// An upper estimate of an entry's bytes in a page or a batch, besides its key, dots and values.
 pub(super) const ENTRY_OVERHEAD: u64 = 128;
 
-/// How many bytes a page brings, roughly.
+/// About how many bytes a page has.
 pub(in crate::shard) fn page_size(page: &AntiEntropyPage) -> u64 {
     let entry = |(key, entry): &(Key, Entry<Option<Value>>)| {
         let values = entry.values().iter().filter_map(|(_, value)| value.as_ref());
@@ -20,6 +20,7 @@ pub(in crate::shard) fn page_size(page: &AntiEntropyPage) -> u64 {
     page.entries.iter().map(entry).sum::<u64>() + set_bytes(&page.clock)
 }
 
+/// A key's position in the order of pages: by token, then by key.
 pub(in crate::shard) fn position(key: &Key) -> Position {
     (Token::of(key), key.clone())
 }

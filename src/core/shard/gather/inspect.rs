@@ -1,7 +1,8 @@
-//! The details of a key for operators, and the counts of a member.
+//! A member's answers to gathered questions: the details of a key, and its counts of keys and
+//! hints.
 //!
-//! Invariant: everything held is shown: a value whose bytes cannot be read, or are too many to be read for showing, is
-//! still listed by its dot.
+//! Invariant: every value that the member holds is shown. One whose bytes are unreadable, or exceed
+//! the budget for reading, is still listed by its dot.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::shard::replies::Head;
 use crate::storage::{Disk, ValuePointer};
 use crate::wire::{Count, Counted, Inspect, Inspected, PeerMessage, UnreadableKey, ValuePreview};
 
-/// A member asks for everything that this node has of a key.
+/// Answers a member's request for everything that this node has of a key.
 pub(in crate::shard) fn on_inspect<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
@@ -31,7 +32,7 @@ pub(in crate::shard) fn on_inspect<D: Disk>(
     }
 }
 
-/// This node's own part of a question.
+/// Begins this node's own answer to the `explain` question `id`.
 pub(in crate::shard) fn inspect_locally<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
@@ -57,7 +58,7 @@ fn load_key_details<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, 
     core.load(wanted, AfterRead::Inspect(PendingInspection { viewer, clock, entry, hints }));
 }
 
-/// A member asks for this node's counts of a class of slots.
+/// Answers a member's request for this node's counts of a class of slots.
 pub(in crate::shard) fn on_count<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
@@ -88,6 +89,7 @@ pub(in crate::shard) fn local_counts<D: Disk>(
     let behind = sync.slots_behind(class, classes);
     let mut counted = Counted { hints, recovering, missed, behind, ..Counted::default() };
     for slot in core.store.occupied().filter(|slot| slot.shard(classes) == class) {
+        // Only the first live replica counts a slot, so that the sum has each key once.
         let first_live = view.ring.replica_set(slot).iter().find(|replica| view.is_up(**replica));
         if first_live == Some(&view.me) {
             counted.keys += core.store.key_count_in(slot);
@@ -98,6 +100,7 @@ pub(in crate::shard) fn local_counts<D: Disk>(
     if count.limit > 0 {
         (counted.siblings, counted.more) = list_siblings(core, count);
     } else {
+        // A status wants no siblings, so these two fields carry other news in its answer.
         counted.more = core.is_key_memory_full();
         counted.siblings = UnreadableKey::to_list(&core.unreadable_keys(class, classes));
     }
@@ -114,6 +117,7 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
         if !wanted || slot.shard(count.classes) != count.class {
             continue;
         }
+        // Expired values that are not deleted yet are no siblings, because no read shows them.
         if keeps_expired {
             let entry = core.local_entry(slot, key);
             let unexpired = entry.values().len() - core.expired_in(Token::of(key), &entry).len();
@@ -134,7 +138,7 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
 }
 
 impl Gathers {
-    /// The values are loaded.
+    /// Completes the details of a key, now that its values were read.
     pub(in crate::shard) fn on_values_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,

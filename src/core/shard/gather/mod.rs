@@ -1,7 +1,8 @@
-//! Questions to all members: which were asked, their answers, and the combined answer.
+//! Scatter-gather for `explain`, `siblings`, `status` and `doctor`: asks all members, and combines
+//! their answers.
 //!
-//! Invariant: an answer names the members that are missing in it. It comes when all members that are up have answered
-//! or are lost, or when the time is over.
+//! Invariant: the combined answer names the members that are missing from it. It is sent when all
+//! members that are up have answered or are unreachable, or at the timeout.
 
 mod inspect;
 
@@ -26,7 +27,7 @@ use inspect::{inspect_locally, local_counts};
 
 pub(super) use inspect::{on_count, on_inspect};
 
-/// A question under way.
+/// A question in flight.
 #[derive(Debug)]
 pub(super) struct Gather {
     origin: Origin,
@@ -44,14 +45,14 @@ enum Gathering {
     Status(Gathered),
 }
 
-/// The questions under way.
+/// The questions in flight.
 #[derive(Debug, Default)]
 pub(super) struct Gathers {
     pub(super) waiting: Waiting<Gather>,
 }
 
 impl Gathers {
-    /// A client asks a question that all members must answer.
+    /// Begins a client's question that all members must answer.
     pub(super) fn on_question<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -79,7 +80,7 @@ impl Gathers {
                 let asked = Gathering::Siblings { limit: limit as usize, keys, more };
                 self.ask_counts(core, hints, sync, origin, asked, (bucket, limit));
             }
-            // Of the problems that `doctor` reports, shards only know what members lack.
+            // Of the problems that `doctor` reports, shards know only which data members lack.
             Question::Status | Question::Doctor => {
                 self.ask_counts(
                     core,
@@ -101,6 +102,7 @@ impl Gathers {
         }
     }
 
+    /// Asks all members that are up for their counts of this shard's slots.
     fn ask_counts<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -132,11 +134,13 @@ impl Gathers {
         self.on_counted(core, id, view.me, class, own);
     }
 
+    /// Asks all members that are up for everything that they have of a key.
     fn ask_about<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, origin: Origin, key: Key) {
         let token = Token::of(&key);
         let asked = Gathering::Explain(key.clone(), BTreeMap::new());
         let id = core.ids.draw();
         let mut gather = new_gather(origin, asked);
+        // Members outside the replica set are asked too, because they may keep hints.
         for member in others(core) {
             if core.is_up(member) {
                 let inspect = PeerMessage::Inspect(Inspect { key: key.clone() });
@@ -156,7 +160,7 @@ impl Gathers {
         self.waiting.insert(id, wake, 0, gather);
     }
 
-    /// A member, or this node itself, reports what it has of a key.
+    /// Adds what a member, or this node itself, has of a key.
     pub(super) fn on_inspected<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -173,7 +177,7 @@ impl Gathers {
         self.finish_if_complete(core, id, gather);
     }
 
-    /// A member, or this node itself, reports what it counted in a class of slots.
+    /// Adds the counts of a member, or of this node itself, for a class of slots.
     pub(super) fn on_counted<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -189,6 +193,7 @@ impl Gathers {
                 Gathering::Siblings { keys, more, .. } => {
                     *more |= counted.more;
                     for (key, count) in counted.siblings {
+                        // Replicas may disagree until they converge. The highest count is shown.
                         let most = keys.entry(key).or_default();
                         *most = count.max(*most);
                     }
@@ -204,6 +209,7 @@ impl Gathers {
                         let Counted { recovering: slots, missed, behind, more: full, .. } = counted;
                         let missed = missed.into_iter().collect();
                         let own = from == core.me();
+                        // The answer does not carry a member's limit, so only this node's is known.
                         let limit = if own { core.config.key_memory_max } else { 0 };
                         let full_key_memory = full.then_some(limit);
                         let more =
@@ -216,7 +222,7 @@ impl Gathers {
         self.finish_if_complete(core, id, gather);
     }
 
-    /// The lane to a member broke.
+    /// Stops waiting for a member whose connection broke.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -232,7 +238,7 @@ impl Gathers {
         self.finish_if_complete(core, id, gather);
     }
 
-    /// Time is over.
+    /// Answers at the timeout, without the members that are late.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut gather: Gather) {
         let late: BTreeSet<MemberNumber> = gather.waiting.iter().map(|(from, _)| *from).collect();
         gather.missing.extend(late);
@@ -267,6 +273,7 @@ impl Gathers {
             }
             Gathering::Status(gathered) => {
                 let gathered = Gathered { missing: missing.into_iter().collect(), ..gathered };
+                // The control plane adds what it knows of the ring and the members.
                 core.effects.push(Effect::Gathered(origin, gathered));
             }
         }

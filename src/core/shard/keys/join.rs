@@ -1,9 +1,10 @@
-//! From the lists of several replicas to one page.
+//! Joins the key lists of several replicas into one page.
 //!
-//! A value is live unless another replica knows its dot without having it: then it was replaced or deleted there. It is the rule
-//! by which reads join their answers (`causality::join`), applied without copies of the clocks.
+//! A value is live unless another replica knows its dot without having the value, which means that
+//! it was replaced or deleted there. Reads join their answers by the same rule (`causality::join`).
+//! Here it is applied without copying the clocks.
 //!
-//! Invariant: the page has the keys of which a read of the same replicas would find a value.
+//! Invariant: the page has the keys for which a read of the same replicas would find a value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +17,13 @@ use crate::shard::config::ShardConfig;
 use crate::wire::{KeyInfo, KeyPage, Level, ListedSlot};
 
 impl PageDraft {
-    /// The page as far as all parts reach, and the members that are missing in it.
+    /// The page as far as all answers reach, and the members that it lacks for a quorum.
     pub(super) fn page(
         &self,
         config: &ShardConfig,
         now_ms: u64,
     ) -> (KeyPage, BTreeSet<MemberNumber>) {
+        // Beyond the shortest answer, a key's absence would be mistaken for a delete.
         let ends = self.parts.iter().map(|part| part.listed.through);
         let through = ends.fold(self.through, Token::min);
         let mut copies: BTreeMap<Slot, Vec<&ListedSlot>> = BTreeMap::new();
@@ -42,7 +44,7 @@ impl PageDraft {
     }
 }
 
-/// The replicas of a slot that did not answer or do not count, if the others are no quorum.
+/// The replicas of a slot that did not answer or do not count, unless the others are a quorum.
 fn missing(
     replica_set: &[MemberNumber],
     slot: Slot,
@@ -66,7 +68,7 @@ impl ReplicaList {
     }
 }
 
-/// Adds the keys of a slot that have a live value, in the order of the ring.
+/// Adds the keys of a slot that have a live, unexpired value, in token order.
 fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<KeyInfo>) {
     let expired: BTreeSet<Dot> = copies.iter().flat_map(|copy| &copy.expired).copied().collect();
     let mut keys: BTreeMap<(Token, &Key), Vec<Option<&Entry<()>>>> = BTreeMap::new();
@@ -80,7 +82,10 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
         let live = live(copies, &entries);
         let mut renewals = Renewals::NONE;
         entries.iter().flatten().for_each(|entry| renewals.join(entry.renewals()));
+        // This only drops the renewals that others replace. `live` says which values are gone.
         renewals.prune(|_| true, |_| false);
+        // A renewed value goes by the joined renewals, because a replica may have missed one. Any
+        // other value has expired if one replica says so.
         let is_unexpired = |dot: &&Dot| match renewals.renews(**dot) {
             true => renewals.deadline(**dot, None).is_none_or(|at| at > now_ms),
             false => !expired.contains(dot),
@@ -108,7 +113,7 @@ fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> Vec<Dot> {
     let (mut live, all) = (Vec::new(), 0..copies.len());
     for (at, entry) in entries.iter().enumerate() {
         let dots = entry.iter().flat_map(|entry| entry.dots());
-        // A value counts where it is listed first.
+        // A value that several replicas have is counted only at the first.
         let first = dots.filter(|dot| !(0..at).any(|before| has(before, *dot)));
         live.extend(first.filter(|dot| !all.clone().any(|other| gone(other, *dot))));
     }

@@ -1,14 +1,14 @@
-//! One page from the pages of all shards of a node, each of which lists its own class of slots.
+//! Merges the pages of a node's shards, each of which lists its own class of slots.
 
 use crate::key::Key;
 use crate::ring::Token;
 use crate::wire::{KeyInfo, KeyPage};
 
-/// The aim for the keys of one page, in bytes: it must fit into a frame.
+/// The target size of one page's keys, in bytes. A page must fit into a frame.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// Merges pages that begin at the same token. The result ends where the first of them does, or earlier, if it would have more
-/// than `limit` keys or too many bytes.
+/// Merges pages that begin at the same token. The result ends where the shortest of them does, or
+/// earlier if it would have more than `limit` keys or too many bytes.
 pub fn merge_pages(parts: Vec<KeyPage>, limit: u32) -> KeyPage {
     let ends = parts.iter().filter(|part| !part.next.is_empty());
     let mut end = ends.filter_map(|part| KeyPage::first_token(&part.next)).min();
@@ -18,6 +18,7 @@ pub fn merge_pages(parts: Vec<KeyPage>, limit: u32) -> KeyPage {
         missing.extend(part.missing);
     }
     lines.sort_unstable();
+    // Beyond the end, one shard's keys are missing. The next page lists that part again.
     lines.retain(|(token, _)| end.is_none_or(|end| *token < end));
     if let Some(cut) = first_beyond(&lines, limit as usize) {
         end = Some(lines[cut].0);
@@ -36,7 +37,8 @@ fn token_of(line: &KeyInfo) -> Token {
     Token::of(&Key::new(&line.bucket, &line.key).expect("a shard lists keys that it has"))
 }
 
-/// The first key that has no room on the page. All keys of one token are on it, or none of them.
+/// The index of the first key that does not fit on the page. The keys of one token are never split,
+/// because a cursor is a token.
 fn first_beyond(lines: &[(Token, KeyInfo)], limit: usize) -> Option<usize> {
     let (mut bytes, mut begun) = (0, 0);
     for (at, (token, line)) in lines.iter().enumerate() {
@@ -44,6 +46,7 @@ fn first_beyond(lines: &[(Token, KeyInfo)], limit: usize) -> Option<usize> {
             begun = at;
         }
         bytes += line.bucket.len() + line.key.len();
+        // The first token always fits, so that the list makes progress.
         if begun > 0 && (at >= limit || bytes > PAGE_BYTES) {
             return Some(begun);
         }

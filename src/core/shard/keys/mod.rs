@@ -1,17 +1,15 @@
-//! Lists of keys: a page at a time, from all replicas that are up.
+//! Lists keys, a page at a time, from all replicas that are up.
 //!
-//! ```text
-//! question ─▶ reach: a range of tokens ─▶ List to each replica ─▶ walk, there and here
-//!                                                                  │ keys with dots, clocks
-//! page ◀─ (other shards' pages: merge) ◀─ join ◀───────────────────┘
-//! ```
+//! 1. The shard chooses a range of tokens that should fill a page (`range`).
+//! 2. It sends `List` to each replica. Each one, and the shard itself, returns its keys of that
+//!    range with their dots, and the clocks of the slots (`scan`).
+//! 3. The shard joins the answers (`join`), and the node merges the pages of its shards (`merge`).
 //!
-//! No value is read. The dots of a key and the clock beside them tell what a read would find. Each replica also sends the
-//! key's renewals, and names the values that have expired by its clock.
+//! No value is read, because a key's dots and its slot's clock tell what a read would find. Each
+//! replica also sends the key's renewals, and names the values that have expired by its wall clock.
 //!
-//! Invariant: a page has every key that a read of a quorum is sure to find, or it names the members without which there is
-//! no quorum. Members are asked under one ring. While a replica is down, all other members are asked, too: they may keep
-//! hints of writes that no replica has.
+//! Invariant: a page has every key that a quorum read is sure to find, or it names the members
+//! without which there is no quorum. All members are asked under one ring.
 
 mod join;
 mod merge;
@@ -37,9 +35,10 @@ use crate::wire::{Answer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerM
 pub use merge::merge_pages;
 pub(super) use scan::on_list;
 
-/// A member may always send this much, however many are asked.
+/// The least number of bytes that a member may send, however many members are asked.
 const ANSWER_BYTES_MIN: usize = 16 << 10;
-/// After this part of the time a page goes without late members, if there is a quorum without them.
+/// After a quarter of the timeout, a page is answered without the late members if the others are a
+/// quorum.
 const STRAGGLER_WAIT_DIVISOR: u32 = 4;
 
 /// The page that a client asks for.
@@ -59,7 +58,7 @@ struct ReplicaList {
     listed: Listed,
 }
 
-/// A page that is being made.
+/// A page whose answers are being collected.
 #[derive(Debug)]
 pub(super) struct PageDraft {
     origin: Origin,
@@ -72,18 +71,18 @@ pub(super) struct PageDraft {
     /// Members whose answer may still come, with the class of slots that it is about.
     waiting: BTreeSet<(MemberNumber, u16)>,
     parts: Vec<ReplicaList>,
-    /// Whether a member knows another ring. Both will soon know the newer one.
+    /// Whether a member has another ring than this node. Both will soon have the newer one.
     other_ring: bool,
 }
 
-/// The pages that are being made.
+/// The pages whose answers are being collected.
 #[derive(Debug, Default)]
 pub(super) struct Lists {
     pub(super) waiting: Waiting<PageDraft>,
 }
 
 impl Lists {
-    /// A client asks for a page of keys.
+    /// Begins the page of keys that a client asks for.
     pub(super) fn on_question<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -113,10 +112,12 @@ impl Lists {
         let (id, own_shards) = (core.ids.draw(), core.config.shards);
         let through = range::last_token(core, &view, &asked);
         let mut members = replicas(&view.ring, asked.from, through);
+        // While a replica is down, any member may keep hints of writes that no replica has.
         if members.iter().any(|member| !view.is_up(*member)) {
             members.extend(view.ring.members.iter().map(|member| member.number));
         }
         members.retain(|member| view.is_up(*member));
+        // The members share one budget, so that a page's memory does not grow with the cluster.
         let bytes = core.config.list_bytes_max / members.len().max(1);
         let bytes = u32::try_from(bytes.max(ANSWER_BYTES_MIN)).unwrap_or(u32::MAX);
         let (mut waiting, mut parts) = (BTreeSet::new(), Vec::new());
@@ -145,7 +146,7 @@ impl Lists {
         self.advance(core, id, draft);
     }
 
-    /// A replica sent its keys.
+    /// Adds a member's keys to the page.
     pub(super) fn on_listed<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -162,7 +163,7 @@ impl Lists {
         self.advance(core, id, draft);
     }
 
-    /// A member does not answer, or is of a release that cannot list keys.
+    /// Stops waiting for a member that does not answer, or whose release cannot list keys.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -174,7 +175,7 @@ impl Lists {
         self.advance(core, id, draft);
     }
 
-    /// A member knows another ring than this node.
+    /// Stops waiting for a member that has another ring than this node.
     pub(super) fn on_other_ring<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -186,7 +187,8 @@ impl Lists {
         self.on_peer_lost(core, id, draft, from);
     }
 
-    /// Some members are late, or it is time to ask again under a newer ring.
+    /// Handles the page's timer: some members are late, or it is time to ask again under a newer
+    /// ring.
     pub(super) fn on_timer<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -194,12 +196,14 @@ impl Lists {
         id: u64,
         draft: PageDraft,
     ) {
+        // With no answer pending, the timer was set to retry after a mismatch of rings.
         if core.now.elapsed < draft.deadline && draft.waiting.is_empty() {
             self.waiting.remove(id);
             let PageDraft { origin, asked, deadline, .. } = draft;
             return self.begin(core, hints, origin, asked, deadline);
         }
         let (page, missing) = draft.page(&core.config, core.now.wall_ms);
+        // Without a quorum the late members are needed, so they get the rest of the timeout.
         if core.now.elapsed < draft.deadline && !missing.is_empty() {
             self.waiting.rearm(id, draft.deadline);
             return self.waiting.restore(id, draft);
@@ -212,6 +216,7 @@ impl Lists {
             return self.waiting.restore(id, draft);
         }
         let (page, missing) = draft.page(&core.config, core.now.wall_ms);
+        // The rings will soon agree, so a retry is better than a page without a quorum.
         if draft.other_ring && !missing.is_empty() && core.now.elapsed < draft.deadline {
             let soon = core.now.elapsed + core.config.replica_set_retry;
             self.waiting.rearm(id, soon.min(draft.deadline));

@@ -1,17 +1,18 @@
-//! How far a page goes.
+//! Chooses the range of tokens for a page.
 //!
-//! Each replica sends its keys of the whole range, but a page ends where the first of them, or of this node's shards, had to
-//! stop. So a range with far more keys than fit costs work for nothing, and one with far fewer costs many pages. Keys are
-//! spread evenly by their tokens, so a few of them tell how long a range should be.
+//! Each replica sends its keys of the whole range, but a page ends where the first replica, or the
+//! first of this node's shards, had to stop. So a range with far more keys than fit wastes work,
+//! and one with far fewer takes many pages. Keys are spread evenly over the tokens, so a small
+//! sample tells how long a range should be.
 
 use super::PageRequest;
 use crate::ring::{MemberNumber, Ring, SLOTS, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::storage::Disk;
 
-/// Keys that are looked at to see how many of them are wanted.
+/// How many keys are sampled to estimate the share that matches the filter.
 const SAMPLE_KEYS: usize = 256;
-/// The tokens of a slot.
+/// The number of tokens in a slot.
 const SLOT_TOKENS: u128 = 1 << 50;
 
 /// The last token of a range that has about as many wanted keys as the page may have.
@@ -19,21 +20,24 @@ pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageReque
     let slots = own_slots(&view.ring, view.me) / u128::from(core.config.shards);
     let keys = u128::from(core.store.key_count());
     let (seen, wanted) = sample(core, asked);
-    // One more of each, because a sample without a wanted key does not say that there is none.
+    // One is added to both counts, because a sample without a match does not show that no key
+    // matches.
     let tokens = u128::from(asked.limit) * slots * (seen + 1) * SLOT_TOKENS;
+    // A shard without keys has nothing to estimate from, and asks for the whole rest.
     let tokens = tokens.checked_div(keys * (wanted + 1)).unwrap_or(u128::MAX);
     let last = u128::from(asked.from.0).saturating_add(tokens.max(1) - 1);
     Token(u64::try_from(last).unwrap_or(u64::MAX))
 }
 
-/// Of how many slots a member is a replica.
+/// The number of slots of which a member is a replica.
 fn own_slots(ring: &Ring, me: MemberNumber) -> u128 {
     let replica_sets = ring.partitions.iter().enumerate();
     let own = replica_sets.filter(|(_, partition)| partition.row.contains(&me));
     own.map(|(index, _)| ring.slots_of(index).count() as u128).sum()
 }
 
-/// Looks at the first keys here from the beginning of the page on: how many there are, and how many of them are wanted.
+/// Samples the first local keys from the start of the page. Returns how many it looked at, and how
+/// many of them match the filter.
 fn sample<D: Disk>(core: &Core<D>, asked: &PageRequest) -> (u128, u128) {
     if asked.wanted.has_all() {
         return (0, 0);

@@ -1,7 +1,9 @@
-//! The keys of one member, in the order of the ring: those in its index where it is a replica, elsewhere those of its hints.
+//! Scans one member's keys in token order: those in its index for the slots that it replicates, and
+//! those of its hints for other slots.
 //!
-//! Invariant: what it sends of a slot is of one moment, clock and keys. However many keys there are, and however few of them
-//! are wanted, it stops after a bounded number of steps and says how far it came. It always comes one token further.
+//! Invariant: the clock and the keys of a slot are read at the same moment. However many keys there
+//! are, and however few of them match, a scan stops after a bounded number of steps and says how
+//! far it came. It always advances by at least one token.
 
 use std::ops::ControlFlow;
 
@@ -15,10 +17,10 @@ use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
 
-/// Bytes counted for a slot or a key besides its clock or its name.
+/// The bytes that are counted for a slot or a key, besides its clock or its name.
 const OVERHEAD: usize = 24;
 
-/// A member asks for a part of this replica's keys.
+/// Answers a member's request for this node's keys in a range of tokens.
 pub(in crate::shard) fn on_list<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
@@ -30,6 +32,7 @@ pub(in crate::shard) fn on_list<D: Disk>(
     if !core.holds_class(list.class, list.classes) || list.through < list.from {
         return;
     }
+    // The requester counts quorums by its ring, so both must agree on the replica sets.
     let answer = if head.epoch == core.epoch() {
         PeerMessage::Listed(list_local_keys(core, hints, &view, list))
     } else {
@@ -60,6 +63,7 @@ pub(super) fn list_local_keys<D: Disk>(
         }
         budget.steps = budget.steps.saturating_sub(1);
         let is_replica = is_reader(view.ring.partition(slot), view.me);
+        // A clock without its keys would mark all their values as deleted.
         let clock = if is_replica { core.store.clock(slot).clone() } else { DotSet::EMPTY };
         let counts = !is_replica || !core.is_catching_up(slot);
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.by_actor().count()));
@@ -68,6 +72,8 @@ pub(super) fn list_local_keys<D: Disk>(
             true => add_keys(core, view, list, &mut budget, first, &mut of_slot),
             false => add_hinted(core, hints, list, &mut budget, first, &mut of_slot),
         };
+        // A clock is sent even without keys, because it shows which values were deleted. An omitted
+        // slot is taken to be empty and to count for the quorum.
         if !of_slot.clock.is_empty() || !of_slot.keys.is_empty() || !counts {
             slots.push(of_slot);
         }
@@ -78,7 +84,8 @@ pub(super) fn list_local_keys<D: Disk>(
     Listed { through: list.through, slots }
 }
 
-/// Adds the wanted keys of a slot. Returns the last token that was listed if the budget ends before the next one.
+/// Adds the wanted keys of a slot. Returns the last token that was listed if the budget ends before
+/// the next one.
 fn add_keys<D: Disk>(
     core: &Core<D>,
     view: &View,
@@ -102,10 +109,10 @@ fn add_keys<D: Disk>(
         let expired = core.expired_in(key.token, &entry);
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * expired.len());
         if view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
-            // Another replica may have a renewal that this one missed.
+            // Another replica may have a renewal that this one missed, so the requester decides.
             of_slot.expired.extend(expired);
         } else if !expired.is_empty() {
-            // The slot's clock has the dots of the values that are left out, so they count as deleted.
+            // The slot's clock has the dots of the omitted values, so they count as deleted.
             let unexpired = entry.values().iter().filter(|(dot, _)| !expired.contains(dot));
             entry = Entry::from_parts(unexpired.copied().collect(), entry.residual().clone());
         }
@@ -117,7 +124,8 @@ fn add_keys<D: Disk>(
     ControlFlow::Continue(())
 }
 
-/// The same for the hints of a slot of which this node is no replica.
+/// Adds the wanted keys from the hints of a slot that this node does not replicate. Returns like
+/// [`add_keys`].
 fn add_hinted<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
@@ -151,8 +159,11 @@ struct Budget {
 }
 
 impl Budget {
-    /// Goes on to a key, or ends before its token. All keys of one token go together, and those of the first one always do.
+    /// Charges a step for the next key, or ends the scan before its token. `began` says whether the
+    /// scan has passed an earlier slot.
     fn visit(&mut self, token: Token, last: Option<Token>, began: bool) -> ControlFlow<Token> {
+        // A cursor is a token, so the keys of one token are never split. The first token is always
+        // listed, so that the list makes progress.
         if self.is_exhausted() && (began || last.is_some()) && last != Some(token) {
             return ControlFlow::Break(Token(token.0 - 1));
         }
@@ -160,7 +171,7 @@ impl Budget {
         ControlFlow::Continue(())
     }
 
-    /// Counts a key of so many bytes.
+    /// Charges a listed key of this many bytes.
     fn spend(&mut self, bytes: usize) {
         self.keys = self.keys.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(OVERHEAD + bytes);
