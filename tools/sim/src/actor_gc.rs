@@ -1,14 +1,17 @@
-//! Retirement of actor IDs: which of them nodes are asked to refuse, and which the ring may list.
+//! Retirement of actor IDs: the simulator plays the leader's part, and checks the outcome.
 //!
-//! Shards report which actor IDs their clocks name. From time to time some are chosen to retire: first the ID's
-//! own member is asked to refuse it, and may answer that it is in use; then all others are asked, at different times.
-//! Once all have confirmed, no matter when, a new ring lists the ID, and each node hears of that in its own time, some
-//! much later. A node whose disk goes back in time has the ring of that time, too, and its confirmations no longer
-//! count. Once everything is healed, the rest are listed.
+//! Shards report which actor IDs their clocks contain. From time to time some are chosen for
+//! retirement. The member that an ID belongs to is asked to refuse it first, and may answer that it
+//! is in use. Then all other nodes are asked, at different times. Once all have confirmed, a new
+//! ring lists the ID as retired. Each node learns of that ring after its own delay, some much
+//! later. A node whose disk is rolled back also has the ring of that time, and its confirmations no
+//! longer count. Once everything is healed, the remaining IDs are retired.
 //!
-//! Invariant: an actor ID is listed only when every shard of every node said that it may be; the list only grows.
-//! Not here: when nodes are asked and hear of the list (`rings`), how a shard uses it (`ringdove::shard`), and the real
-//! leader (`ringdove::control`).
+//! Invariant: an actor ID is listed only when every shard of every node has confirmed it, and the
+//! list only grows.
+//!
+//! Not here: how nodes learn of a ring (`rings`), how a shard uses the list (`ringdove::shard`),
+//! and the real leader (`ringdove::control`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,9 +32,9 @@ use crate::nodes::Nodes;
 const HEALED_EVERY: Duration = Duration::from_millis(100);
 /// How long a message between two shards of a node takes.
 const BETWEEN_SHARDS: Duration = Duration::from_millis(1);
-/// How often IDs in use are asked about again.
+/// The probability, per round, that actor IDs reported as in use become candidates again.
 const ASKED_AGAIN: f64 = 0.02;
-/// Actor IDs that are asked about at a time, until everything is healed.
+/// The most actor IDs that one round asks about, until everything is healed.
 const AT_A_TIME: usize = 3;
 
 /// The state of the retirement of actor IDs.
@@ -59,27 +62,29 @@ impl RetirementPlan {
         }
     }
 
-    /// A node's process starts: it has reported nothing yet.
+    /// Forgets the reports of a node whose process has just started.
     pub(crate) fn starts(&mut self, node: usize) {
         self.seen.retain(|(other, _), _| *other != node);
     }
 
-    /// A member has left for good: its actor IDs are no longer in use.
+    /// Notes that a member has left for good, so that its actor IDs are no longer in use.
     pub(crate) fn has_left(&mut self, member: MemberNumber) {
         self.spared.retain(|actor| actor.member() != member.0);
     }
 
-    /// A node's disks do not hold what they did: its confirmations no longer count.
+    /// Discards the confirmations of a node whose disks were rolled back, because it may have
+    /// forgotten which actor IDs it refuses.
     pub(crate) fn went_back(&mut self, node: usize) {
         for shards in self.confirmed.values_mut() {
             shards.retain(|(other, _)| *other != node);
         }
     }
 
-    /// Begins a round. Returns actor IDs that are named by clocks, not listed, and perhaps out of use.
+    /// Begins a round. Returns actor IDs that occur in clocks, are not listed, and may be out of
+    /// use.
     pub(crate) fn candidates(&mut self, ring: &Ring, healed: bool) -> Vec<Actor> {
-        // Once all is healed, IDs hardly go out of use any more, and each is asked about once, because asking causes a
-        // write.
+        // Once everything is healed, IDs hardly go out of use any more. Each is then asked about
+        // only once, because asking causes a write and the cluster must become idle.
         let before = std::mem::replace(&mut self.healed, healed);
         if healed != before || !healed && self.dice.chance(ASKED_AGAIN) {
             self.spared.clear();
@@ -94,17 +99,20 @@ impl RetirementPlan {
         open
     }
 
-    /// The nodes that may be asked to refuse an actor ID: first its own member, and then all others.
+    /// The nodes to ask next to refuse an actor ID: first its own member, and then all others.
     pub(crate) fn to_ask(&self, ring: &Ring, nodes: &Nodes, actor: Actor) -> Vec<usize> {
         let number = MemberNumber(actor.member());
         let own = nodes.place(number);
         let over = ring.member(number).is_none();
         if nodes.is_gone(number) && !over {
-            // Its member cannot answer any more.
+            // The member cannot answer any more, so the ID waits until the ring removes that
+            // member.
             Vec::new()
         } else if over || self.confirms(nodes, own, actor) {
+            // The ID cannot come into use again, so the other nodes may refuse its dots.
             (0..nodes.len()).filter(|node| !self.confirms(nodes, *node, actor)).collect()
         } else {
+            // Only the ID's own member knows whether it is still in use.
             vec![own]
         }
     }
@@ -114,7 +122,8 @@ impl RetirementPlan {
         shards.filter(|(other, _)| *other == node).count() == nodes[node].disks.len()
     }
 
-    /// Takes the actor IDs that every member has confirmed. One that was replaced cannot confirm any.
+    /// Removes and returns the actor IDs that every member has confirmed. Returns none while the
+    /// ring has a member that was replaced, because that member cannot confirm.
     pub(crate) fn take_confirmed(&mut self, ring: &Ring, nodes: &Nodes) -> Vec<Actor> {
         let members = ring.members.iter().map(|member| member.number);
         if members.clone().any(|member| nodes.is_gone(member)) {
@@ -128,7 +137,7 @@ impl RetirementPlan {
         done
     }
 
-    /// A shard reported which actor IDs its clocks name.
+    /// Records which actor IDs the clocks of a shard contain.
     pub(crate) fn note_seen(&mut self, at: (usize, usize), actors: Vec<Actor>) {
         for actor in &actors {
             if !self.seen.values().flatten().any(|other| other == actor) {
@@ -139,7 +148,7 @@ impl RetirementPlan {
         self.seen.insert(at, actors);
     }
 
-    /// A shard said whether the ring may list an actor ID.
+    /// Records a shard's verdict on whether the ring may list an actor ID.
     pub(crate) fn note_verdict(
         &mut self,
         ring: &Ring,
@@ -150,7 +159,7 @@ impl RetirementPlan {
         match verdict {
             Verdict::Mine => {
                 self.confirmed.remove(&actor);
-                // It may have given up that ID before its disk let it answer.
+                // The node may have stopped using the ID while this answer waited for its disk.
                 if node.actors().any(|live| live == actor) {
                     self.spared.insert(actor);
                 }
@@ -164,7 +173,7 @@ impl RetirementPlan {
         }
     }
 
-    /// Plans the next round of retirement, if there are any in this run.
+    /// Schedules the next round of retirement, if this run retires actor IDs.
     pub(crate) fn plan_next_closing(&mut self, cluster: &mut Cluster) {
         if let Some(every) = cluster.mix.closing {
             let wait = self.dice.around(if cluster.healed { HEALED_EVERY } else { every });
@@ -172,7 +181,7 @@ impl RetirementPlan {
         }
     }
 
-    /// A shard said whether the ring may list actor IDs.
+    /// Records a shard's verdicts on whether the ring may list actor IDs.
     pub(crate) fn note_verdicts(
         &mut self,
         cluster: &mut Cluster,
@@ -185,7 +194,8 @@ impl RetirementPlan {
         }
     }
 
-    /// A shard gave up its actor ID: the other shards of its node hear of that, each a little later.
+    /// Tells the other shards of a node, each after a short delay, that one shard has stopped using
+    /// their common actor ID.
     pub(crate) fn tell_retired(
         &mut self,
         cluster: &mut Cluster,
@@ -204,7 +214,7 @@ impl RetirementPlan {
     }
 }
 
-/// What keeps retired actor IDs from being folded everywhere, if anything does.
+/// Describes a clock or residual context that still has to fold a retired actor ID, if any does.
 pub(crate) fn unclosed(
     ring: &Ring,
     nodes: &[Node],

@@ -1,7 +1,7 @@
-//! Many seeds, one after the other.
+//! Runs a range of seeds, one after the other.
 //!
-//! Invariant: a batch is judged by what it exercised too: one that never did what it claims to test
-//! is vacuous, and that is a failure.
+//! Invariant: a batch is also judged by its coverage. A batch that never exercised what it claims
+//! to test is vacuous, which counts as a failure.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,17 +11,18 @@ use crate::{Counts, Options, Profile, Violation, run};
 
 /// How many violations of a run are shown; the rest are mostly repetitions.
 const VIOLATIONS_SHOWN: usize = 4;
-/// This many histories exercise everything that is not rare, except with negligible probability.
+/// The number of histories that exercise every common case, except with negligible probability.
 pub const ENOUGH: u64 = 1000;
-/// This many of the profile `mixed` also exercise what happens in at most one history in a hundred.
+/// The number of histories of the profile `mixed` that also exercise the rare cases, which occur in
+/// at most one history in a hundred.
 pub const ENOUGH_FOR_ALL: u64 = 5000;
 
 /// A seed whose run broke a promise.
 #[derive(Debug, Clone)]
 pub struct Failed {
-    /// Which seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The promises that it broke.
+    /// The promises that the run broke.
     pub violations: Vec<Violation>,
 }
 
@@ -43,9 +44,9 @@ pub struct Batch {
 /// Whether a batch exercised what it must.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Exercised {
-    /// Everything that this many histories must exercise.
+    /// The batch exercised everything that its size requires.
     All,
-    /// All but these things, which this many histories must exercise: the batch is vacuous.
+    /// The batch is vacuous: it missed these cases, although its size requires them.
     Not(Vec<&'static str>),
     /// Too few histories to require anything.
     TooFew,
@@ -54,7 +55,7 @@ pub enum Exercised {
 }
 
 impl Batch {
-    /// Whether it exercised what it must, made with these options.
+    /// Whether this batch, which was run with `options`, exercised all that it must.
     pub fn exercised(&self, options: Options) -> Exercised {
         let all = matches!(options.profile, Profile::Mixed | Profile::Ring);
         if !all || options.nodes.is_some() || options.disks_stay {
@@ -71,7 +72,7 @@ impl Batch {
     }
 }
 
-/// Runs these seeds, until this many have failed.
+/// Runs `seeds`, and stops early once `failures_max` of them have failed.
 pub fn run_seeds(seeds: Range<u64>, options: Options, failures_max: usize) -> Batch {
     let mut batch = Batch::default();
     for seed in seeds {
@@ -113,7 +114,7 @@ impl fmt::Display for Failed {
 mod tests {
     use super::*;
 
-    /// A batch of this many histories that did everything but this.
+    /// A batch of `runs` histories that exercised everything except what `leave_out` resets.
     fn without(runs: u64, leave_out: impl FnOnce(&mut Counts)) -> Batch {
         let mut counts = Counts::default();
         counts.each(|count| *count = 1);

@@ -1,11 +1,13 @@
-//! Checking the checkers: each rule switched off in turn must be noticed.
+//! Mutation testing of the checkers: each rule is switched off in turn, and that must be noticed.
 //!
-//! How soon is a matter of luck, so it is measured in several windows of seeds that do not overlap: in
-//! each, runs are made with the rule off until one breaks a promise. The table gives the median.
+//! How soon a checker notices is a matter of luck, so it is measured in several disjoint windows of
+//! seeds. In each window, histories run with the rule off until one breaks a promise. The table
+//! gives the median number of runs.
 //!
-//! Invariant: the table says honestly which rules random histories did not need within the seeds tried.
-//! It is made by one command, and depends on nothing but the code. Not here: the rules and their switch
-//! (`ringdove::rules`, in a build with the feature `canaries`).
+//! Invariant: the table also shows which rules no random history needed within the seeds tried. One
+//! command generates it, and it depends only on the code.
+//!
+//! Not here: the rules and their switch (`ringdove::rules`, with the feature `canaries`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,8 +20,8 @@ use ringdove::rules::Rule;
 
 use crate::{Options, Profile, register, run};
 
-/// Rules whose break random histories meet too rarely. Each has a script of a few lines that ends
-/// otherwise without it (`shard::tests::every_rule_is_needed_by_its_script`).
+/// Rules that random histories need too rarely. Each has a short script whose result differs
+/// without the rule (`shard::tests::every_rule_is_needed_by_its_script`).
 pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -89,7 +91,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ReplaceRenewals, "the_longest_of_concurrent_renewals_counts"),
 ];
 
-/// Rules of closing: their histories are of the profile that lists dead actors all the time.
+/// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
 pub const CLOSING: &[Rule] = &[
     Rule::OwnLifeSpared,
     Rule::LifeFence,
@@ -102,7 +104,7 @@ pub const CLOSING: &[Rule] = &[
     Rule::RingWentBack,
 ];
 
-/// Rules of seats that change hands: their histories are of the profile in which they do.
+/// Rules of replica set changes. They are tested with the profile that changes them all the time.
 pub const MOVES: &[Rule] = &[
     Rule::AskAgain,
     Rule::SeatHints,
@@ -115,7 +117,8 @@ pub const MOVES: &[Rule] = &[
     Rule::DropCovered,
 ];
 
-/// Rules of renewals and expiry: their histories are of the profile in which clients keep changing TTLs.
+/// Rules of renewals and expiry: their histories are of the profile in which clients keep changing
+/// TTLs.
 pub const RENEWALS: &[Rule] = &[
     Rule::QuorumLook,
     Rule::TimeFirst,
@@ -134,7 +137,7 @@ pub const RENEWALS: &[Rule] = &[
     Rule::HiddenIsUnseen,
 ];
 
-/// Rules that random histories hardly ever need: a third of the runs has to do.
+/// Rules that random histories hardly ever need. They get only a third of the runs.
 const HARDLY_MET: &[Rule] = &[
     Rule::Attempts,
     Rule::EqualIsTwo,
@@ -149,25 +152,25 @@ const HARDLY_MET: &[Rule] = &[
     Rule::AskAgain,
 ];
 
-/// Histories of the register are small: so many times as many are run.
+/// Histories of the ring register are short, so its rules get this many times as many runs.
 const REGISTER_TIMES: u64 = 20;
 
 /// How many windows of seeds a rule is tried in.
 pub const WINDOWS: u64 = 5;
-/// From where to where it is between the beginnings of two windows.
+/// The distance between the first seeds of two windows.
 const WINDOW_SEEDS: u64 = 100_000;
-/// What stands around the table in a page.
+/// The markers around the table in a Markdown file.
 const BEGINS: &str = "<!-- canaries: made by the command, not by hand -->\n";
 const ENDS: &str = "<!-- /canaries -->";
 
-/// What became of runs with one rule switched off.
+/// The first failure of a run with one rule switched off.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caught {
-    /// The seed that showed it.
+    /// The seed of the failing run.
     pub seed: u64,
-    /// The checker that objected first.
+    /// The checker that reported the first violation.
     pub checker: &'static str,
-    /// What it said.
+    /// The checker's description of the violation.
     pub what: String,
 }
 
@@ -186,7 +189,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
             // Half of the runs have disks that go back in time.
             _ => Profile::Restores,
         };
-        // Beside disks that go back the checkers of rows claim less.
+        // The checkers of replica sets can assert less once a disk is rolled back.
         let disks_stay = MOVES.contains(&rule);
         let options = Options { broken: Some(rule), profile, disks_stay, ..Options::default() };
         let report = run(seed, options);
@@ -195,17 +198,17 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
     })
 }
 
-/// What became of one rule in all windows.
+/// The results for one rule in all windows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Tried {
     /// How many runs were made in each window, at most.
     limit: u64,
-    /// For each window the runs needed, and who noticed. `None` when all its runs kept every promise.
+    /// For each window, the runs needed and the checker that noticed. `None` if all runs passed.
     windows: Vec<Option<(u64, &'static str)>>,
 }
 
 impl Tried {
-    /// The median of the runs needed, if more than half of the windows had enough of them.
+    /// The median of the runs needed, if the rule was caught in more than half of the windows.
     fn median(&self) -> Option<u64> {
         let mut runs: Vec<u64> =
             self.windows.iter().map(|found| found.map_or(u64::MAX, |(runs, _)| runs)).collect();
@@ -213,7 +216,7 @@ impl Tried {
         runs.get(runs.len() / 2).copied().filter(|runs| *runs < u64::MAX)
     }
 
-    /// Who noticed, most often first.
+    /// The checkers that noticed, the most frequent first.
     fn checkers(&self) -> Vec<&'static str> {
         let mut counts: BTreeMap<&'static str, usize> = BTreeMap::new();
         for (_, checker) in self.windows.iter().flatten() {
@@ -254,8 +257,8 @@ pub(crate) fn limit_of(rule: Rule, limit: u64) -> u64 {
     }
 }
 
-/// The table of all rules, and whether each of them was noticed. Takes all cores. The rows of rules that are not in
-/// `only`, where it names any, are those of `page`.
+/// Returns the table of all rules, and whether each broken rule was noticed. Uses all cores. If
+/// `only` is not empty, the lines of all other rules are copied from `page`.
 pub fn table(limit: u64, only: &[Rule], page: &str) -> (String, bool) {
     let wanted = |at: &usize| only.is_empty() || only.contains(&Rule::ALL[*at]);
     let rules: Vec<usize> = (0..Rule::ALL.len()).filter(wanted).collect();
@@ -310,7 +313,7 @@ pub fn table(limit: u64, only: &[Rule], page: &str) -> (String, bool) {
     (text, all)
 }
 
-/// A page with this table in its place, or `None` when it has no place for one.
+/// Returns `page` with its table replaced by `table`, or `None` if the markers are missing.
 pub fn with_table(page: &str, table: &str) -> Option<String> {
     let from = page.find(BEGINS)? + BEGINS.len();
     let to = from + page[from..].find(ENDS)?;

@@ -1,12 +1,12 @@
-//! What a run exercised. A run, or a batch of them, that did not do what it claims is vacuous.
+//! Coverage counters: what a run exercised. A batch that misses a required case is vacuous.
 //!
-//! Invariant: a count only grows, and only when the thing was seen to happen.
+//! Invariant: a counter only grows, and only when its event was observed.
 
 use std::fmt;
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident $label:literal,)*) => {
-        /// How often each thing happened.
+        /// How often each kind of event occurred.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
         pub struct Counts {
             $($(#[$doc])* pub $name: u64,)*
@@ -45,7 +45,8 @@ counts! {
     sibling_reads "reads showing siblings",
     /// Pairs of an acknowledged write and a later read whose quorums meet.
     regular_pairs "write-read pairs held to regularity",
-    /// Pairs of an acknowledged overwrite and a write that a quorum of replicas had before it began.
+    /// Pairs of an acknowledged overwrite and a write that a quorum of replicas had before it
+    /// began.
     overwritten "overwrites held to what was there before",
     /// Overwrites that were written twice, because their coordinators were behind.
     second_writes "overwrites written twice",
@@ -63,9 +64,9 @@ counts! {
     hints_delivered "hints delivered",
     /// Frames that repaired a replica after a read.
     repairs "read repairs",
-    /// Sync pages that carried entries.
+    /// Anti-entropy pages that carried entries.
     sync_pages "sync pages with entries",
-    /// Attempts that went on under the dot of an earlier one.
+    /// Retries that reused the dot of an earlier attempt.
     attempts_found "attempts found again",
     /// Requests forwarded to a replica.
     forwards "forwards",
@@ -73,11 +74,11 @@ counts! {
     hint_reads "reads answered from hints",
     /// Reads that named a floor.
     floor_reads "reads with a floor",
-    /// Those that came to a replica which had not seen all of it yet.
+    /// Reads with a floor that reached a replica which had not seen all of the floor yet.
     floors_ahead "floors ahead of the node asked",
-    /// Those that were answered.
+    /// Writes that were checked because the floor of an answered read covered them.
     floors_met "floors met, write by write",
-    /// Those that were told to come again later.
+    /// Reads with a floor that were answered with "not yet".
     not_yets "reads told not yet",
     /// Shards that could account for the hints that they no longer keep.
     books "hint books balanced",
@@ -85,21 +86,21 @@ counts! {
     superseded "hints superseded",
     /// Keys that were deleted in the end.
     deleted_keys "deleted keys searched for residue",
-    /// Contexts left there, above dots that no replica will ever have.
+    /// Residual contexts left at deleted keys, for dots that no replica will ever have.
     explained "contexts left there for a reason",
-    /// Rounds of slot sync with nothing to do.
+    /// Anti-entropy rounds of an idle cluster.
     idle_rounds "idle rounds overheard",
-    /// Bytes sent meanwhile.
+    /// Bytes sent during idle anti-entropy rounds.
     idle_bytes "bytes said meanwhile",
     /// Frames sent.
     frames "frames",
     /// Frames lost, on cut links too.
     lost "frames lost",
-    /// Frames doubled.
+    /// Frames duplicated.
     doubled "frames doubled",
     /// Links cut, by splits and one-way cuts.
     cuts "links cut",
-    /// Times that a flapping link went or came.
+    /// State changes of flapping links.
     flaps "flaps of a link",
     /// Nodes killed.
     kills "kills",
@@ -111,7 +112,7 @@ counts! {
     lives_kept "lives kept",
     /// Nodes paused.
     pauses "pauses",
-    /// Syncs that failed.
+    /// Fsyncs that failed.
     failed_syncs "failed syncs",
     /// Appends that failed.
     failed_appends "failed appends",
@@ -129,7 +130,7 @@ counts! {
     unreadable "values said to be unreadable",
     /// Nodes with logs too damaged to open.
     damaged_logs "nodes with damaged logs",
-    /// Of these, those whose logs were salvaged.
+    /// Nodes whose damaged logs were salvaged.
     salvages "of these salvaged",
     /// Starts that failed because a disk did.
     failed_starts "starts that a disk failed",
@@ -139,15 +140,15 @@ counts! {
     clones "copied directories run elsewhere",
     /// Originals that came back after their copy had run.
     originals_back "originals back after their copies",
-    /// Disks that went back in time.
+    /// Disk rollbacks: disks that were wiped or restored from an old copy.
     restores "restored or wiped disks",
-    /// Of these, those that neither the restore-detection file nor the operator noticed.
+    /// Rollbacks that neither the restore-detection file nor the operator noticed.
     silent_restores "of these unnoticed",
-    /// Of these, those where replica sets change.
+    /// Rollbacks in runs whose replica sets change.
     moving_restores "of these where seats move",
-    /// Nodes that took a new node ID because of it.
+    /// Nodes that took a new node ID because they lost data.
     renewed "nodes that became somebody new",
-    /// Of these, those that the ring admitted.
+    /// Nodes with a new node ID that the ring admitted.
     successors "successors taken in",
     /// Members removed after others had taken over all their partitions.
     gone "predecessors replaced",
@@ -155,15 +156,15 @@ counts! {
     given_up "copies given up",
     /// Starts of nodes that catch up before they count for reads.
     recoveries "starts that catch up first",
-    /// Writes whose last copy was lost with such a disk.
+    /// Writes whose last copy was lost in a rollback.
     excused "writes excused by that",
-    /// Actor IDs in use that were asked about.
+    /// Actor IDs that were proposed for retirement while in use.
     spared "lives in use asked about",
     /// Retired actor IDs that the ring listed.
     listed "dead actors listed",
-    /// Slots in which their dots were folded, not counting those that learnt of it by slot sync.
+    /// Slots that folded retired actor IDs themselves, not through anti-entropy.
     folds "slots folded",
-    /// Slots that started over, because their copy was too old.
+    /// Slots that were reset because their copy was too old.
     start_overs "slots started over",
     /// Own actor IDs that a shard gave up.
     retired "actors retired",
@@ -179,7 +180,8 @@ counts! {
     covered "lost seats covered, by shard",
     /// Shards that dropped a partition of which their node was no longer a replica.
     dropped "old copies dropped, by shard",
-    /// Acknowledged quorum writes looked for at a majority of a replica set in which nothing settles.
+    /// Acknowledged quorum writes looked for at a majority of a replica set in which nothing
+    /// settles.
     whole "quorum writes found with a majority",
     /// Shards that kept no more hints when their node was leaving.
     delivered "leavers with nothing left, by shard",
@@ -189,7 +191,7 @@ counts! {
     left "nodes that left and came back new",
     /// Dropped old copies, looked for on the disks of all replicas.
     drops_checked "old copies found with all owners",
-    /// Sync pages that listed all of a slot.
+    /// Anti-entropy pages that were part of a slot's full key list.
     full_pages "full lists",
     /// Disk reads that completed later.
     later_reads "late disk reads",
@@ -213,8 +215,8 @@ impl Counts {
         "nodes that left and came back new",
     ];
 
-    /// The names of the counts at 0 that a batch of mixed runs must have reached, or it is vacuous. Not required: what
-    /// hardly ever happens outside the profile made for it, and what scrubbing quickly prevents.
+    /// The labels of the counters that are 0 although a batch of mixed runs must reach them. Cases
+    /// that hardly occur outside their own profile, or that scrubbing quickly prevents, are exempt.
     pub fn missing(&self) -> Vec<&'static str> {
         let rare = ["slots started over", "actors retired", "values said to be unreadable"];
         let asked = self.named().into_iter().filter(|(name, _)| !rare.contains(name));

@@ -1,21 +1,23 @@
-//! Everything random in a run, from one seed.
+//! All randomness of a run, derived from one seed.
 //!
-//! Each concern (network, faults, clients, disks, …) throws its own dice, so that taking one fault
-//! away leaves the others' draws as they were: that is what makes a failing seed easy to thin out.
+//! Each concern (network, faults, clients, disks and so on) has its own random stream. Removing one
+//! kind of fault therefore leaves the other streams unchanged, which makes a failing seed easy to
+//! minimize.
 //!
-//! Invariant: the same seed and the same questions give the same answers, on every machine.
+//! Invariant: the same seed and the same calls give the same results, on every machine.
 
 use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 
-/// A stream of random answers, named by a seed and a concern.
+/// A deterministic random stream, identified by a seed and the name of a concern.
 #[derive(Debug)]
 pub(crate) struct Dice(pub(crate) ChaCha8Rng);
 
 impl Dice {
-    /// The dice of one concern in the run of this seed.
+    /// The stream of one concern in the run of this seed. The name is part of the stream's key, so
+    /// changing it makes every recorded seed replay a different history.
     pub(crate) fn new(seed: u64, concern: &str) -> Self {
         let mut key = [0u8; 32];
         key[..8].copy_from_slice(&seed.to_le_bytes());
@@ -30,7 +32,7 @@ impl Dice {
         probability > 0.0 && self.0.random_bool(probability.min(1.0))
     }
 
-    /// A fraction of 1.
+    /// A uniform number from 0 up to, but excluding, 1.
     pub(crate) fn fraction(&mut self) -> f64 {
         self.0.random_range(0.0..1.0)
     }
@@ -40,12 +42,12 @@ impl Dice {
         self.0.random_range(low..=high)
     }
 
-    /// A place in something of this length, which is not empty.
+    /// An index below `len`, which must not be 0.
     pub(crate) fn index(&mut self, len: usize) -> usize {
         self.0.random_range(0..len)
     }
 
-    /// One of these.
+    /// One of `choices`, each equally likely.
     pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.index(choices.len())]
     }
@@ -67,7 +69,7 @@ impl Dice {
         Duration::from_micros(self.range(low, high))
     }
 
-    /// A time that is mostly short and sometimes long: exponential with this mean.
+    /// An exponentially distributed duration with this mean.
     pub(crate) fn around(&mut self, mean: Duration) -> Duration {
         let unit: f64 = self.0.random_range(f64::EPSILON..1.0);
         Duration::from_micros((mean.as_micros() as f64 * -unit.ln()) as u64)
@@ -78,7 +80,7 @@ impl Dice {
         self.0.next_u64()
     }
 
-    /// Shuffles these.
+    /// Shuffles `items` (Fisher-Yates).
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.index(last + 1));

@@ -1,7 +1,9 @@
-//! Reads with a floor, observed from outside: whether the node asked had seen enough.
+//! Checks that a read with a floor is refused only by a replica that is really behind.
 //!
-//! Invariant: a replica says "not yet" only if it had not seen all of the floor when it was woken to say so. Not here:
-//! what such reads show (`checkers::session`), and that they end (`requests`).
+//! Invariant: a replica answers "not yet" only if it had not seen all of the floor before the step
+//! in which it answers.
+//!
+//! Not here: what such reads show (`checkers::session`), and that they end (`clients::requests`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,15 +22,15 @@ use crate::node::Node;
 #[derive(Debug, Default)]
 pub(crate) struct Floors {
     open: BTreeMap<OpId, Open>,
-    /// Of these, the reads whose floor the node had seen in full before its current step.
+    /// The open reads whose floor the node had seen in full before its current step.
     met: BTreeSet<OpId>,
 }
 
 #[derive(Debug)]
 struct Open {
     node: usize,
-    /// Whether the node was a replica of the key when the read came: any other node forwards it, and passes on the
-    /// answer.
+    /// Whether the node was a replica of the key when the read arrived. Any other node forwards the
+    /// read and relays the response.
     replica: bool,
     slot: Slot,
     key: Key,
@@ -36,7 +38,8 @@ struct Open {
 }
 
 impl Floors {
-    /// A client's read comes to a node. Returns whether that is a replica that has yet to see some of the floor.
+    /// Records a read that arrives at a node. Returns whether the node is a replica that has not
+    /// seen all of the floor yet.
     pub(crate) fn note(
         &mut self,
         ring: &Ring,
@@ -58,14 +61,16 @@ impl Floors {
         covered.is_some_and(|covered| !floor.is_within(&covered))
     }
 
-    /// A node is about to take a step: a request that ends in it may bring another's floor, but too late.
+    /// Records which floors a node meets before it takes a step. The step itself may bring a
+    /// missing write, but too late for a read that has already timed out in it.
     pub(crate) fn note_met(&mut self, ring: &Ring, (place, node): (usize, &Node)) {
         if self.open.is_empty() {
             return;
         }
         let here = self.open.iter().filter(|(_, open)| open.node == place && open.replica);
         let met = here.filter(|(_, open)| {
-            // Opened with the current list of retired actor IDs, like what the node has seen.
+            // The node's clocks follow the current list of retired actor IDs, so the floor must
+            // too.
             let floor = open_context(&ring.secret, &ring.dead, &open.key, &open.floor);
             let covered = covered(node, open.slot, &open.key);
             floor.is_ok_and(|floor| covered.is_some_and(|covered| floor.is_within(&covered)))
@@ -73,7 +78,7 @@ impl Floors {
         self.met = met.map(|(op, _)| *op).collect();
     }
 
-    /// A node answers a client.
+    /// Checks a response that a node sends to a client.
     pub(crate) fn check(
         &mut self,
         history: &History,

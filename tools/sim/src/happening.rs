@@ -1,6 +1,7 @@
-//! All future events, in the order of virtual time.
+//! The queue of future events, ordered by virtual time.
 //!
-//! Invariant: events at the same time happen in the order in which they were planned, so a run has only one order.
+//! Invariant: simultaneous events occur in the order in which they were scheduled, so a run is
+//! deterministic.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -14,10 +15,10 @@ use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect
 
 use crate::history::OpId;
 
-/// A future event. `start` names the process that it is meant for.
+/// A future event. `start` identifies the process of the node that the event is meant for.
 #[derive(Debug)]
 pub(crate) enum Happening {
-    /// A member's frame reaches a node, if that still is the member that the frame is for.
+    /// A peer's frame reaches a node, if that node is still the member that the frame is for.
     Arrive {
         from: usize,
         to: usize,
@@ -29,17 +30,17 @@ pub(crate) enum Happening {
     Request { node: usize, start: u64, origin: Origin, frame: Box<Frame<Request>> },
     /// A node's answer reaches a client.
     Reply { op: OpId, request: u64, frame: Box<Frame<Response>> },
-    /// A client waits no longer.
+    /// A client's request times out.
     GiveUp { op: OpId, request: u64 },
-    /// A client may do something.
+    /// A client may issue its next operation.
     Act { session: usize },
     /// A shard's deadline has come.
     Tick { node: usize, start: u64, shard: usize },
-    /// A driver ends its round.
+    /// A driver ends its round and appends what its shard has staged.
     Flush { node: usize, start: u64, shard: usize },
-    /// A sync is done, if the disk lets it.
+    /// An fsync completes, or fails.
     Synced { node: usize, start: u64, shard: usize, job: SyncJob<MemorySync> },
-    /// A late read is done.
+    /// A deferred disk read completes.
     Read {
         node: usize,
         start: u64,
@@ -47,34 +48,34 @@ pub(crate) enum Happening {
         ticket: ReadTicket,
         result: Result<Vec<u8>, String>,
     },
-    /// A node checks which members are up.
+    /// A node's failure detector checks which members are up.
     Detect { node: usize },
-    /// The next segment of a shard's log is made, if the disk lets it.
+    /// A segment job of a shard's log completes, or fails.
     Segment { node: usize, start: u64, shard: usize, job: SegmentJob<MemoryMake> },
-    /// A node hears that its lane to a member broke.
+    /// A node notices that its lane to a member broke.
     LaneLost { node: usize, start: u64, member: MemberNumber },
-    /// A shard hears that another one of its node gave up their actor ID.
+    /// A shard learns that another shard of its node has stopped using their actor ID.
     Retire { node: usize, start: u64, shard: usize, old: Actor, new: Actor },
     /// A round of the retirement of actor IDs.
     Close,
     /// Some partitions of the ring take a step.
     Move,
-    /// A node hears of the newest ring.
+    /// A node learns of the newest ring.
     Learn { node: usize },
     /// A fault happens, or is repaired.
     Fault,
-    /// A stopped node goes on.
+    /// A paused node resumes.
     Resume { node: usize, start: u64 },
-    /// A slow node has its usual speed again.
+    /// A slow node returns to normal speed.
     Recover { node: usize },
     /// A flapping link fails or works again.
     Flap { a: usize, b: usize, left: u32 },
-    /// A full disk has room again.
+    /// A full disk has free space again.
     Room { node: usize },
 }
 
 impl Happening {
-    /// Whether it may change what a node holds: the cluster is not quiet before it has happened.
+    /// Whether the event may change a node's data. The cluster is not quiet while one is queued.
     fn may_write(&self) -> bool {
         let writes = |request: &Request| request.spec().effect != SideEffect::None;
         match self {
@@ -87,7 +88,7 @@ impl Happening {
         }
     }
 
-    /// The process that it is meant for, if any: a stopped one gets it later.
+    /// The node and process that the event is meant for, if any. A paused process gets it later.
     pub(crate) fn process(&self) -> Option<(usize, Option<u64>)> {
         match self {
             Happening::Arrive { to, .. } => Some((*to, None)),
@@ -137,35 +138,35 @@ impl PartialOrd for Planned {
 }
 
 impl Ord for Planned {
-    /// The heap gives the greatest first: the earliest here.
+    /// Reversed, because `BinaryHeap` is a max-heap and the earliest event must come first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.order).cmp(&(self.at, self.order))
     }
 }
 
-/// The plan of future events.
+/// The future events of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
     heap: BinaryHeap<Planned>,
     planned: u64,
-    /// Planned events that may change a node's data.
+    /// The number of queued events that may change a node's data.
     pub(crate) writes_under_way: u64,
 }
 
 impl Agenda {
-    /// Plans something.
+    /// Schedules an event.
     pub(crate) fn plan(&mut self, at: Duration, happening: Happening) {
         self.planned += 1;
         self.writes_under_way += u64::from(happening.may_write());
         self.heap.push(Planned { at, order: self.planned, happening });
     }
 
-    /// When the next thing happens.
+    /// The time of the next event.
     pub(crate) fn next_at(&self) -> Option<Duration> {
         self.heap.peek().map(|planned| planned.at)
     }
 
-    /// When the last of the frames and disk calls that are under way now is done.
+    /// When the last of the frames and disk calls that are now in flight completes.
     pub(crate) fn last_under_way(&self) -> Option<Duration> {
         let under_way = |planned: &&Planned| match &planned.happening {
             Happening::Tick { .. } | Happening::LaneLost { .. } | Happening::Retire { .. } => false,
@@ -174,7 +175,7 @@ impl Agenda {
         self.heap.iter().filter(under_way).map(|planned| planned.at).max()
     }
 
-    /// The next thing, with its time.
+    /// Removes and returns the next event, with its time.
     pub(crate) fn next(&mut self) -> Option<(Duration, Happening)> {
         let Planned { at, happening, .. } = self.heap.pop()?;
         self.writes_under_way -= u64::from(happening.may_write());

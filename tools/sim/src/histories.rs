@@ -1,8 +1,8 @@
-//! A few thousand histories of whole clusters, every promise checked on each.
+//! Tests that run a few thousand cluster histories, and check every promise on each.
 //!
-//! The ranges are fixed, so the test either always passes or always fails for one state of the code. An ordinary `cargo
-//! test` plays the first few of each, `RINGDOVE_TESTS=all` all of them, and `ringdove-sim run` goes further. A failure
-//! prints the command that replays it.
+//! The ranges of seeds are fixed, so the tests are deterministic. A plain `cargo test` runs the
+//! first few seeds of each range, `RINGDOVE_TESTS=all` runs all of them, and `ringdove-sim run`
+//! goes further. A failure prints the command that replays it.
 
 #[path = "../../../src/core/histories.rs"]
 pub(crate) mod count;

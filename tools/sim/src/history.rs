@@ -1,7 +1,8 @@
-//! What the clients did and were told: the only input of most checkers.
+//! The history of the clients' operations and their results: the only input of most checkers.
 //!
-//! Invariant: an operation's number ascends with the time it was invoked. A client does not read its
-//! tokens; it remembers which response gave it the token, so the checkers work against any store.
+//! Invariant: operations are numbered in the order of their invocation. A client treats causal
+//! contexts as opaque and only remembers which response gave each, so the checkers would work
+//! against any store.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
 use ringdove::wire::{Level, Source};
 
-/// Names an operation of the run.
+/// The ID of an operation, which is its index in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct OpId(pub(crate) u32);
 
@@ -22,20 +23,20 @@ impl fmt::Display for OpId {
     }
 }
 
-/// A key of the run.
+/// A key of the run, with its position on the ring.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyPlace {
     /// The key.
     pub(crate) key: Key,
-    /// Its name, as its values contain it.
+    /// The key as text, as it appears inside its values.
     pub(crate) name: String,
-    /// Its token.
+    /// The key's token on the ring.
     pub(crate) token: Token,
-    /// Its slot.
+    /// The key's slot.
     pub(crate) slot: Slot,
 }
 
-/// What an operation wanted.
+/// The kind of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// To write these bytes.
@@ -52,11 +53,11 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) dot: Dot,
-    /// When it was written, by its coordinator's clock.
+    /// When the value was written, by its coordinator's clock.
     pub(crate) stamp: u64,
-    /// The deadline that it was written with.
+    /// The deadline that the value was written with.
     pub(crate) own: Option<u64>,
-    /// The deadline that the read told.
+    /// The deadline that the read reported.
     pub(crate) deadline: Option<u64>,
 }
 
@@ -67,88 +68,89 @@ pub(crate) enum Basis {
     Blind,
     /// Everything that its coordinator sees. Not for reads.
     Overwrite,
-    /// What a token covers. For a read, its floor.
+    /// What a causal context covers. For a read, the context is its floor.
     Context,
 }
 
 /// How an operation ended, as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It has not ended.
+    /// The operation has not ended.
     Pending,
-    /// The store acknowledged it.
+    /// The store acknowledged the operation.
     Ok,
-    /// The store promised that it has no effect, ever.
+    /// The store promised that the operation never has an effect.
     Failed,
-    /// It may have had an effect, or not.
+    /// The operation may or may not have had an effect.
     Unknown,
 }
 
 /// One operation of one client.
 #[derive(Debug, Clone)]
 pub(crate) struct Op {
-    /// Its name.
+    /// The operation's ID.
     pub(crate) id: OpId,
-    /// The session that issued it.
+    /// The session that issued the operation.
     pub(crate) session: usize,
-    /// Place in [`History::keys`].
+    /// The key's index in [`History::keys`].
     pub(crate) key: usize,
-    /// What was wanted.
+    /// The kind of operation.
     pub(crate) kind: Kind,
     /// What a write replaces, or a read must have seen.
     pub(crate) basis: Basis,
-    /// The writes shown by the responses whose token was sent. For an overwrite: what its coordinator
-    /// could see in its own copy just before.
+    /// The writes shown by the response whose context was sent. For an overwrite, the writes that
+    /// its coordinator had in its own replica just before.
     pub(crate) seen: Vec<OpId>,
     /// The level asked for.
     pub(crate) level: Level,
     /// The node asked.
     pub(crate) node: usize,
-    /// When it was invoked.
+    /// When the operation was invoked.
     pub(crate) invoked: Duration,
-    /// When it returned; `None` while it is pending, and when the client gave up.
+    /// When the operation returned. `None` while it is pending, or if its outcome is unknown.
     pub(crate) returned: Option<Duration>,
-    /// How it ended.
+    /// How the operation ended.
     pub(crate) outcome: Outcome,
     /// The writes whose values a read showed.
     pub(crate) shown: Vec<OpId>,
-    /// The deadlines of those values.
+    /// The deadlines of the values that a read showed.
     pub(crate) deadlines: Vec<Shown>,
-    /// How many replicas had it on their disks (writes) or answered (reads), as the response says.
+    /// How many replicas stored a write or answered a read, according to the response.
     pub(crate) replicas: u8,
-    /// How many its level needed.
+    /// How many replicas the level required.
     pub(crate) needed: u8,
     /// Where a read's answer comes from.
     pub(crate) source: Source,
-    /// Every dot minted for it, as observed from outside.
+    /// Every dot that the observer saw minted for the operation.
     pub(crate) dots: Vec<Dot>,
     /// Whether a write counts replicas only, no fallbacks.
     pub(crate) strict: bool,
-    /// How often it was tried.
+    /// The number of attempts.
     pub(crate) tries: u32,
-    /// Whether a dot was minted for it or for another delete that looks the same from outside.
+    /// Whether a dot was minted for this delete, or for one that the observer cannot tell from it.
     pub(crate) may_be_minted: bool,
     /// What each attempt at an overwrite had seen, by its dot.
     pub(crate) attempts: Vec<(Dot, Vec<OpId>)>,
-    /// Whether a restore took its last durable copy.
+    /// Whether a restore destroyed the write's last durable copy.
     pub(crate) excused: bool,
-    /// For how many milliseconds its value lives.
+    /// The TTL of the written value, in milliseconds.
     pub(crate) ttl_ms: Option<u64>,
-    /// From when on a majority of replicas may find that its value has expired. Known at the end.
+    /// When a majority of replicas may first find the value expired. Set at the end of the run.
     pub(crate) expires_from: Option<Duration>,
-    /// From when on a replica that missed renewals may hide it. Known at the end.
+    /// When a replica that missed renewals may first hide the value. Set at the end of the run.
     pub(crate) hidden_from: Option<Duration>,
-    /// Whether a renewal may have taken its TTL away. Known at the end.
+    /// Whether a renewal may have removed the value's TTL. Set at the end of the run.
     pub(crate) may_persist: bool,
 }
 
 impl Op {
-    /// Whether nodes may still work on this write. An earlier attempt may arrive after a later one was answered.
+    /// Whether nodes may still work on this write. An earlier attempt may arrive after a later one
+    /// was answered.
     pub(crate) fn may_go_on(&self) -> bool {
         matches!(self.outcome, Outcome::Pending | Outcome::Unknown) || self.tries > 1
     }
 
-    /// A read without a floor that begins now. Other operations differ in some fields.
+    /// A new read without a floor. Other operations are built from it by overriding fields.
     pub(crate) fn read(
         id: OpId,
         session: usize,
@@ -187,18 +189,18 @@ impl Op {
         }
     }
 
-    /// Whether it is a put or a delete.
+    /// Whether the operation is a put or a delete.
     pub(crate) fn is_write(&self) -> bool {
         matches!(self.kind, Kind::Put(_) | Kind::Delete)
     }
 
-    /// Whether it asked for a quorum of replicas, or all, and so many answered.
+    /// Whether the operation asked for level `quorum` or `all`, and that many replicas answered.
     pub(crate) fn is_quorum(&self) -> bool {
         let quorum = matches!(self.level, Level::Quorum | Level::All);
         quorum && self.needed > 0 && self.replicas >= self.needed
     }
 
-    /// Whether it is a put.
+    /// Whether the operation is a put.
     pub(crate) fn is_put(&self) -> bool {
         matches!(self.kind, Kind::Put(_))
     }
@@ -214,22 +216,22 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// The operation of this name.
+    /// The operation with this ID.
     pub(crate) fn op(&self, id: OpId) -> &Op {
         &self.ops[id.0 as usize]
     }
 
-    /// The operation of this name, to note something of it.
+    /// The operation with this ID, for updating.
     pub(crate) fn op_mut(&mut self, id: OpId) -> &mut Op {
         &mut self.ops[id.0 as usize]
     }
 
-    /// The next operation's name.
+    /// The ID that the next operation will get.
     pub(crate) fn next_id(&self) -> OpId {
         OpId(self.ops.len() as u32)
     }
 
-    /// Whether a client may still get an answer to an overwrite that brings a value, or gave up on one.
+    /// Whether nodes may still be working on an overwriting put.
     pub(crate) fn awaits_overwrite(&self) -> bool {
         let puts = |op: &Op| matches!(op.kind, Kind::Put(_)) && op.basis == Basis::Overwrite;
         self.ops.iter().any(|op| puts(op) && op.may_go_on())
@@ -246,7 +248,7 @@ impl History {
         u128::from(id.0) + 1
     }
 
-    /// One operation in a line, for people.
+    /// Formats an operation as one line of a trace or violation.
     pub(crate) fn describe(&self, id: OpId) -> String {
         let op = self.op(id);
         let kind = match (&op.kind, op.basis) {
@@ -276,7 +278,7 @@ impl History {
     }
 }
 
-/// Operations in a line, for people.
+/// Formats a set of operation IDs.
 pub(crate) fn list<'a>(ops: impl IntoIterator<Item = &'a OpId>) -> String {
     let names: Vec<String> = ops.into_iter().map(OpId::to_string).collect();
     format!("{{{}}}", names.join(" "))

@@ -1,8 +1,10 @@
-//! An idle cluster: it cleans up, and then it sends very little.
+//! Checks that an idle cluster cleans up, and then sends almost nothing.
 //!
-//! Invariant: once copies are equal, everything that deletes left is gone within a bounded time. After that nothing is
-//! asked, sent or stored any more; a round of slot sync sends one fingerprint for each shared partition, and gets no
-//! answer. Not here: when copies are equal, and how long cleaning up may take (`world::phases`).
+//! Invariant: once replicas are equal, everything that deletes left is gone within a bounded time.
+//! After that nothing is requested, transferred or stored. An anti-entropy round sends one
+//! fingerprint for each shared partition, and gets no answer.
+//!
+//! Not here: when replicas are equal, and how long cleaning up may take (`world::phases`).
 
 use ringdove::causality::DotSet;
 use ringdove::key::Key;
@@ -15,23 +17,23 @@ use crate::counts::Counts;
 use crate::node::Node;
 use crate::trace::brief;
 
-/// The bytes that a round may send for each class of slots. In a cluster of 16384 slots and 500 members, a pair shares
-/// too few partitions to fill that.
+/// The bytes that a round may send for each class of slots. In a cluster of 16384 slots and 500
+/// members, a pair shares too few partitions to fill that.
 const ROUND_BYTES_MAX: u64 = 4 << 10;
 
 /// The traffic of an idle cluster.
 #[derive(Debug)]
 pub(crate) struct Idle {
-    /// Rounds that had begun before.
+    /// The anti-entropy rounds that had begun before the observation.
     rounds: u64,
-    /// The other work of each shard before.
+    /// Each shard's counters before the observation.
     before: Vec<Ledger>,
     bytes: u64,
-    /// The first frame that did more than begin a round.
+    /// The first frame that was not the summary which begins a round.
     talk: Option<String>,
 }
 
-/// What a shard had done and written so far, except for beginning rounds.
+/// A shard's counters of all work other than beginning anti-entropy rounds.
 #[derive(Debug, PartialEq, Eq)]
 struct Ledger {
     end: LogEnd,
@@ -49,7 +51,7 @@ impl Idle {
         Idle { rounds, before, bytes: 0, talk: None }
     }
 
-    /// A frame is sent: it should be the beginning of a round.
+    /// Records a sent frame. Only the summary that begins an anti-entropy round is expected.
     pub(crate) fn overhear(&mut self, from: usize, to: usize, frame: &Frame<Payload>) {
         let mut bytes = Vec::new();
         if encode(frame, &mut bytes).is_ok() {
@@ -81,7 +83,7 @@ impl Idle {
     }
 }
 
-/// Something that is left and should be gone.
+/// Describes something that a node has yet to clean up, if there is anything.
 pub(crate) fn residue(ring: &Ring, nodes: &[Node]) -> Option<String> {
     for node in nodes {
         if node.ring.epoch < ring.epoch {

@@ -1,13 +1,17 @@
-//! Simulates whole Ringdove clusters on virtual time, network and disks, from one seed, and checks their promises.
+//! Simulates whole Ringdove clusters on virtual time, network and disks, from one seed, and checks
+//! their promises.
 //!
-//! The machines are the real ones: [`ringdove::shard::Shard`] over [`ringdove::storage::Store`], every
-//! frame through the real codec. Everything around them is simulated: time, links, disks, the failure
-//! detector, clients. A seed draws its own mixture of sizes, workload and faults; faults end, the
-//! cluster must become quiet, and then the checkers judge what clients were told and what disks
-//! hold. The method is that of FoundationDB's simulator (Zhou et al. 2021).
+//! The state machines are the real ones: [`ringdove::shard::Shard`] over
+//! [`ringdove::storage::Store`], with every frame passed through the real codec. Everything around
+//! them is simulated: time, links, disks, the failure detector and the clients. Each seed draws its
+//! own mix of cluster size, workload and faults. When the faults end, the cluster must become
+//! quiet, and then the checkers examine the clients' history and the disks. This is deterministic
+//! simulation testing, as in FoundationDB (Zhou et al. 2021).
 //!
-//! Invariant: a seed and its options decide every byte of a run. Not here: real sockets, real disks,
-//! real clocks; what the simulation's own model hides, tests with real processes must find.
+//! Invariant: a seed and its options determine every byte of a run.
+//!
+//! Not here: real sockets, disks and clocks. Tests with real processes must find what the model of
+//! the simulation hides.
 
 mod actor_gc;
 pub mod batch;
@@ -50,15 +54,14 @@ pub use counts::Counts;
 pub use mix::Profile;
 pub use world::phases::Report;
 
-/// How runs are made, besides their seed.
+/// The parameters of a run other than its seed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
     /// How many nodes; each seed draws its own number when `None`.
     pub nodes: Option<usize>,
     /// Which kinds of faults.
     pub profile: Profile,
-    /// Whether every disk stays as it is where replica sets change: no old copy is restored there, and none is wiped or
-    /// copied.
+    /// Whether runs with replica set changes leave out all restores, wipes and copies of disks.
     pub disks_stay: bool,
     /// Whether the trace is kept.
     pub trace: bool,
@@ -68,7 +71,7 @@ pub struct Options {
     pub broken: Option<Rule>,
 }
 
-/// One run. A panic of a machine is a violation like any other.
+/// Runs one seed. A panic of a state machine is reported as a violation.
 pub fn run(seed: u64, options: Options) -> Report {
     let run = AssertUnwindSafe(|| {
         let run = || world::phases::run(seed, options);

@@ -1,17 +1,17 @@
-//! Control machines by the thousand: all of them join, and whatever happens, all agree again on the members.
+//! Membership at scale: up to thousands of control machines join, and agree again after faults.
 //!
-//! Three machines found a cluster, and all others join it with these as their seeds, most within two seconds, the rest
-//! during the faults: some machines are killed and come back, or are paused; the network splits; datagrams are lost.
-//! Then all is healed.
-//! Joins are manual, so that this is about members alone: moving partitions are tested in other histories (`world`).
+//! Three machines found a cluster, and all others join with these three as seeds: most within two
+//! seconds, the rest during the faults. Machines are killed, restarted and paused, the network
+//! splits, and datagrams are lost. Then everything is healed. The ring is in manual mode, so that
+//! no partition moves; `world` tests rebalancing.
 //!
-//! | checker | says |
-//! |---|---|
-//! | fork | one epoch is one ring |
-//! | epochs | no machine ever uses an older ring than before |
-//! | strangers | a ring names only machines that run, or ran |
-//! | members | all machines join, and once all is healed all have one ring and see each other |
-//! | false down | for half a minute after that no machine is considered down |
+//! The checkers:
+//!
+//! - `fork`: each epoch has only one ring.
+//! - `epochs`: no machine ever goes back to an older ring.
+//! - `strangers`: a ring names only machines that have run.
+//! - `members`: all machines join, and after healing they have the same ring and see each other.
+//! - `false down`: for half a minute after that, no machine is considered down.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +31,7 @@ const FOUNDERS: usize = 3;
 const AGREE: Duration = Duration::from_secs(180);
 /// How long faults happen.
 const STORM: Duration = Duration::from_secs(40);
-/// Nothing may happen for twice this time after that; in the second half bytes are counted.
+/// Half of the final idle period. Bytes are counted during its second half.
 const QUIET: Duration = Duration::from_secs(15);
 /// The mean time between two faults.
 const BLOWS: Duration = Duration::from_secs(2);
@@ -39,19 +39,19 @@ const BLOWS: Duration = Duration::from_secs(2);
 /// What happened in a history.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Seen {
-    /// Machines.
+    /// The number of machines.
     pub nodes: usize,
-    /// Those that were members before the faults began.
+    /// The machines that were members before the faults began.
     pub first: usize,
-    /// After how long all of these knew each other.
+    /// How long those first members took to know each other.
     pub joined: Duration,
-    /// How often one was killed.
+    /// How often a machine was killed.
     pub kills: u64,
-    /// How often one was paused.
+    /// How often a machine was paused.
     pub pauses: u64,
     /// How often the network split.
     pub splits: u64,
-    /// After how long all agreed once everything was healed.
+    /// How long all machines took to agree once everything was healed.
     pub agreed: Duration,
     /// The last epoch.
     pub epoch: u32,
@@ -72,7 +72,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// The checkers of every view.
+/// Checks every view that a machine publishes.
 #[derive(Default)]
 struct Checks {
     rings: BTreeMap<(ClusterId, Epoch), u64>,
@@ -161,7 +161,8 @@ impl Crowd {
         self.watch.seen.idle = (self.sent.0 - sent) / count as u64 / QUIET.as_secs();
     }
 
-    /// Runs until all running machines have one ring and see each other. Returns whether they do in time.
+    /// Runs until all running machines have one ring and see each other. Returns whether they do in
+    /// time.
     fn agree(&mut self, who: &str, within: Duration) -> bool {
         let end = self.now + within;
         let mut why = self.disagreement();
@@ -188,7 +189,7 @@ impl Crowd {
                 return Some(format!("n{} is no member", at + 1));
             };
             let up = view.ring.members.iter().filter(|member| view.is_up(member.number)).count();
-            // One epoch is one ring.
+            // The checker `fork` ensures that equal epochs mean equal rings.
             if view.ring.epoch != first.ring.epoch {
                 Some(format!("n{} has epoch {}", at + 1, view.ring.epoch))
             } else {
@@ -206,7 +207,7 @@ impl Crowd {
         !self.run_until(time, |crowd| !crowd.watch.bad.is_empty())
     }
 
-    /// Causes or repairs a fault; those of single machines hit one in fifty.
+    /// Injects or repairs a fault. A fault of single machines hits one machine in fifty.
     fn blow(&mut self) {
         let count = self.nodes.len();
         let some: Vec<usize> = (0..count.div_ceil(50)).map(|_| self.dice.index(count)).collect();

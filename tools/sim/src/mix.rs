@@ -1,9 +1,9 @@
 //! The parameters of a seed's run: its size, its workload, its network and its faults.
 //!
-//! Swarm testing (Groce et al. 2012): each seed draws its own mixture, with whole kinds of faults left out, because
-//! rare orders of events need lopsided mixtures.
+//! This is swarm testing (Groce et al. 2012): each seed draws its own mix, and leaves out whole
+//! kinds of faults, because rare interleavings need skewed mixes.
 //!
-//! Invariant: a mix follows from seed, profile and the number of nodes asked for, and nothing else.
+//! Invariant: a mix depends only on the seed, the profile and the requested number of nodes.
 
 use std::time::Duration;
 
@@ -15,16 +15,17 @@ use crate::dice::Dice;
 
 /// Replicas per key in every run.
 const COPIES: usize = 3;
-/// How often replica sets change in a mixed run with more nodes than that: so they do in about half of all runs.
+/// The probability that replica sets change in a mixed run with more nodes than replicas. That
+/// makes about half of all mixed runs.
 const MOVING: f64 = 0.75;
 
-/// Which kinds of trouble a run may draw from.
+/// The kinds of faults that a run may draw from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
     /// All faults, in a different mixture for each seed.
     #[default]
     Mixed,
-    /// The same, but replica sets do not change.
+    /// Like `mixed`, but replica sets do not change.
     Still,
     /// No faults.
     Calm,
@@ -32,17 +33,19 @@ pub enum Profile {
     Lanes,
     /// Network splits and lost messages; no node fails.
     Splits,
-    /// The same, while clients write values that expire, and keep changing their TTLs.
+    /// Like `splits`, while clients write values that expire, and keep changing their TTLs.
     Renewals,
     /// Crashes and power failures; the network works.
     Crashes,
     /// Disks wiped or restored from old copies, among other crashes.
     Restores,
-    /// The same, but nodes return soon, so actor IDs are retired all the time.
+    /// Like `restores`, but nodes return soon, so actor IDs are retired all the time.
     Closings,
-    /// Replica sets change all the time, among splits and crashes. Half of the runs also restore disks.
+    /// Replica sets change all the time, among splits and crashes. Half of the runs also restore
+    /// disks.
     Ring,
-    /// The same, but a real leader decides the changes: members leave, join and change their weights.
+    /// Like `ring`, but a real leader decides the changes: members leave, join and change their
+    /// weights.
     Led,
 }
 
@@ -59,7 +62,7 @@ pub(crate) enum Fault {
     Heal,
     /// kill -9: memory is gone, the page cache stays.
     Kill,
-    /// A machine loses power: what was not synced may be gone.
+    /// A machine loses power, and may lose what was not fsynced.
     Power,
     /// All machines lose power together.
     Blackout,
@@ -75,7 +78,7 @@ pub(crate) enum Fault {
     Clock,
     /// A node wrongly considers another one down for a while.
     Slander,
-    /// The next sync at a node fails.
+    /// The next fsync at a node fails.
     SyncFails,
     /// A copy of a node's disks is kept.
     BackUp,
@@ -89,13 +92,14 @@ pub(crate) enum Fault {
     Io,
     /// A bit on a node's disks flips.
     Rot,
-    /// A copy of a node's directory is started: beside it, and on another machine in its place.
+    /// A copy of a node's directory is started: first on the same machine, then on another one
+    /// instead of the node.
     Clone,
 }
 
 impl Fault {
-    /// Every kind. Those after [`Fault::OLDER`] have dice of their own, so that a seed without them is the same as
-    /// before they were added.
+    /// Every kind of fault. Those from index [`Fault::FIRST_STREAM`] on are drawn from a second
+    /// random stream, so that they do not change the other draws of a recorded seed.
     pub(crate) const ALL: [Fault; 21] = [
         Fault::Split,
         Fault::OneWay,
@@ -119,7 +123,7 @@ impl Fault {
         Fault::Rot,
         Fault::Clone,
     ];
-    /// How many of [`Fault::ALL`] are drawn with the mix's first dice.
+    /// How many of [`Fault::ALL`] are drawn from the mix's first random stream.
     const OLDER: usize = 16;
 
     fn typical_weight(self) -> f64 {
@@ -151,17 +155,17 @@ impl Fault {
         crashes || matches!(self, Fault::Full | Fault::Io) || self.of_disks()
     }
 
-    /// Whether a disk may afterwards hold less than it did after its last sync.
+    /// Whether a disk may afterwards hold less than it did after its last fsync.
     fn of_disks(self) -> bool {
         matches!(self, Fault::BackUp | Fault::Restore | Fault::Rot | Fault::Clone)
     }
 
-    /// Whether another disk replaces a whole one.
+    /// Whether the fault belongs to those that replace a whole disk by another.
     fn goes_back(self) -> bool {
         self.of_disks() && self != Fault::Rot
     }
 
-    /// Repairs stay in every mixture.
+    /// Whether this repairs a fault. Repairs are never left out of a mix at random.
     fn cures(self) -> bool {
         matches!(self, Fault::Heal | Fault::Restart)
     }
@@ -172,15 +176,15 @@ impl Fault {
 pub(crate) struct Weather {
     /// Whether frames between two shards stay in order.
     pub(crate) ordered: bool,
-    /// The usual delay of a frame, in microseconds, from and to.
+    /// The least and greatest normal delay of a frame, in microseconds.
     pub(crate) delay: (u64, u64),
     /// How likely a frame is lost.
     pub(crate) loss: f64,
-    /// How likely a frame comes twice.
+    /// How likely a frame is duplicated.
     pub(crate) duplicate: f64,
     /// How likely a frame is very late.
     pub(crate) straggle: f64,
-    /// How late.
+    /// The mean extra delay of a very late frame.
     pub(crate) straggle_mean: Duration,
 }
 
@@ -189,23 +193,24 @@ pub(crate) struct Weather {
 pub(crate) struct Workload {
     /// Slots that the keys lie in.
     pub(crate) slots: usize,
-    /// Keys in each of them.
+    /// The number of keys in each slot.
     pub(crate) keys_per_slot: usize,
     /// How many clients.
     pub(crate) sessions: usize,
-    /// How many operations they do together.
+    /// The total number of operations of all clients.
     pub(crate) ops: usize,
-    /// How long a client thinks, usually.
+    /// The mean think time of a client between two operations.
     pub(crate) think: Duration,
-    /// Weights of get, put with a token, blind put, overwrite, delete with a token, blind delete.
+    /// The weights of: get, put with a context, blind put, overwrite, delete with a context, and
+    /// delete without one.
     pub(crate) kinds: [f64; 6],
     /// The levels to choose from.
     pub(crate) levels: Vec<Level>,
     /// How likely a write is strict.
     pub(crate) strict: f64,
-    /// How likely an older token is sent instead of the last one.
+    /// How likely an older context is sent instead of the last one.
     pub(crate) stale: f64,
-    /// How likely another session's token is sent.
+    /// How likely another session's context is sent.
     pub(crate) borrowed: f64,
     /// How likely a client stays with its node.
     pub(crate) sticky: f64,
@@ -213,24 +218,24 @@ pub(crate) struct Workload {
     pub(crate) retry: f64,
     /// The fraction of clients that read with a floor.
     pub(crate) floors: f64,
-    /// How likely a put has a lifetime. Then the nodes' clocks differ, too.
+    /// How likely a put has a TTL. If this is above 0, the nodes' clocks are skewed, too.
     pub(crate) ttls: f64,
     /// How likely an operation changes a key's TTL instead.
     pub(crate) renewals: f64,
     /// The longest value.
     pub(crate) value_len: usize,
-    /// How long a client waits, in milliseconds, from and to.
+    /// The least and greatest request timeout, in milliseconds.
     pub(crate) timeout_ms: (u64, u64),
 }
 
 /// How the disks behave.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Disks {
-    /// How long a sync takes, in microseconds, from and to.
+    /// The least and greatest duration of an fsync, in microseconds.
     pub(crate) sync: (u64, u64),
-    /// How likely a read is answered later.
+    /// How likely a disk read is deferred.
     pub(crate) later: f64,
-    /// How long such a read takes, in microseconds, from and to.
+    /// The least and greatest duration of a deferred read, in microseconds.
     pub(crate) read: (u64, u64),
     /// How long a driver gathers events before it appends them, in microseconds, at most.
     pub(crate) gather: u64,
@@ -253,22 +258,22 @@ pub(crate) struct Mix {
     pub(crate) disks: Disks,
     /// How often a node checks which members are up.
     pub(crate) detect_every: Duration,
-    /// How likely such a check is wrong.
+    /// How likely the failure detector is wrong about a member in one check.
     pub(crate) mistake: f64,
-    /// How long between faults, usually.
+    /// The mean time between faults.
     pub(crate) fault_every: Duration,
     /// The weight of each fault, as in [`Fault::ALL`]. All 0: none.
     pub(crate) faults: [f64; Fault::ALL.len()],
     /// Whether all nodes are killed when the faults end.
     pub(crate) restart_all: bool,
-    /// How long between two rounds of retirement, usually. `None`: no actor ID is ever retired.
+    /// The mean time between rounds of retirement. `None` if no actor ID is ever retired.
     pub(crate) closing: Option<Duration>,
-    /// How long between two steps of the ring, usually. `None`: replica sets never change.
+    /// The mean time between steps of the ring. `None` if replica sets never change.
     pub(crate) moves: Option<Duration>,
-    /// Whether a node whose disk went back takes a new node ID, as it does by default. Else its operator says
-    /// `--keep-id`.
+    /// Whether a node whose disk was rolled back takes a new node ID, as it does by default.
+    /// Otherwise it behaves as with `--keep-id`.
     pub(crate) renews: bool,
-    /// Whether a real leader drives the ring, not the world.
+    /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
     /// The limits and intervals of every shard.
     pub(crate) config: ShardConfig,
@@ -316,14 +321,14 @@ impl Mix {
         mix
     }
 
-    /// Whether whole disks go back in time.
+    /// Whether whole disks are rolled back.
     fn restores(&self) -> bool {
         let mut weights = Fault::ALL.iter().zip(&self.faults);
         weights
             .any(|(fault, weight)| matches!(fault, Fault::Restore | Fault::Clone) && *weight > 0.0)
     }
 
-    /// Half of all runs have disks that go back in time, too.
+    /// Adds disk rollbacks, with a probability of one half.
     fn add_restores(&mut self, dice: &mut Dice) {
         if dice.chance(0.5) {
             return;
@@ -335,7 +340,7 @@ impl Mix {
         }
     }
 
-    /// The same, but where replica sets change no disk is replaced by another.
+    /// This mix without the faults that replace a disk, if replica sets change in it.
     pub(crate) fn with_disks_that_stay(mut self, profile: Profile) -> Mix {
         let ring = matches!(profile, Profile::Ring | Profile::Led);
         let taken = |fault: &Fault| fault.goes_back() || ring && fault.of_disks();
@@ -346,7 +351,8 @@ impl Mix {
         Mix { renews: self.led, ..self }
     }
 
-    /// Copies stay different for long, and clients ask for what is promised: quorums while replica sets change fast.
+    /// Makes replicas diverge for long, while replica sets change fast and clients use strict
+    /// quorums.
     fn hold_apart(&mut self, dice: &mut Dice) {
         self.moves = Some(dice.micros(30_000, 300_000));
         self.config.anti_entropy_interval = dice.micros(1_000_000, 4_000_000);
@@ -397,7 +403,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
     weights
 }
 
-/// Drawn from dice of its own, so that all else in a mix stays the same.
+/// Draws the interval of retirement from a separate stream, so that the rest of a mix is unchanged.
 fn draw_closing(seed: u64, profile: Profile) -> Option<Duration> {
     let dice = &mut Dice::new(seed, "closing mix");
     let likely = match profile {
@@ -412,7 +418,8 @@ fn draw_closing(seed: u64, profile: Profile) -> Option<Duration> {
     dice.chance(likely).then_some(every)
 }
 
-/// Drawn from dice of its own, too. A replica set can change only if some node is not in it.
+/// Draws the interval of ring steps from separate streams. A replica set can change only if some
+/// node is outside it.
 fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
     let every = Dice::new(seed, "moves mix").micros(50_000, 1_500_000);
     let moves = match profile {
@@ -424,7 +431,8 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
     moves.then_some(every)
 }
 
-/// Limits small enough to be reached in some runs, and intervals short enough to matter in a minute.
+/// Limits small enough to be reached in some runs, and intervals short enough to matter in a
+/// minute.
 fn draw_config(dice: &mut Dice, profile: Profile) -> ShardConfig {
     let mut config = ShardConfig {
         anti_entropy_interval: dice.micros(100_000, 2_000_000),
@@ -490,8 +498,8 @@ impl Weather {
 }
 
 impl Workload {
-    /// Most runs in which values expire also renew them. The profile for that asks mostly for what is promised: strict
-    /// quorums.
+    /// Adds renewals to most runs with TTLs. The profile `renewals` mostly uses strict quorums,
+    /// because the promises are strongest there.
     fn add_renewals(&mut self, dice: &mut Dice, profile: Profile) {
         if profile == Profile::Renewals {
             (self.ttls, self.renewals, self.strict) = (0.8, dice.pick(&[0.3, 0.6]), 1.0);

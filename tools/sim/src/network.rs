@@ -1,12 +1,14 @@
 //! The links between nodes: which are cut, and what happens to a frame on its way.
 //!
-//! A pair of shards has one lane, as on TCP. In ordered weather a lane keeps its order and loses frames only by
-//! breaking; in rough weather every frame may be lost, doubled or overtaken, which is more than TCP does, and no more
-//! than the message table says a shard must tolerate. Forwarded requests (`Put`) are the one exception: minting is not
-//! idempotent before operation IDs are looked up, so they may be lost and late but are never doubled, as on TCP.
+//! Each pair of shards has one lane, as on TCP. Under ordered conditions a lane keeps its order and
+//! loses frames only by breaking. Otherwise any frame may be lost, duplicated or reordered. That is
+//! worse than TCP, but no worse than the message table says a shard must tolerate. Forwarded
+//! requests with a side effect are the exception: they may be lost or delayed but, as on TCP, never
+//! duplicated, because minting a dot is not idempotent unless the operation ID is looked up.
 //!
-//! Invariant: what happens to a frame is decided when it is sent, from the network's own dice.
-//! Not here: what a frame says, and when the ends hear that a lane broke (`faults`).
+//! Invariant: the fate of a frame is decided when it is sent, from the network's own random stream.
+//!
+//! Not here: the contents of frames, and when the endpoints notice a broken lane (`faults`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use crate::mix::Weather;
 /// The lane from one node's shard to another's.
 pub(crate) type Lane = (usize, usize, u16);
 
-/// When copies of a frame arrive, unless their lane breaks before.
+/// The fate of a sent frame: when its copies arrive, unless their lane breaks first.
 #[derive(Debug, Default)]
 pub(crate) struct Journey {
     /// A time for each copy. Empty: the frame is lost.
@@ -34,7 +36,7 @@ pub(crate) struct Network {
     open: Vec<Vec<bool>>,
     /// When the last frame of a lane arrives.
     last: BTreeMap<Lane, Duration>,
-    /// How often the lanes between two nodes broke, by their places, the smaller first.
+    /// How often the lanes between two nodes broke, by node indexes, the smaller first.
     breaks: BTreeMap<(usize, usize), u32>,
     /// How the network behaves now.
     pub(crate) weather: Weather,
@@ -45,7 +47,7 @@ fn pair(a: usize, b: usize) -> (usize, usize) {
 }
 
 impl Network {
-    /// A whole network.
+    /// A network in which all links work.
     pub(crate) fn new(seed: u64, nodes: usize, weather: Weather) -> Self {
         Network {
             dice: Dice::new(seed, "network"),
@@ -61,7 +63,7 @@ impl Network {
         self.open[from][to]
     }
 
-    /// Cuts or mends one direction.
+    /// Cuts or restores one direction of a link.
     pub(crate) fn set_open(&mut self, from: usize, to: usize, open: bool) {
         self.open[from][to] = open;
     }
@@ -73,7 +75,7 @@ impl Network {
         pairs.filter(|&(a, b)| !self.open[a][b] || !self.open[b][a]).collect()
     }
 
-    /// Breaks the lanes between two nodes: ordered frames under way are lost.
+    /// Breaks the lanes between two nodes. Ordered frames in flight are lost.
     pub(crate) fn break_lanes(&mut self, a: usize, b: usize) {
         *self.breaks.entry(pair(a, b)).or_default() += 1;
     }
@@ -83,7 +85,7 @@ impl Network {
         !self.weather.ordered || self.breaks.get(&pair(from, to)).copied().unwrap_or(0) == breaks
     }
 
-    /// Decides what happens to a frame that is sent now; with `once` it is never doubled.
+    /// Decides the fate of a frame that is sent now. With `once` it is never duplicated.
     pub(crate) fn journey(
         &mut self,
         now: Duration,

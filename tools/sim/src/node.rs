@@ -1,7 +1,9 @@
-//! A simulated node: disks that outlive it, and a process that does not.
+//! A simulated node: its disks, which survive a crash, and its process, which does not.
 //!
-//! Invariant: a process's memory is gone with it; its disks keep what a real disk would. A process keeps the actor ID
-//! of the one before only if the restore-detection file says so: that file survives a kill, but no power loss.
+//! Invariant: a process's memory dies with it, and its disks keep what real disks would. A process
+//! keeps its predecessor's actor ID only if the restore-detection file allows that. The file
+//! survives a kill, but not a power loss.
+//!
 //! Not here: when events arrive (`world`).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,57 +26,58 @@ pub(crate) const WALL_START_MS: i64 = 1_700_000_000_000;
 
 /// One node of the cluster.
 pub(crate) struct Node {
-    /// Its number in the ring, or the one that it will get.
+    /// The node's member number, or the one that it will get when it joins.
     pub(crate) number: MemberNumber,
-    /// Whether its directory has a ring that names it.
+    /// Whether the node's directory has a ring that names the node.
     pub(crate) joined: bool,
     /// One disk for each shard.
     pub(crate) disks: Vec<MemoryDisk>,
-    /// Its process, while there is one.
+    /// The node's process, while it runs.
     pub(crate) process: Option<Process>,
-    /// Whether it considers each other member up.
+    /// The failure detector's state: whether each other member is considered up.
     pub(crate) believes: BTreeMap<MemberNumber, bool>,
-    /// Members that it considers down until then, whatever it hears.
+    /// Members that the failure detector wrongly considers down, and until when.
     pub(crate) slander: BTreeMap<MemberNumber, Duration>,
-    /// The error of its wall clock, in milliseconds.
+    /// The skew of the node's wall clock, in milliseconds.
     pub(crate) wall_skew_ms: i64,
-    /// The factor by which everything it does takes longer.
+    /// The factor by which the node's disk calls and outgoing frames are slowed down.
     pub(crate) slowdown: u32,
-    /// Whether a bit on its disks flipped since it was started.
+    /// Whether a bit on the node's disks has flipped since its last start.
     pub(crate) corrupt: bool,
-    /// Whether its disks are full.
+    /// Whether the node's disks are full.
     pub(crate) full: bool,
-    /// How often it was started.
+    /// How often the node was started.
     pub(crate) starts: u64,
-    /// How often it was stopped or went on.
+    /// How often the node was paused or resumed.
     pub(crate) pauses: u64,
-    /// The random part of its last actor ID, from its directory.
+    /// The random part of the node's last actor ID, as stored in its directory.
     pub(crate) last_actor_nonce: Option<u64>,
     /// The restore-detection file of the last process, as long as there is power.
     pub(crate) restore_file: Option<PreviousRun>,
-    /// Whether its disks went back in time since it ran, and only that file shows it.
+    /// Whether the disks were rolled back since the last run, and only the restore-detection file
+    /// shows it.
     pub(crate) restore_file_knows: bool,
-    /// Whether they were put back to a time when it was another member.
+    /// Whether the disks were rolled back to a time when the node was another member.
     pub(crate) was_another: bool,
-    /// Whether its operator will say that its disks went back in time.
+    /// Whether the operator will declare at the next start that the disks were restored.
     pub(crate) restored: bool,
-    /// Old copies of its disks.
+    /// Backups of the node's disks.
     pub(crate) copies: Vec<Copy>,
-    /// The machine that it ran on before a copy of its directory was started on another.
+    /// The machine that the node ran on before a copy of its directory was started elsewhere.
     pub(crate) original: Option<Original>,
-    /// The ring that it knows.
+    /// The ring that the node knows.
     pub(crate) ring: Arc<Ring>,
-    /// The newest ring that it ever knew.
+    /// The epoch of the newest ring that the node ever knew.
     pub(crate) knew: Epoch,
-    /// Whether its disks ever went back in time.
+    /// Whether the node's disks were ever rolled back.
     pub(crate) ever_restored: bool,
 }
 
 /// An old copy of a node's disks.
 pub(crate) struct Copy {
-    /// One for each shard.
+    /// One disk for each shard.
     pub(crate) disks: Vec<MemoryDisk>,
-    /// The random part of the actor ID that it names.
+    /// The random part of the actor ID that is stored in the copy.
     pub(crate) last_actor_nonce: Option<u64>,
     /// Whether a bit had flipped in what was copied.
     pub(crate) corrupt: bool,
@@ -86,49 +89,49 @@ pub(crate) struct Copy {
     pub(crate) joined: bool,
 }
 
-/// A machine that stands still, with its disks and its restore-detection file.
+/// A stopped machine whose directory was copied to another, with its restore-detection file.
 pub(crate) struct Original {
-    /// Its disks.
+    /// The machine's disks.
     pub(crate) copy: Copy,
-    /// Its restore-detection file, until its power fails.
+    /// The machine's restore-detection file, until its power fails.
     pub(crate) restore_file: Option<PreviousRun>,
 }
 
 /// A running node.
 pub(crate) struct Process {
-    /// Which of the node's starts it is.
+    /// The number of the node's start that created this process.
     pub(crate) start: u64,
-    /// The actor ID under which it writes.
+    /// The actor ID that the process started with.
     pub(crate) actor: Actor,
-    /// When it was started.
+    /// When the process was started.
     pub(crate) since: Duration,
-    /// Its shards.
+    /// The process's shards.
     pub(crate) shards: Vec<Running>,
-    /// Whether it is stopped for now; what happens meanwhile waits here.
+    /// The events that wait while the process is paused. `None` if it is not paused.
     pub(crate) paused: Option<VecDeque<Happening>>,
 }
 
-/// A running shard with its driver and syncer.
+/// A running shard, with the state of its driver and its fsync thread.
 pub(crate) struct Running {
-    /// The machine itself.
+    /// The real state machine.
     pub(crate) shard: Shard<MemoryDisk>,
-    /// When its next tick is planned for.
+    /// The time of the shard's next scheduled tick.
     pub(crate) tick_at: Option<Duration>,
     /// Whether a flush is planned.
     pub(crate) flush_due: bool,
-    /// The job that waits for the syncer.
+    /// The job that waits for the fsync thread.
     pub(crate) unsynced: Option<SyncJob<MemorySync>>,
-    /// Whether the syncer is at work.
+    /// Whether an fsync is in flight.
     pub(crate) syncing: bool,
-    /// How many hints had been kept when they were last looked at.
+    /// The shard's count of created hints when the observer last looked at them.
     pub(crate) hints_noted: u64,
-    /// Whether a sync failed: it only reads until it is restarted.
+    /// Whether an append or fsync failed. The shard is then read-only until it is restarted.
     pub(crate) poisoned: bool,
-    /// Its work on retired actor IDs, as of the last look.
+    /// The shard's counters of folded slots, reset slots and retired actor IDs after its last step.
     pub(crate) folded: u64,
     pub(crate) started_over: u64,
     pub(crate) retired: u64,
-    /// Whether writes are excused once it is durable that slots started over.
+    /// Whether lost writes must be excused once the reset of a slot is durable.
     pub(crate) excuse_due: bool,
 }
 
@@ -136,15 +139,16 @@ pub(crate) struct Running {
 pub(crate) struct Start {
     /// 48 random bits, for a new actor ID.
     pub(crate) drawn: u64,
-    /// The seed of its shards' randomness.
+    /// The seed of the shards' randomness.
     pub(crate) seed: u64,
-    /// When.
+    /// The time of the start.
     pub(crate) at: Duration,
-    /// The limits of its shards; `shard`, `shards`, `life` and `seed` are filled in here.
+    /// The shards' configuration. [`Node::start`] fills in `shard`, `shards`, `actor_nonce` and
+    /// `seed`.
     pub(crate) config: ShardConfig,
-    /// How its stores are opened.
+    /// The options for opening the stores.
     pub(crate) options: Options,
-    /// The member number that it will get if synced data are missing. `None` if it keeps its own.
+    /// The member number that the node gets if fsynced data is missing. `None` if it keeps its own.
     pub(crate) next: Option<MemberNumber>,
 }
 
@@ -177,8 +181,8 @@ impl Node {
         }
     }
 
-    /// What the restore-detection file says of the running process. In this driver frames leave before the append, so
-    /// the file is invalid in between.
+    /// What the restore-detection file says of the running process. In this driver frames leave
+    /// before the append, so the file is invalid in between.
     fn written(&self) -> Option<PreviousRun> {
         let process = self.process.as_ref()?;
         let stores = || process.shards.iter().map(|running| running.shard.store());
@@ -187,7 +191,7 @@ impl Node {
         whole.then(|| PreviousRun { actor_nonce: process.actor.nonce(), ends })
     }
 
-    /// Ends its process at once, and leaves what a killed one leaves. Returns whether there was one.
+    /// Kills the node's process, and returns whether there was one.
     pub(crate) fn end_process(&mut self) -> bool {
         let written = self.written();
         let ended = self.process.take().is_some();
@@ -198,7 +202,7 @@ impl Node {
         ended
     }
 
-    /// A copy of its disks as they are, with the actor ID that they name.
+    /// A copy of the node's disks as they are, with the identity that is stored on them.
     pub(crate) fn copy(&self, seed: u64) -> Copy {
         let disks = self.disks.iter().map(|disk| disk.copy(seed)).collect();
         let (last_actor_nonce, ring) = (self.last_actor_nonce, Arc::clone(&self.ring));
@@ -206,7 +210,7 @@ impl Node {
         Copy { disks, last_actor_nonce, corrupt: self.corrupt, ring, number, joined }
     }
 
-    /// Replaces its disks by a copy, or with `None` by empty ones.
+    /// Replaces the node's disks by a copy, or by empty disks if `copy` is `None`.
     pub(crate) fn put_in_place(&mut self, copy: Option<&Copy>) {
         assert!(self.process.is_none(), "disks are changed while nobody uses them");
         for (at, disk) in self.disks.iter().enumerate() {
@@ -224,12 +228,13 @@ impl Node {
         }
     }
 
-    /// Whether its disks went back in time while it was down, and it will notice at its next start.
+    /// Whether the node's disks were rolled back while it was down, and its next start will notice.
     pub(crate) fn is_to_be_another(&self) -> bool {
         self.process.is_none() && (self.restored || self.restore_file_knows)
     }
 
-    /// Starts a process on the disks as they are. Returns its `Life`, or `Err` when a store does not open.
+    /// Starts a process on the disks as they are. Returns how its actor ID was chosen, or the error
+    /// of a store that does not open.
     pub(crate) fn start(&mut self, start: &Start) -> Result<NonceChoice, StoreError> {
         assert!(self.process.is_none(), "a node runs once at a time");
         self.starts += 1;
@@ -291,13 +296,13 @@ impl Node {
         Ok(actor_nonce)
     }
 
-    /// Whether synced data are missing from a disk of its running process, and it has not caught up.
+    /// Whether the running process has lost fsynced data and has not caught up yet.
     pub(crate) fn recovers(&self) -> bool {
         let mut shards = self.process.iter().flat_map(|process| &process.shards);
         shards.any(|running| running.shard.store().recovering())
     }
 
-    /// Why its logs keep live records, by the key that these name.
+    /// Why the node's logs keep live records, by key.
     pub(crate) fn live(&mut self) -> Result<BTreeMap<Key, &'static str>, StoreError> {
         let mut found = BTreeMap::new();
         for running in self.process.iter_mut().flat_map(|process| &mut process.shards) {
@@ -316,29 +321,29 @@ impl Node {
         }
     }
 
-    /// The actor IDs under which its running process writes, or will.
+    /// The actor IDs that the shards of the running process write under, or will.
     pub(crate) fn actors(&self) -> impl Iterator<Item = Actor> + '_ {
         self.process.iter().flat_map(|process| {
             process.shards.iter().map(|running| running.shard.actor().unwrap_or(process.actor))
         })
     }
 
-    /// Whether it is a replica of a slot, as far as it knows.
+    /// Whether the node is a replica of a slot, according to its own ring.
     pub(crate) fn is_replica(&self, slot: Slot) -> bool {
         self.ring.replica_set(slot).contains(&self.number)
     }
 
-    /// Whether it runs and is not stopped.
+    /// Whether the node runs and is not paused.
     pub(crate) fn answers(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.paused.is_none())
     }
 
-    /// Whether this start of it still runs.
+    /// Whether the process of this start still runs.
     pub(crate) fn runs(&self, start: u64) -> bool {
         self.process.as_ref().is_some_and(|process| process.start == start)
     }
 
-    /// The time as its process is told it.
+    /// The virtual time `at` as the node's own clocks show it.
     pub(crate) fn now(&self, at: Duration) -> Now {
         let since = self.process.as_ref().map_or(Duration::ZERO, |process| process.since);
         let wall = WALL_START_MS + at.as_millis() as i64 + self.wall_skew_ms;

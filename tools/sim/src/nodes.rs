@@ -1,7 +1,8 @@
-//! The nodes of a run, by place and by member number.
+//! The nodes of a run, by index and by member number.
 //!
-//! Invariant: no number is given twice, and a node answers to its last one only. Not here: why a node becomes another
-//! member (`successors`).
+//! Invariant: no number is assigned twice, and a node answers only to its latest number.
+//!
+//! Not here: why a node becomes another member (`cluster::members`).
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -10,10 +11,10 @@ use ringdove::ring::{Liveness, MemberNumber, Peer, View};
 
 use crate::node::Node;
 
-/// All nodes, by place.
+/// All nodes, by index.
 pub(crate) struct Nodes {
     nodes: Vec<Node>,
-    /// The place of the node that each member number was given to. Numbers start at 1.
+    /// The index of the node that each member number was given to. Numbers start at 1.
     given: Vec<usize>,
 }
 
@@ -32,17 +33,17 @@ impl DerefMut for Nodes {
 }
 
 impl Nodes {
-    /// The founders, numbered by place.
+    /// The founders, numbered in the order of their indexes.
     pub(crate) fn new(founders: Vec<Node>) -> Self {
         Nodes { given: (0..founders.len()).collect(), nodes: founders }
     }
 
-    /// The place of the node that a number was given to, if it was given.
+    /// The index of the node that a member number was given to, if it was given.
     pub(crate) fn find(&self, member: MemberNumber) -> Option<usize> {
         self.given.get(usize::from(member.0).checked_sub(1)?).copied()
     }
 
-    /// The place of the node that a member number was given to.
+    /// The index of the node that a member number was given to. Panics for any other number.
     pub(crate) fn place(&self, member: MemberNumber) -> usize {
         self.find(member).expect("only numbers that were given are named")
     }
@@ -63,7 +64,7 @@ impl Nodes {
         self.given.push(node);
     }
 
-    /// The cluster as a node sees it. `shards` has the number of shards of every node, by place.
+    /// The cluster as a node sees it. `shards` has the number of shards of every node, by index.
     pub(crate) fn view(&self, node: usize, shards: &[u16]) -> View {
         let node = &self[node];
         let peers = node.believes.iter().map(|(member, up)| {

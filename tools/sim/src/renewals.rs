@@ -1,10 +1,13 @@
-//! The renewals of a run as observed from outside, and what they promise about the deadline of a value.
+//! The renewals of a run as observed from outside, and what they promise about the deadline of a
+//! value.
 //!
-//! The contexts of renewals are not read, because a broken rule could falsify them together with the data. Who may have
-//! seen whom follows from the order in which renewals were minted, and who must have from what clients were told.
+//! The contexts of renewals are not read, because a broken rule could falsify them together with
+//! the data. The order of minting gives which renewals may have seen which, and the responses to
+//! clients give which must have.
 //!
-//! Checks: a replica has at most one renewal of a value by each actor. Not here: the verdict on reads
-//! (`checkers::deadlines`).
+//! Checks that a replica has at most one renewal of a value from each actor ID.
+//!
+//! Not here: the verdict on reads (`checkers::deadlines`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,22 +24,22 @@ use crate::history::{History, Kind, Op, OpId, Outcome};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Minted {
     pub(crate) dot: Dot,
-    /// The dot of its value.
+    /// The dot of the renewed value.
     pub(crate) value: Dot,
     pub(crate) deadline: Option<u64>,
-    /// When it was minted.
+    /// When the renewal was minted.
     pub(crate) at: Duration,
     /// The operation, if its client was told the dot.
     pub(crate) op: Option<OpId>,
 }
 
-/// All renewals of a run, by the place of their key in the history, and then in the order in which they were minted.
+/// All renewals of a run, by the index of their key, in the order in which they were minted.
 #[derive(Debug, Default)]
 pub(crate) struct Observed(pub(crate) BTreeMap<usize, Vec<Minted>>);
 
 impl Observed {
-    /// Notes the renewals that a shard holds after a step, and those that it sends. Returns a complaint if it keeps
-    /// two renewals of one actor for one value.
+    /// Notes the renewals that a shard holds after a step, and those that it sends. Returns a
+    /// complaint if it keeps two renewals of one actor for one value.
     pub(crate) fn after_step(
         &mut self,
         history: &History,
@@ -90,7 +93,8 @@ impl Observed {
         of_slot.flat_map(|(_, all)| all).any(|minted| minted.dot == dot)
     }
 
-    /// A client is told the dot of its first renewal. Those of the key's other values follow it, by ascending value.
+    /// Attributes renewals to `op`, whose client was told the dot of the first. The renewals of the
+    /// key's other values have the following dots, in ascending order of their values.
     pub(crate) fn answered(&mut self, op: &Op, first: Dot) {
         let all = self.0.entry(op.key).or_default();
         let mut before: Option<Minted> = None;
@@ -124,7 +128,8 @@ impl Observed {
         }
     }
 
-    /// Whether an operation may have deleted its key's values, because its deadline was past when it was carried out.
+    /// Whether an operation may have deleted its key's values, because its deadline was past when
+    /// it was carried out.
     pub(crate) fn may_have_deleted(&self, op: &Op) -> bool {
         let Kind::Renew(deadline @ Some(_)) = op.kind else { return false };
         let was_minted = self.0.get(&op.key).into_iter().flatten().any(|minted| {
@@ -140,17 +145,17 @@ impl Observed {
 pub(crate) struct OfValue<'a> {
     history: &'a History,
     pub(crate) all: Vec<Minted>,
-    /// Whether acknowledgements still count: no disk lost synced data in this run.
+    /// Whether acknowledgements still count, because no disk lost fsynced data in this run.
     trusted: bool,
 }
 
-/// A deadline as a number that compares: none is the latest.
+/// A deadline as a comparable number, in which no deadline is the latest.
 pub(crate) fn rank(deadline: Option<u64>) -> u64 {
     deadline.unwrap_or(u64::MAX)
 }
 
 impl OfValue<'_> {
-    /// The places of the renewals that a majority of replicas had acknowledged before a time.
+    /// The indexes of the renewals that a majority of replicas had acknowledged before a time.
     pub(crate) fn acknowledged(&self, before: Duration) -> impl Iterator<Item = usize> + '_ {
         let is_done = move |op: &Op| {
             op.outcome == Outcome::Ok && op.is_quorum() && op.returned.is_some_and(|at| at < before)
@@ -160,14 +165,14 @@ impl OfValue<'_> {
         (0..self.all.len()).filter(counts).filter(|_| self.trusted)
     }
 
-    /// The earliest deadline that a majority may find after this time. Each acknowledged renewal is among its answers,
-    /// or else one that was minted later.
+    /// The earliest deadline that a majority may find after this time. The majority's answers
+    /// include each acknowledged renewal, or else one that was minted later.
     pub(crate) fn floor(&self, time: Duration) -> u64 {
         let floor = |at: usize| self.all[at..].iter().map(|minted| rank(minted.deadline)).min();
         self.acknowledged(time).filter_map(floor).max().unwrap_or(0)
     }
 
-    /// Whether every majority after this time finds a renewal that has replaced the one at this place.
+    /// Whether every majority after this time finds a renewal that replaced the one at this index.
     pub(crate) fn is_replaced(&self, place: usize, time: Duration) -> bool {
         let older = self.all[place];
         self.acknowledged(time).filter(|at| *at > place).any(|at| {

@@ -1,17 +1,17 @@
-//! Partitions whose replica sets change, observed from outside: what must be on which disks at the moment it counts.
+//! Checks, while replica sets change, that the right disks have the data at each critical moment.
 //!
-//! | checker | says |
-//! |---|---|
-//! | whole | whenever no replica is settling, a majority of the set has each write that a quorum acknowledged |
-//! | early drop | a former replica drops its copy when all have it, or if it leaves, a majority and all that are up |
+//! - `whole`: whenever no replica is settling, a majority of the replica set has each write that a
+//!   quorum acknowledged.
+//! - `early drop`: a former replica drops its copy only when all replicas have the data. If it is
+//!   leaving, a majority that includes all replicas that are up suffices.
 //!
-//! Both look at disks as of their last sync. A stale read and a lost value may follow much later, or never, because
-//! something else happened to repair it; here the mistake itself is seen.
+//! Both checkers read the disks as of their last fsync, and so see the mistake itself. A stale read
+//! or a lost value might follow much later, or never, because something else repaired the data.
 //!
-//! Invariant: the checks rely on the ring that was decided, on what clients were told, and on disks, not on what shards
-//! say that they have done. A member whose disk went back in time is another member from then on, and counts as if it
-//! had everything until it is replaced. Not here: disks that went back under members that keep their number: from then
-//! on nothing is checked.
+//! Invariant: the checks rely on the decided ring, the responses to clients and the disks, not on
+//! what shards report. A member whose disk was rolled back is another member from then on, and
+//! counts as having everything until it is replaced. Once a member keeps its number across a
+//! rollback, nothing more is checked.
 
 use ringdove::causality::{Dot, DotSet};
 use ringdove::ring::{Change, MemberNumber, Partition, Ring, Slot};
@@ -32,14 +32,14 @@ struct Quorum {
     op: OpId,
 }
 
-/// What is known of partitions.
+/// The state of the checkers of replica set changes.
 #[derive(Debug)]
 pub(crate) struct ReplicaSets {
     /// Whether replica sets change in this run.
     change: bool,
     options: Options,
     quorums: Vec<Quorum>,
-    /// Whether a member that keeps its number has lost synced data, or an operator gave copies up.
+    /// Whether a member that keeps its number has lost fsynced data, or an operator gave up copies.
     pub(crate) forgot: bool,
 }
 
@@ -48,10 +48,10 @@ pub(crate) struct OldCopy {
     slot: Slot,
     clock: DotSet,
     replicas: Vec<MemberNumber>,
-    /// Replicas that the node need not wait for, as long as a majority has the copy: the node is leaving, and they are
-    /// down.
+    /// Replicas that the node need not wait for, as long as a majority has the copy: the node is
+    /// leaving, and they are down.
     excused: Vec<MemberNumber>,
-    /// How many slots the shard had started over: they are dropped for another reason.
+    /// How many slots the shard had reset. A reset also empties a slot, but is not a drop.
     started_over: u64,
 }
 
@@ -61,14 +61,15 @@ impl ReplicaSets {
         ReplicaSets { change: mix.moves.is_some(), options, quorums: Vec::new(), forgot: false }
     }
 
-    /// A client was told that a quorum of replicas has its write.
+    /// Records a write whose client was told that a quorum of replicas has it.
     pub(crate) fn note_quorum(&mut self, op: OpId, slot: Slot, dot: Dot) {
         if self.change {
             self.quorums.push(Quorum { slot, dot, op });
         }
     }
 
-    /// Unless a replica of the slot is settling: checks the writes of quorums there, or only the newest.
+    /// Checks that a majority has the slot's quorum writes, or only the `newest` one. Does nothing
+    /// while a replica is settling.
     pub(crate) fn check_whole(
         &self,
         ring: &Ring,
@@ -104,8 +105,8 @@ impl ReplicaSets {
         None
     }
 
-    /// The clocks that these members have on their disks; `None` if a member that keeps its number has lost any. A
-    /// member that was replaced, or will be when it starts, has no clock.
+    /// The clocks that these members have on their disks; `None` if a member that keeps its number
+    /// has lost any. A member that was replaced, or will be when it starts, has no clock.
     fn durable_clocks(
         &self,
         nodes: &Nodes,
@@ -153,7 +154,7 @@ impl ReplicaSets {
         old.collect()
     }
 
-    /// After a step: checks that dropped copies were covered.
+    /// Checks that the replicas durably have the data of each copy that the last step dropped.
     pub(crate) fn check_drops(
         &self,
         nodes: &Nodes,

@@ -29,7 +29,7 @@ const CLOCKS_APART_MS: u64 = 3_000;
 /// The most keys that a run can have in a slot.
 pub(crate) const KEYS_PER_SLOT_MAX: usize = 4;
 
-/// Slots that hold enough of these names, with their keys.
+/// The slots that have [`KEYS_PER_SLOT_MAX`] of the tried names, each with those keys.
 fn crowded_slots() -> &'static Vec<Vec<KeyPlace>> {
     static SLOTS: OnceLock<Vec<Vec<KeyPlace>>> = OnceLock::new();
     SLOTS.get_or_init(|| {
@@ -47,7 +47,7 @@ fn crowded_slots() -> &'static Vec<Vec<KeyPlace>> {
     })
 }
 
-/// The keys of a run: some in one slot, because they share its clock.
+/// Draws the keys of a run. Several lie in the same slot, so that they share its clock.
 pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<KeyPlace> {
     assert!(workload.keys_per_slot <= KEYS_PER_SLOT_MAX, "so many names are known per slot");
     let dice = &mut Dice::new(seed, "keys");
@@ -62,7 +62,7 @@ pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<KeyPlace> {
     keys
 }
 
-/// A member as a node at this place becomes one.
+/// The ring's entry for the node with this index.
 pub(crate) fn member(place: usize, number: MemberNumber, weight: u32, since: Epoch) -> Member {
     Member {
         number,
@@ -108,7 +108,7 @@ pub(crate) fn nodes(seed: u64, mix: &Mix, ring: &Arc<Ring>) -> Nodes {
     Nodes::new(mix.shards.iter().enumerate().map(node).collect())
 }
 
-/// A frame after it went through the real codec and back, or why it did not.
+/// Encodes and decodes a frame with the real codec.
 pub(crate) fn carried<M: Content>(frame: &Frame<M>) -> Result<Box<Frame<M>>, String> {
     let mut bytes = Vec::new();
     encode(frame, &mut bytes).map_err(|why| format!("does not encode: {why}"))?;

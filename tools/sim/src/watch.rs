@@ -1,9 +1,9 @@
-//! An observer of the whole cluster: it sees every frame and every dump, and knows which dot is which write.
+//! An observer that sees every frame, and records which operation minted which dot.
 //!
-//! Invariant: one slot and dot name one event, ever. Two events are reported at once, long before anything is lost
-//! because of them.
-//! Checks: *dots are unique*. Also records which operation minted which dots.
-//! Does not check: what clients see (`checkers`).
+//! Checks that dots are unique: a slot and a dot identify one event, for ever. A reused dot is
+//! reported at once, long before it causes a loss.
+//!
+//! Not here: what clients see (`checkers`).
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub(crate) struct Sight {
     pub(crate) context: DotSet,
 }
 
-/// Everything seen so far.
+/// Everything observed so far.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     events: BTreeMap<(Slot, Dot), Event>,
@@ -78,7 +78,7 @@ impl Watch {
         }
     }
 
-    /// Looks at a value beside its dot.
+    /// Records a value with its dot, and checks that the dot identifies no other event.
     pub(crate) fn value(
         &mut self,
         history: &mut History,
@@ -116,7 +116,7 @@ impl Watch {
         }
     }
 
-    /// Looks at a frame on its way.
+    /// Counts a sent frame, and records the dots in it.
     pub(crate) fn frame(
         &mut self,
         history: &mut History,

@@ -1,12 +1,13 @@
-//! Values shown beside each other are concurrent: none had seen another.
+//! Siblings are concurrent: no value in a response had seen another value of that response.
 //!
-//! Checks: every response that shows two values or more. Does not check: their number; blind writers make as many as
-//! they like. Operations tried more than once are left out, because an unobserved attempt is a write of its own.
+//! Checks every response with two or more values. Their number is not checked, because blind writes
+//! may create any number of siblings. Retried operations are left out, because an unobserved
+//! attempt is a write of its own.
 
 use super::{Evidence, Violation};
 use crate::history::OpId;
 
-/// False siblings.
+/// Finds false siblings.
 pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();

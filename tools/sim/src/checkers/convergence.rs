@@ -1,8 +1,10 @@
-//! Once everything is healed, replicas end equal, no other node keeps anything, and every node reads the same.
+//! Once everything is healed, replicas converge, other nodes keep nothing, and all reads agree.
 //!
-//! Checks: equal clocks and equal live values and renewals at all replicas of a slot; no clock and no hint left anywhere else; final
-//! reads at all replicas, from every node, that show exactly what the replicas hold.
-//! Does not check: residual contexts, which may differ for dots that were lost with their writer.
+//! Checks that all replicas of a slot have equal clocks, live values and renewals, that no other
+//! node has a clock of the slot, and that no hint is left. The final reads at level `all`, through
+//! every node, must show exactly what the replicas hold.
+//!
+//! Residual contexts are not compared. They may differ for dots that were lost with their writer.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +13,7 @@ use ringdove::causality::DotSet;
 use super::{Dump, Evidence, Violation};
 use crate::history::{History, OpId, Outcome, list};
 
-/// The first thing that keeps the cluster from being quiet, if any.
+/// Describes the first undelivered hint, stray clock or differing clock, if there is one.
 pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
     for dump in dumps {
         let name = dump.node + 1;
@@ -46,7 +48,8 @@ pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
     None
 }
 
-/// Keys that replicas with equal clocks hold differently. Checked before the final reads, which would repair them.
+/// Finds keys that differ between replicas although their clocks are equal. This must run before
+/// the final reads, whose read repair would hide the difference.
 pub(crate) fn unequal(history: &History, dumps: &[Dump]) -> Vec<Violation> {
     let mut found = Vec::new();
     for (key, place) in history.keys.iter().enumerate() {
@@ -66,7 +69,7 @@ pub(crate) fn unequal(history: &History, dumps: &[Dump]) -> Vec<Violation> {
     found
 }
 
-/// Differences that remain.
+/// Finds the differences that remain at the end of a run.
 pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
     let violation = |what| Violation::new("convergence", what);
     let mut found: Vec<Violation> = difference(evidence.dumps).map(violation).into_iter().collect();

@@ -1,15 +1,17 @@
 //! A read shows a value with the deadline that its renewals give it.
 //!
-//! Checks: the deadline is the value's own or that of one of its renewals. At quorum it is not one that an acknowledged
-//! renewal had replaced, and not earlier than such a renewal and all later ones allow.
-//! Not here: that no value is deleted before its deadline, which is part of `lost` and `regular`.
+//! Checks that the deadline is the value's own or that of one of its renewals. A quorum read must
+//! not show a deadline that an acknowledged renewal had replaced, or one that is earlier than that
+//! renewal and all later ones allow.
+//!
+//! Not here: that no value is deleted before its deadline, which `lost` and `regular` check.
 
 use super::{Evidence, Violation};
 use crate::counts::Counts;
 use crate::history::{Op, Shown};
 use crate::renewals::rank;
 
-/// Wrong deadlines.
+/// Finds reads that show a wrong deadline.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();
@@ -35,7 +37,7 @@ fn wrong(
 ) -> Option<&'static str> {
     let renewals =
         evidence.renewals.of_value(evidence.history, read.key, shown.dot, evidence.disks_kept);
-    // A deadline is told as a TTL from the value's stamp on, so never as one before that.
+    // A read reports a deadline as a TTL from the value's timestamp, so never an earlier one.
     let is_shown = |deadline: Option<u64>| deadline.map(|at| at.max(shown.stamp)) == shown.deadline;
     let mut alike =
         (0..renewals.all.len()).filter(|at| is_shown(renewals.all[*at].deadline)).peekable();
@@ -73,7 +75,8 @@ mod tests {
         story.renewals.0.entry(0).or_default().push(minted);
     }
 
-    /// Whether a quorum read may show this deadline after these renewals, each acknowledged by so many replicas.
+    /// Whether a quorum read may show this deadline after these renewals, each acknowledged by so
+    /// many replicas.
     fn may_show(renewals: &[(u64, u8)], deadline: Option<u64>) -> bool {
         let mut story = Story::new();
         let value = story.push(put(&[]));

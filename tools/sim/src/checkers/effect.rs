@@ -1,11 +1,12 @@
 //! A write reported as failed never has an effect.
 //!
-//! Checks: no dot was minted for it, and no read showed it. Does not check: unknown outcomes, which may go either way.
+//! Checks that no dot was minted for such a write, and that no read showed it. Writes with an
+//! unknown outcome are not checked, because they may or may not take effect.
 
 use super::{Evidence, Violation};
 use crate::history::{Op, Outcome};
 
-/// Failures that had an effect.
+/// Finds failed writes that had an effect.
 pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
     let history = evidence.history;
     let failed = |op: &Op| op.is_write() && op.outcome == Outcome::Failed;

@@ -1,13 +1,14 @@
-//! In the end no value is there that had a TTL, unless a renewal took that away.
+//! Every value with a TTL is gone in the end, unless a renewal removed the TTL.
 //!
-//! Checks: the disks of all replicas, once every clock is past every such value. Reads during the faults are checked as
-//! they are answered (`requests`). Does not check: a read at a node whose clock is behind, which may still show it.
+//! Checks the disks of all replicas, once every wall clock has passed every deadline. Reads during
+//! the faults are checked as they are answered (`clients::requests`). A read at a node whose clock
+//! is behind may still show such a value, and is not checked.
 
 use super::{Evidence, Violation};
 use crate::counts::Counts;
 use crate::history::Outcome;
 
-/// Values that are still there.
+/// Finds expired values that are still stored.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
     let expires = |op: &&crate::history::Op| op.ttl_ms.is_some() && op.outcome == Outcome::Ok;

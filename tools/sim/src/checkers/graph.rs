@@ -1,18 +1,18 @@
 //! The supersession graph of one key: which write had seen which.
 //!
-//! Nodes are the writes that were attempted. There is an edge from u to p if p was sent with the token
-//! of a response that showed u. A token may cover a value only if it was shown, or if it had been
-//! replaced by a write that saw it and is itself covered; by induction, everything p may
-//! replace is in `past(p)`.
+//! The vertices are the attempted writes. There is an edge from u to p if p was sent with the
+//! causal context of a response that showed u. A context may cover a value only if the value was
+//! shown, or was replaced by a write that had seen it and is itself covered. By induction,
+//! everything that p may replace is in `past(p)`.
 //!
-//! Exact for tokens, whatever is inside them. Not a copy of the dots' order, which a broken rule could falsify together
-//! with the data.
+//! The graph treats contexts as opaque. It is not derived from dots, because a broken rule could
+//! falsify those together with the data.
 
 use std::collections::BTreeMap;
 
 use crate::history::{Basis, History, OpId};
 
-/// A set of a key's writes, by their places.
+/// A bit set of a key's writes, by their index in [`Graph::writes`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Writes(Vec<u64>);
 
@@ -48,8 +48,8 @@ pub(crate) struct Graph {
     sure: Vec<Writes>,
 }
 
-/// Computes everything that each write had seen, directly or not. An overwrite may have seen writes invoked after it,
-/// so one pass in order is not enough.
+/// Computes the transitive closure of what each write had seen. An overwrite may have seen writes
+/// that were invoked after it, so this iterates to a fixed point.
 fn pasts(
     writes: &[OpId],
     places: &BTreeMap<OpId, usize>,
@@ -74,7 +74,7 @@ fn pasts(
 }
 
 impl Graph {
-    /// The graph of the key at this place of the history.
+    /// The graph of the key with this index in the history.
     pub(crate) fn of(history: &History, key: usize) -> Self {
         let ops = history.ops.iter().filter(|op| op.key == key && op.is_write());
         let writes: Vec<OpId> = ops.map(|op| op.id).collect();
@@ -83,8 +83,8 @@ impl Graph {
         let past = pasts(&writes, &places, |op| history.op(op).seen.clone());
         let sure = pasts(&writes, &places, |op| {
             let op = history.op(op);
-            // It may be unknown which delete a second write belongs to. Then all deletes under way are taken to have
-            // seen what it covers, each as one more attempt.
+            // It may be unknown which delete a second write belongs to. Every delete in flight is
+            // then assumed to have seen what that write covers, each as one more attempt.
             let attempts = op.dots.len().max(op.attempts.len());
             let split = op.basis == Basis::Overwrite && attempts > 1;
             if split { Vec::new() } else { op.seen.clone() }
@@ -97,8 +97,8 @@ impl Graph {
         &self.writes
     }
 
-    /// Whether every attempt at `later` had seen `earlier`, directly or not. Two attempts at one overwrite each saw
-    /// what was there at their time, so neither counts here.
+    /// Whether every attempt at `later` had seen `earlier`, directly or transitively. Two attempts
+    /// at one overwrite may each have seen different writes, so neither counts here.
     pub(crate) fn saw(&self, later: OpId, earlier: OpId) -> bool {
         self.sure[self.places[&later]].contains(self.places[&earlier])
     }
@@ -122,7 +122,7 @@ pub(crate) struct Closure<'a> {
 }
 
 impl Closure<'_> {
-    /// Whether a write is in it.
+    /// Whether the closure contains this write.
     pub(crate) fn contains(&self, op: OpId) -> bool {
         self.set.contains(self.graph.places[&op])
     }

@@ -1,9 +1,9 @@
-//! No acknowledged write is lost, unless something that had seen it replaced it.
+//! No acknowledged write is lost, unless a write that had seen it replaced it.
 //!
-//! Checks: every put with outcome `ok` is present in the end, or in the past of a write that is, or in the past of a
-//! delete that took place, or of a value that expired.
-//! Does not check: unknown outcomes. A write that vanished cannot excuse the loss of another, because it is neither
-//! present nor a delete.
+//! Checks that every put with the outcome `ok` is present in the end, or is in the causal past of a
+//! present write, of a delete that took place, or of an expired value. Writes with an unknown
+//! outcome are not checked. A write that vanished cannot excuse the loss of another, because it is
+//! neither present nor a delete.
 
 use std::time::Duration;
 
@@ -11,23 +11,25 @@ use super::{Evidence, Violation};
 use crate::counts::Counts;
 use crate::history::{Kind, Op, OpId, Outcome, list};
 
-/// A delete that may have happened: acknowledged, or at least minted.
+/// Whether `op` is a delete that may have taken effect: it was acknowledged, or at least minted.
 pub(super) fn took_place(op: &Op) -> bool {
     let minted = !op.dots.is_empty() || op.may_be_minted;
     op.kind == Kind::Delete && (op.outcome == Outcome::Ok || minted)
 }
 
-/// Whether a value may have gone by then without a later one: by a delete, or because it expired.
+/// Whether `op` may have removed values without leaving one by the time `by`: it is a delete, or
+/// its value may have expired.
 pub(super) fn may_leave(op: &Op, by: Duration) -> bool {
     took_place(op) && op.invoked <= by || op.expires_from.is_some_and(|from| from <= by)
 }
 
-/// The same for what a read may leave out. Below a quorum it may not know of a renewal.
+/// Like [`may_leave`], but from the point of view of `read`. A read below quorum may miss a
+/// renewal, and so may hide a value earlier.
 pub(super) fn may_be_missed(op: &Op, read: &Op, by: Duration) -> bool {
     may_leave(op, by) || !read.is_quorum() && op.hidden_from.is_some_and(|from| from <= by)
 }
 
-/// Lost writes.
+/// Finds lost writes.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();
@@ -111,27 +113,27 @@ pub(super) mod tests {
             }
         }
 
-        /// The ring lists this actor ID as retired.
+        /// Lists this actor ID as retired in the ring.
         pub(in crate::checkers) fn list(&mut self, actor: Actor) {
             self.dead = self.dead.and([actor]).expect("listed once");
         }
 
-        /// A context is left at the key in the end.
+        /// Leaves a residual context at the key in the final state.
         pub(in crate::checkers) fn leave(&mut self, residual: DotSet) {
             self.dump.residuals.insert(0, residual);
         }
 
-        /// The log has live records of the key in the end.
+        /// Leaves live log records of the key in the final state.
         pub(in crate::checkers) fn log(&mut self, kept_for: &'static str) {
             self.dump.live.insert(0, kept_for);
         }
 
-        /// This actor ID is in use in the end.
+        /// Marks this actor ID as in use in the final state.
         pub(in crate::checkers) fn writes_on(&mut self, actor: Actor) {
             self.actors.insert(actor);
         }
 
-        /// Adds an operation that takes a second; returns its name.
+        /// Appends an operation that takes one second, and returns its ID.
         pub(in crate::checkers) fn push(&mut self, op: Op) -> OpId {
             let id = self.history.next_id();
             let invoked = Duration::from_secs(2 * u64::from(id.0));
@@ -141,7 +143,7 @@ pub(super) mod tests {
             id
         }
 
-        /// The names of the checkers that object when these writes are present in the end.
+        /// The names of the checkers that report a violation if `present` is the final state.
         pub(in crate::checkers) fn objections(&self, present: &[OpId]) -> Vec<&'static str> {
             let evidence = Evidence {
                 history: &self.history,

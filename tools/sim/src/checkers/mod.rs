@@ -1,26 +1,29 @@
-//! The promises, each as a checker over what clients saw and what disks hold in the end.
+//! The store's promises, each as a checker of the clients' history and the final state of the
+//! disks.
 //!
-//! | checker | says |
-//! |---|---|
-//! | [`lost`] | an acknowledged write is there, or replaced by a write that had seen it |
-//! | [`resurrection`] | nothing is there that an acknowledged write had replaced |
-//! | [`overwrites`] | a strict quorum overwrite replaces all earlier strict quorum writes |
-//! | [`phantom`] | every value shown was written, to that key, unchanged |
-//! | [`effect`] | a write reported as failed never has an effect |
-//! | [`convergence`] | replicas end equal, no other node keeps anything, every node reads the same |
-//! | [`antichain`] | values shown beside each other are concurrent |
-//! | [`regular`] | a read whose quorum overlaps a write's shows that write, or what replaced it |
-//! | [`session`] | a read with a floor shows what the floor covers, or what replaced it |
-//! | [`expired`] | a value with a lifetime is gone in the end, and no read shows it after that by its coordinator's clock |
-//! | [`deadlines`] | a read shows a value with the deadline that its renewals give it |
-//! | [`residue`] | a deleted key leaves nothing, and no live record names it |
-//! | `watch` | a dot names one event |
-//! | `idle` | equal copies are cleaned up, and then the cluster goes quiet |
-//! | `floors`, `requests` | "not yet" is true, and every read ends |
-//! | `process` | every hint is accounted for |
+//! - [`lost`]: an acknowledged write is present, or was replaced by a write that had seen it.
+//! - [`resurrection`]: nothing is present that an acknowledged write had replaced.
+//! - [`overwrites`]: a strict quorum overwrite replaces all earlier quorum writes.
+//! - [`phantom`]: every value shown was written to that key, and is unchanged.
+//! - [`effect`]: a write reported as failed never has an effect.
+//! - [`convergence`]: replicas end equal, other nodes keep nothing, and all reads agree.
+//! - [`antichain`]: siblings are concurrent.
+//! - [`regular`]: a read whose quorum overlaps a write's shows that write, or what replaced it.
+//! - [`session`]: a read with a floor shows what the floor covers, or what replaced it.
+//! - [`expired`]: a value with a TTL is gone in the end, and no read shows it once the
+//!   coordinator's clock has passed its deadline.
+//! - [`deadlines`]: a read shows a value with the deadline that its renewals give it.
+//! - [`residue`]: a deleted key leaves nothing, and no live record names it.
 //!
-//! Invariant: a checker knows the clients' history and the final state, not the rules that are meant
-//! to bring it about, so that a wrong rule cannot excuse itself.
+//! Some checks run during the history, in other modules:
+//!
+//! - `observer`: a dot identifies one event.
+//! - `idle`: equal replicas clean up, and then the cluster becomes idle.
+//! - `floors`, `clients::requests`: the answer "not yet" is true, and every read ends.
+//! - `cluster::processes`: every hint is accounted for.
+//!
+//! Invariant: a checker knows the clients' history and the final state, but not the rules of the
+//! protocol, so that a wrong rule cannot excuse itself.
 
 mod antichain;
 mod convergence;
@@ -54,9 +57,9 @@ use crate::renewals::Observed;
 /// A broken promise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The checker that reports it.
+    /// The name of the checker that reports the violation.
     pub checker: &'static str,
-    /// What it found.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -76,33 +79,33 @@ impl fmt::Display for Violation {
 /// What one node holds of the run's keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Dump {
-    /// The node's place.
+    /// The node's index.
     pub(crate) node: usize,
-    /// The run's slots of which it is a replica.
+    /// The run's slots of which the node is a replica.
     pub(crate) is_replica: BTreeSet<Slot>,
     /// The clock of each slot that has one.
     pub(crate) clocks: BTreeMap<Slot, DotSet>,
-    /// The live dots of each key that has any, by its place in the history.
+    /// The live dots of each key that has any, by the key's index in the history.
     pub(crate) entries: BTreeMap<usize, Vec<Dot>>,
-    /// The dots of the renewals of those values.
+    /// The dots of the renewals of each key's live values.
     pub(crate) renewals: BTreeMap<usize, Vec<Dot>>,
     /// The residual context of each key that has one, and the values that its renewals wait for.
     pub(crate) residuals: BTreeMap<usize, DotSet>,
     /// Hints not delivered yet.
     pub(crate) hints: usize,
-    /// Why its logs keep live records, by the key that they name. Filled in at the end only.
+    /// Why the node's logs keep live records, by key index. Filled in only at the end of a run.
     pub(crate) live: BTreeMap<usize, &'static str>,
 }
 
-/// A disk that went back in time unnoticed.
+/// A rollback of a node's disks that nothing detected.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Silent {
-    /// The node's place.
+    /// The node's index.
     pub(crate) node: usize,
-    /// When.
+    /// The time of the rollback.
     pub(crate) at: Duration,
-    /// When its node had a ring again that is as new as the one before: until then it may accept requests for a
-    /// partition that it had refused. `None` as long as it has none.
+    /// When the node again had a ring as new as the one before the rollback, or `None` if it has
+    /// none yet. Until then it may accept requests for a partition that it had fenced.
     pub(crate) until: Option<Duration>,
 }
 
@@ -116,17 +119,17 @@ pub(crate) struct Evidence<'a> {
     pub(crate) present: Vec<BTreeSet<OpId>>,
     /// Per key, which write had seen which.
     pub(crate) graphs: Vec<Graph>,
-    /// The reads at all replicas, from every node, after everything was healed.
+    /// The reads at level `all`, through every node, after everything was healed.
     pub(crate) final_reads: &'a [OpId],
-    /// When disks went back in time unnoticed.
+    /// The undetected rollbacks of disks.
     pub(crate) silent_restores: &'a [Silent],
     /// The actor IDs in use in the end.
     pub(crate) actors: BTreeSet<Actor>,
-    /// The actor IDs retired by then.
+    /// The actor IDs that are retired in the end.
     pub(crate) dead: &'a RetiredActors,
     /// The renewals that were minted.
     pub(crate) renewals: &'a Observed,
-    /// Whether no disk lost synced data.
+    /// Whether no disk lost fsynced data.
     pub(crate) disks_kept: bool,
     /// How many replicas a slot has, if that never changes.
     pub(crate) replica_set: Option<usize>,

@@ -1,17 +1,18 @@
 //! An acknowledged overwrite leaves nothing that was acknowledged before it began.
 //!
-//! Checks: for every write without a context and every earlier write of its key, each with a quorum of replicas: the
-//! earlier one is gone in the end, whichever node coordinated the later one, and however far behind that node was. Only
-//! writes that overlap in time may stay beside each other. The later one must be strict, because a fallback names no
-//! values.
-//! Does not check: writes that were tried more than once, because an unobserved attempt may surface; histories in which
-//! disks went back in time, because a replica that forgot a write cannot name it.
+//! Checks every pair of a write without a context and an earlier write of the same key, if a quorum
+//! of replicas acknowledged both. The earlier write must be gone in the end, whichever node
+//! coordinated the later one and however stale that node was. Only writes that overlap in time may
+//! remain as siblings. The later write must be strict, because a fallback reports no values.
+//!
+//! Retried writes are not checked, because an unobserved attempt may surface later. Neither are
+//! histories with disk rollbacks, because a replica that lost a write cannot report it.
 
 use super::{Evidence, Violation};
 use crate::counts::Counts;
 use crate::history::{Basis, Op, Outcome};
 
-/// Writes that were not replaced.
+/// Finds writes that an overwrite should have replaced.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     if counts.restores + counts.clones + counts.damaged_logs > 0 {
         return Vec::new();
@@ -49,7 +50,7 @@ mod tests {
         let mut story = Story::new();
         let a = story.push(put(&[]));
         let b = story.push(overwrite());
-        // The story's graph does not know what the overwrite covered.
+        // A hand-written history must be told what the overwrite covered.
         story.history.op_mut(b).seen = vec![a];
         assert_eq!(story.objections(&[b]), [""; 0]);
         assert!(story.objections(&[a, b]).contains(&"overwrite"));

@@ -1,7 +1,7 @@
 //! Every value shown was written, to that key, and is unchanged.
 //!
-//! Checks: a value parses, its checksum holds, it names its own key and a put that was invoked. Does not check: whether
-//! it should still be there.
+//! Checks that a value parses, that its checksum is right, and that it names its own key and a put
+//! that was invoked. Whether the value should still be present is left to other checkers.
 
 use ringdove::causality::Value;
 

@@ -1,13 +1,17 @@
-//! A read whose replicas must overlap a finished write's shows that write, or something that had seen it.
+//! A read whose quorum overlaps that of a finished write shows that write, or one that had seen it.
 //!
-//! Checks: each key as a regular register with siblings, for every pair of a write acknowledged by `w` replicas and a
-//! read invoked afterwards and answered by `r` replicas with `w + r` above the size of the replica set; while replica
-//! sets change, for every pair of quorums.
-//! Fallbacks do not count. A delete leaves nothing to show, so a write is excused if a delete that may have taken place
-//! before the read returned had seen it, or a value that may have expired; so is a write whose last copy was lost when a disk went back in time.
-//! Does not check: reads across an unnoticed restore, because such a disk may count for both quorums, and where replica
-//! sets change it may accept requests that it had refused; linearizability. Two reads that overlap a write may see it
-//! and then not.
+//! Checks each key as a regular register with siblings. The check covers every pair of a write that
+//! `w` replicas acknowledged and a later read that `r` replicas answered, if `w + r` exceeds the
+//! size of the replica set. While replica sets change, it covers every pair of quorums. Fallbacks
+//! do not count.
+//!
+//! A delete leaves nothing to show. A write is therefore excused if it was seen by a delete that
+//! may have taken place before the read returned, or by a value that may have expired. A write is
+//! also excused if a disk rollback destroyed its last copy.
+//!
+//! Reads across an undetected rollback are not checked. Such a disk may count for both quorums, and
+//! while replica sets change it may accept requests that it had fenced. Linearizability is not
+//! checked either: of two reads that overlap a write, the first may see it and the second not.
 
 use ringdove::wire::Source;
 
@@ -16,7 +20,7 @@ use super::{Evidence, Silent, Violation};
 use crate::counts::Counts;
 use crate::history::{Kind, Op, Outcome, list};
 
-/// Stale quorum reads.
+/// Finds stale quorum reads.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();
@@ -35,7 +39,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
             if !finished || !overlap(write, read, evidence.replica_set) {
                 continue;
             }
-            // A disk that went back may have been in the write's quorum, and is in the read's.
+            // The rolled-back disk may be the only one that both quorums have in common.
             let forgot = |silent: &Silent| {
                 silent.until.is_none_or(|until| write.invoked <= until) && silent.at <= returned
             };
@@ -53,8 +57,8 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
     found
 }
 
-/// Whether a write and a read have a replica in common: together they are more than the replica set has, or, where
-/// replica sets change, each is a quorum of the set of its time.
+/// Whether a write and a read must have a replica in common: together they counted more replicas
+/// than the replica set has or, if replica sets change, each reached a quorum of its own set.
 fn overlap(write: &Op, read: &Op, replica_set: Option<usize>) -> bool {
     match replica_set {
         Some(replica_set) => usize::from(write.replicas) + usize::from(read.replicas) > replica_set,

@@ -1,12 +1,13 @@
-//! A deleted key leaves nothing: no value, no context, no line in a delete log, no hint.
+//! A deleted key leaves nothing: no value, no context, no entry in a delete log, and no hint.
 //!
-//! Checks: keys without a live value, at every node, after the cluster has cleaned up (`idle`, which also checks the
-//! delete logs; `convergence` checks hints and nodes that are no replicas). A context stays only above dots that no
-//! replica will ever have, because their actor ID went out of use before it had sent them to any node. Until that ID is
-//! retired, no replica can know.
-//! No live record of a log names such a key: compaction can reclaim all their bytes
-//! ([`Store::live`](ringdove::storage::Store::live)).
-//! Does not check: compaction itself.
+//! Checks the keys without a live value, at every node, after the cluster has cleaned up. (`idle`
+//! checks the delete logs, and `convergence` checks hints and nodes that are not replicas.) A
+//! residual context may stay only for dots that no replica will ever have, because their actor ID
+//! went out of use before it sent them to any node. No replica can know that until the ID is
+//! retired.
+//!
+//! No live log record may name a deleted key, so that compaction can reclaim all its bytes
+//! ([`Store::live`](ringdove::storage::Store::live)). Compaction itself is not checked here.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use super::lost::may_leave;
 use super::{Evidence, Violation};
 use crate::counts::Counts;
 
-/// What deleted keys left behind.
+/// Finds what deleted keys left behind.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();

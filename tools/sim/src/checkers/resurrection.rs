@@ -1,13 +1,14 @@
-//! Nothing comes back that an acknowledged write or delete had seen and so replaced.
+//! No value comes back after an acknowledged put or delete has replaced it.
 //!
-//! Checks: the final state holds nothing in the past of an acknowledged write. Does not check: reads during faults (a
-//! sloppy read may be stale; `regular` checks quorums), nor operations tried more than once, whose unobserved attempts
-//! may surface after a delete, as concurrent values.
+//! Checks that the final state holds nothing in the causal past of an acknowledged write. Reads
+//! during faults are not checked, because a sloppy read may be stale (`regular` checks quorum
+//! reads). Neither are retried operations, whose unobserved attempts may surface after a delete as
+//! concurrent values.
 
 use super::{Evidence, Violation};
 use crate::history::Outcome;
 
-/// Values that came back.
+/// Finds resurrected values.
 pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();

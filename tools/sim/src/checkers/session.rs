@@ -1,21 +1,24 @@
 //! A read with a floor shows all that the floor covers, or writes that had seen and replaced it.
 //!
-//! The floor is the token of the session's last answer about the key. So a session sees its own writes, and its reads
-//! do not go back, at any node and at level one. The token also makes writes follow what their session had read and
-//! written: see `antichain`.
+//! The floor is the causal context of the session's last response for the key. It gives
+//! read-your-writes and monotonic reads, at any node and at level `one`. The context also orders a
+//! write after what its session had read and written, which `antichain` checks.
 //!
-//! Checks: each read with a floor against the writes shown by the answer that gave the token. Deletes leave nothing to
-//! show, so a write counts as shown if a delete that may have taken place before the read returned had seen it. Holds
-//! across restores, too: a replica that forgot a write must say "not yet".
-//! Does not check: sessions without floors, nor writes that were lost with their last disk or never acknowledged, once
-//! their actor ID is retired: then no replica misses them any more, and every replica meets a floor that covers them.
+//! Checks each read with a floor against the writes shown by the response that gave the context. A
+//! delete leaves nothing to show, so a write counts as shown if it was seen by a delete that may
+//! have taken place before the read returned. The promise also holds across restores: a replica
+//! that lost a write must answer "not yet".
+//!
+//! Sessions without floors are not checked. Neither is a write that was never acknowledged, or was
+//! lost with its last disk, once its actor ID is retired: from then on no replica misses the write,
+//! and every replica meets a floor that covers it.
 
 use super::lost::may_be_missed;
 use super::{Evidence, Violation};
 use crate::counts::Counts;
 use crate::history::{Basis, Kind, Op, OpId, Outcome, list};
 
-/// Reads that had not seen what their session had.
+/// Finds reads that miss a write which their session had seen.
 pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let history = evidence.history;
     let mut found = Vec::new();

@@ -1,8 +1,12 @@
-//! The requests of clients and the answers to them, on their way and as they come.
+//! Delivers the clients' requests, and records the responses in the history.
 //!
-//! Checks: every read ends in time if its node runs, an answer belongs to its request, and no request is refused
-//! without a reason. Invariant: a client hears of a request once, by an answer or because it gives up. Not here: which
-//! operations clients choose (`clients`), and whether answers are right (`checkers`).
+//! Checks that every read ends in time if its node runs, that a response belongs to its request,
+//! and that no request is refused without a reason.
+//!
+//! Invariant: each request ends exactly once for its client, by a response or by a timeout.
+//!
+//! Not here: which operations clients choose (`clients`), and whether the results are right
+//! (`checkers`).
 
 use ringdove::ring::Slot;
 use ringdove::shard::Origin;
@@ -31,7 +35,7 @@ impl Clients {
         self.invoke(cluster, op);
     }
 
-    /// Reads a key at all replicas, at the end of the run.
+    /// Starts a final read of a key at level `all`.
     pub(crate) fn ask_finally(&mut self, cluster: &mut Cluster, key: usize, node: usize) -> OpId {
         let id = cluster.history.next_id();
         self.invoke(cluster, Op::read(id, usize::MAX, key, node, Level::All, cluster.now));
@@ -66,7 +70,7 @@ impl Clients {
         cluster.plan_in(patience, Happening::GiveUp { op: id, request });
     }
 
-    /// A client's request comes to a node.
+    /// Records the state of a node at the moment that a client's request arrives.
     pub(crate) fn note_arrival(
         &mut self,
         cluster: &Cluster,
@@ -81,7 +85,7 @@ impl Clients {
         }
     }
 
-    /// A node answers a client: the answer is on its way.
+    /// Sends a node's response to its client.
     pub(crate) fn deliver_reply(
         &mut self,
         cluster: &mut Cluster,
@@ -99,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// The connections to a node break: clients that wait for it get no answer.
+    /// Breaks the client connections to a node. Requests in flight there get no response.
     pub(crate) fn lose(&mut self, cluster: &mut Cluster, node: usize) {
         let lost = self.waiting.iter().filter(|(_, waiting)| waiting.node == node);
         let lost: Vec<(u64, OpId)> =
@@ -110,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// A client waits no longer.
+    /// Ends a request that got no response, with an unknown outcome.
     pub(crate) fn give_up(&mut self, cluster: &mut Cluster, op: OpId, request: u64) {
         if let Some(waiting) = self.waiting.remove(&request) {
             cluster.trace.line(cluster.now, || format!("{op} is given up"));
@@ -119,7 +123,7 @@ impl Clients {
         }
     }
 
-    /// An answer reaches its client.
+    /// Handles a response that has reached its client.
     pub(crate) fn hear(
         &mut self,
         cluster: &mut Cluster,
@@ -163,7 +167,7 @@ impl Clients {
         }
         if !reply.context.is_empty() {
             let op = cluster.history.op(id);
-            // The token of an overwrite covers what the attempt that answers had seen, not what the others had.
+            // The context of an overwrite covers only what the answering attempt had seen.
             let attempt = op.attempts.iter().find(|(dot, _)| Some(*dot) == reply.dot);
             let mut shown = attempt.map_or(&op.seen, |(_, seen)| seen).clone();
             shown.push(id);
@@ -215,7 +219,7 @@ impl Clients {
         let mut shown = Vec::new();
         for (dot, value) in &reply.values {
             let place = cluster.history.keys[key].key.clone();
-            // A read tells the deadline of a renewal in the place of the TTL that was written.
+            // A read reports the renewed TTL. The observer needs the value as it was written.
             let mut written = value.clone();
             match origin_of(&cluster.history, key, value) {
                 Ok(op) => {
@@ -246,7 +250,7 @@ impl Clients {
         self.ended(cluster, id, Outcome::Ok);
     }
 
-    /// An attempt ended; the session goes on, or tries again.
+    /// Records the end of an attempt. The session then retries, or schedules its next operation.
     fn ended(&mut self, cluster: &mut Cluster, id: OpId, outcome: Outcome) {
         let now = cluster.now;
         let op = cluster.history.op_mut(id);
@@ -283,7 +287,8 @@ impl Clients {
     }
 }
 
-/// A replica that coordinates a read shows no value that had expired by its clock when the read came.
+/// Checks that a replica which coordinates a read shows no value that had expired, by its own
+/// clock, when the read arrived.
 fn unexpired(cluster: &mut Cluster, waiting: &Waiting, reply: &GetReply) {
     let clock_stayed = cluster.nodes[waiting.node].wall_skew_ms == waiting.skew_ms;
     let expired = |at: u64| at <= waiting.wall_ms && waiting.replica && clock_stayed;
@@ -294,7 +299,7 @@ fn unexpired(cluster: &mut Cluster, waiting: &Waiting, reply: &GetReply) {
     }
 }
 
-/// A read must be answered in time if its node ran all the while.
+/// Checks that a read timed out only if its node was down or paused meanwhile.
 fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
     let Waiting { op, node, start, pauses, replica, .. } = *waiting;
     let node = &cluster.nodes[node];
@@ -314,8 +319,8 @@ fn some_value_rots(cluster: &Cluster) -> bool {
     cluster.counts.flips > 0 || cluster.nodes.iter().any(|node| node.disks.iter().any(failed))
 }
 
-/// How many replicas the key has, and how many had to have the write. While replica sets change, only the
-/// coordinator knows.
+/// The size of the key's replica set, and the acknowledgements that the write needed. While replica
+/// sets change only the coordinator knows these, so an upper bound and its own figure are used.
 fn asked_of(cluster: &Cluster, id: OpId, slot: ringdove::ring::Slot, needed: u8) -> (usize, usize) {
     if cluster.mix.moves.is_some() {
         return (usize::from(cluster.mix.copies) + 1, usize::from(needed).max(1));

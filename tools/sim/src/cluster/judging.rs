@@ -1,4 +1,4 @@
-//! What is on the disks at the end of a run, and the verdict on the whole run.
+//! Collects the final state of the disks, and runs the checkers on it.
 //!
 //! Not here: the checkers (`checkers`).
 
@@ -40,7 +40,8 @@ impl Cluster {
                     let renewals = entry.dots().flat_map(|value| entry.renewals().of(value));
                     dump.renewals.insert(index, renewals.map(|(dot, _)| *dot).collect());
                 }
-                // A renewal that waits for its value is left over for the same reasons as a context.
+                // A renewal that waits for its value is left over for the same reasons as a
+                // context.
                 let mut left = entry.residual().clone();
                 left.union(&entry.awaited().collect());
                 if !left.is_empty() {
@@ -53,6 +54,7 @@ impl Cluster {
         self.nodes.iter().enumerate().map(dump).collect()
     }
 
+    /// Runs all checkers on the finished run, unless a violation was already found.
     pub(crate) fn judge(&mut self, final_reads: &[OpId]) {
         self.watch.complete_sights(&mut self.history);
         self.violations.append(&mut self.watch.violations);
@@ -104,13 +106,13 @@ impl Cluster {
         self.violations.extend(found);
     }
 
-    /// Whether no disk lost synced data, so that every acknowledged renewal stayed on a majority of replicas.
+    /// Whether no disk lost fsynced data, so that a majority kept every acknowledged renewal.
     fn disks_kept(&self) -> bool {
         let Counts { restores, flips, clones, given_up, renewed, .. } = self.counts;
         restores + flips + clones + given_up + renewed == 0
     }
 
-    /// Notes from when on the values of writes may have expired by some node's clock.
+    /// Records for each put the earliest time at which any node's clock may show it as expired.
     fn note_expiries(&mut self) {
         let times: Vec<_> = self.history.ops.iter().map(|op| self.expiry_of(op)).collect();
         for (op, times) in self.history.ops.iter_mut().zip(times) {
@@ -118,7 +120,8 @@ impl Cluster {
         }
     }
 
-    /// From when on a majority may find a put's value expired, from when on any replica may, and whether it may stay.
+    /// Returns when a majority may first find a put's value expired, when any single replica may,
+    /// and whether a renewal may have removed its TTL.
     fn expiry_of(&self, op: &Op) -> (Option<Duration>, Option<Duration>, bool) {
         if !op.is_put() {
             return (None, None, false);
@@ -145,7 +148,8 @@ impl Cluster {
         expired.extend(own.filter(|_| op.dots.is_empty()));
         for dot in &op.dots {
             let renewals = observed.of_value(&self.history, op.key, *dot, self.disks_kept());
-            // A deadline does not count if a renewal that extends it was acknowledged before any clock reached it.
+            // A deadline does not count if a renewal that extends it was acknowledged before any
+            // clock reached it.
             expired.extend(own.filter(|own| renewals.acknowledged(*own).next().is_none()));
             for deadline in renewals.all.iter().filter_map(|minted| minted.deadline) {
                 hidden.push(reached(deadline));
@@ -166,7 +170,7 @@ impl Cluster {
                 dump.live =
                     keys.filter_map(|(at, place)| Some((at, *live.get(&place.key)?))).collect();
             }
-            // A full segment is not read again at a start, so that a bit that turned in it may be noticed only here.
+            // Recovery does not read full segments, so a flipped bit may first be noticed here.
             Err(StoreError::Damaged { .. }) if self.counts.flips > 0 => {}
             Err(why) => self.violate("residue", format!("n{}'s log: {why}", dump.node + 1)),
         }

@@ -1,12 +1,16 @@
-//! Who is a member: nodes that succeed the members that they were, and members that have gone.
+//! Membership changes: a node succeeds the member that it was, and the old member is removed.
 //!
-//! Votes and fences are lost with the data, so a node whose disk went back in time is not that member any more: it takes
-//! a new node ID and waits to be admitted, with what its disk holds as a head start. The ring gives it a number, and its
-//! predecessor must leave: others replace the predecessor by ordinary steps, and then it is removed. `server` does the same
-//! at a start, and `control` once a node with a member's name and address is ready to join.
+//! Votes and fences are lost with the data, so a node whose disk was rolled back is no longer the
+//! same member. It takes a new node ID and waits to be admitted, keeping its data as a head start.
+//! The ring gives it a new member number and marks its predecessor as leaving. The predecessor is
+//! replaced in each replica set by ordinary steps, and then removed. In a real cluster, `server`
+//! takes the new ID at startup, and `control` does the rest once a node with a member's name and
+//! address is ready to join.
 //!
-//! Invariant: only a member without any data that a partition needs is removed. Not here: member numbers (`nodes`), and
-//! runs whose nodes keep their numbers ([`Mix::renews`](crate::mix::Mix::renews)).
+//! Invariant: a member is removed only when no partition needs its data.
+//!
+//! Not here: member numbers (`nodes`), and runs whose nodes keep their numbers
+//! ([`Mix::takes_new_id`](crate::mix::Mix::takes_new_id)).
 
 use std::sync::Arc;
 
@@ -16,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::setup::member;
 
 impl Cluster {
-    /// What keeps the ring from coming to rest, if anything does.
+    /// Describes a ring change that is not finished yet, if there is one.
     pub(crate) fn unmoved(&self) -> Option<String> {
         self.mix.moves?;
         if let Some(why) = self.not_succeeded() {
@@ -36,7 +40,7 @@ impl Cluster {
         behind.map(|node| format!("unmoved: n{} has ring {}", node.number, node.ring.epoch))
     }
 
-    /// The node of the oldest member that runs and has the newest ring.
+    /// The leader: the node of the oldest member that runs and has the newest ring.
     pub(crate) fn leads(&self) -> Option<usize> {
         let age = |node: &usize| {
             let it = &self.nodes[*node];
@@ -47,14 +51,14 @@ impl Cluster {
         fit.min_by_key(age)
     }
 
-    /// What keeps a ring with a leader from coming to rest, if anything does.
+    /// Describes work that the real leader has not finished yet, if there is any.
     pub(crate) fn unled(&self) -> Option<String> {
         let to_go = self.ring.partitions.iter().find(|at| at.goal.is_some());
         let to_go = to_go.map(|at| format!("{} has a goal: {:?}", at.first, at.goal));
         to_go.or_else(|| self.ring.paused.then(|| "changes are paused".to_owned()))
     }
 
-    /// A node becomes a member, and replaces the one that it was.
+    /// Adds a node to `next` as a member, and marks the member that it was before as leaving.
     pub(crate) fn take_in(&mut self, next: &mut Ring, node: usize) {
         let (epoch, number) = (Epoch(next.epoch.0 + 1), self.number(node));
         let mut weight = 1;
@@ -73,7 +77,8 @@ impl Cluster {
             if partition.incoming().as_ref().is_some_and(gone) {
                 undo(partition, epoch);
             }
-            // Partitions without keys have nothing to copy, so they change at once. A leader does so itself.
+            // Partitions without keys have nothing to copy, so they change at once. A leader does
+            // so itself.
             if !self.mix.led && !keys.contains(&index) && partition.row.iter().any(gone) {
                 partition.row.iter_mut().filter(|replica| gone(replica)).for_each(|o| *o = number);
                 partition.since = epoch;
@@ -82,8 +87,8 @@ impl Cluster {
         self.counts.successors += 1;
     }
 
-    /// Members whose copies are gone but needed: by a new replica with too few others to copy from, or by a member that
-    /// lost data.
+    /// Members whose data is gone but still awaited: by a new replica with too few other sources,
+    /// or by a member that is recovering lost data.
     pub(crate) fn waited_for_in_vain(&self) -> Vec<MemberNumber> {
         let mut lost = Vec::new();
         for at in &self.history.keys {
@@ -101,11 +106,11 @@ impl Cluster {
                 }
             }
         }
-        // As `doctor` reports it.
+        // These are the members that `doctor` would report.
         let shards = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let shards = shards.flat_map(|process| &process.shards);
         let missed = shards.flat_map(|running| running.shard.recovery_waits_for());
-        // A node may not have heard yet that they are given up.
+        // A node may not have learnt yet that the ring has given them up.
         let news = |member: &MemberNumber| !self.ring.lost.contains(member);
         lost.extend(missed.filter(|member| leaves(&self.ring, *member)).filter(news));
         lost.sort_unstable();
@@ -113,20 +118,21 @@ impl Cluster {
         lost
     }
 
-    /// The replica that must copy before a partition can go on, if it is known already, and the replica sets to copy
-    /// from. A settling replica may have been in such a set before, and copies from the others.
+    /// The new replica that a partition waits for, if it is known yet, and the replica sets that it
+    /// must pull from. If it was in such a set before, it pulls from the other replicas of that
+    /// set.
     fn pulls(&self, at: &Partition) -> (Option<MemberNumber>, Vec<Vec<MemberNumber>>) {
         let replica_set = || at.row.clone();
         match &at.change {
             None | Some(Change::Prepare { .. }) => (None, vec![replica_set()]),
-            // A leader lets only a member take over that can copy from the current replicas, too.
+            // The leader picks a replacement only if it can also pull from the current replicas.
             Some(Change::Settle { incoming, before })
                 if self.mix.led && self.nodes.is_gone(*incoming) =>
             {
                 (None, before.iter().cloned().chain([replica_set()]).collect())
             }
             Some(Change::Settle { incoming, before }) => (Some(*incoming), before.clone()),
-            // And it lets a replica set gain a member only then.
+            // For the same reason, the leader adds a replica only if it can pull from both sets.
             Some(Change::Cover { before, .. }) if self.mix.led => {
                 (None, vec![before.clone(), replica_set()])
             }
@@ -134,8 +140,8 @@ impl Cluster {
         }
     }
 
-    /// The ring without leaving members that have no part in any partition, if there are any. Nothing waits for their
-    /// data: partitions are whole without them.
+    /// The ring without the leaving members that no partition needs any more, or `None` if there
+    /// are no such members.
     pub(crate) fn without_who_has_gone(&mut self) -> Option<Ring> {
         let mut busy: Vec<MemberNumber> = Vec::new();
         for partition in &self.ring.partitions {
@@ -160,7 +166,7 @@ impl Cluster {
         Some(next)
     }
 
-    /// Whether a node has yet to become a member, or the ring has yet to remove one.
+    /// Describes a node that has yet to join, or a member that has yet to be removed, if any.
     pub(crate) fn not_succeeded(&self) -> Option<String> {
         let joins = self.nodes.iter().position(|node| !node.joined);
         let joins = joins.map(|node| format!("n{} is no member yet", node + 1));
@@ -168,7 +174,7 @@ impl Cluster {
         joins.or_else(|| leaves().map(|member| format!("member {} has not gone", member.number)))
     }
 
-    /// A node adopts the members that its ring names.
+    /// Makes a node's failure detector track exactly the other members of its ring.
     pub(crate) fn meet_members(&mut self, node: usize) {
         let it = &mut self.nodes[node];
         let (me, ring) = (it.number, Arc::clone(&it.ring));
@@ -179,7 +185,7 @@ impl Cluster {
     }
 }
 
-/// Cancels what was prepared for a leaving member.
+/// Cancels the `Prepare` step of a partition whose incoming replica is leaving.
 fn undo(partition: &mut Partition, epoch: Epoch) {
     if let Some(Change::Prepare { incoming, .. }) = partition.change {
         (partition.change, partition.since) = (None, epoch);
@@ -192,7 +198,7 @@ pub(crate) fn leaves(ring: &Ring, member: MemberNumber) -> bool {
     ring.member(member).is_none_or(|member| member.leaving)
 }
 
-/// A partition in a line.
+/// Formats a partition as one line of the trace.
 pub(crate) fn line(ring: &Ring, index: usize) -> String {
     let partition = &ring.partitions[index];
     let names = |members: &[MemberNumber]| {

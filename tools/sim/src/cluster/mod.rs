@@ -1,10 +1,12 @@
-//! The simulated cluster: its nodes, their network and their ring on virtual time, and all that is known of them.
+//! The state of the simulated cluster: nodes, network, ring, virtual time and observations.
 //!
-//! Every other part of a run is handed the cluster, and owns what else it needs: the clients (`clients`), the faults
-//! (`faults`), the changes of replica sets (`moves`), the retirement of actor IDs (`closing`). `world` gives each event to
-//! its part.
+//! The other parts of a run borrow the cluster and own the rest of their state: the clients
+//! (`clients`), the faults (`faults`), replica set changes (`moves`), and the retirement of actor
+//! IDs (`world::actor_gc`). `world` dispatches each event to its part.
 //!
-//! Invariant: nothing here calls a part, or steps a shard. Not here: the phases of a run (`world::phases`).
+//! Invariant: nothing here calls one of these parts, or steps a shard.
+//!
+//! Not here: the phases of a run (`world::phases`).
 
 pub(crate) mod judging;
 pub(crate) mod members;
@@ -30,7 +32,7 @@ use crate::replica_sets::ReplicaSets;
 use crate::trace::{Brief, Trace, brief};
 use crate::watch::Watch;
 
-/// The cluster, and what is known of it.
+/// The simulated cluster, and everything observed about it.
 pub(crate) struct Cluster {
     pub(crate) now: Duration,
     pub(crate) mix: Mix,
@@ -43,7 +45,7 @@ pub(crate) struct Cluster {
     pub(crate) counts: Counts,
     pub(crate) trace: Trace,
     pub(crate) violations: Vec<Violation>,
-    /// When disks went back in time unnoticed.
+    /// The undetected rollbacks of disks.
     pub(crate) silent_restores: Vec<Silent>,
     /// Whether the faults are over.
     pub(crate) healed: bool,
@@ -56,14 +58,15 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Checks that replicas have the writes of quorums in a slot, or only the newest.
+    /// Checks that a majority of a slot's replicas has its quorum writes, or only the `newest` one.
     pub(crate) fn check_whole(&mut self, slot: Slot, newest: bool) {
         let Cluster { replica_sets, ring, nodes, history, counts, .. } = self;
         let found = replica_sets.check_whole(ring, nodes, history, counts, (slot, newest));
         self.violations.extend(found);
     }
 
-    /// After a step: counts slots that started over, and slots that were folded.
+    /// Counts the slots that a shard has folded or reset in its last step. A reset is a violation
+    /// unless the node's disk was rolled back.
     pub(crate) fn note_closing(&mut self, node: usize, shard: usize) {
         let restored = self.nodes[node].ever_restored;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -84,14 +87,15 @@ impl Cluster {
         }
     }
 
-    /// Notes how far clocks are apart.
+    /// Records the range of the nodes' clock skews.
     pub(crate) fn note_clocks(&mut self) {
         for skew in self.nodes.iter().map(|node| node.wall_skew_ms) {
             self.clocks_ms = (self.clocks_ms.0.min(skew), self.clocks_ms.1.max(skew));
         }
     }
 
-    /// Sets all clocks alike, and none back: so everything that has a lifetime expires soon.
+    /// Sets all wall clocks to the fastest one, so that none goes back and every value with a TTL
+    /// expires soon.
     pub(crate) fn set_clocks(&mut self) {
         let ahead = self.clocks_ms.1;
         self.nodes.iter_mut().for_each(|node| node.wall_skew_ms = ahead);
@@ -126,6 +130,7 @@ impl Cluster {
         let shard = frame.slot.shard(self.mix.shards[to]);
         let slowdown = self.nodes[from].slowdown;
         let once = matches!(&frame.message, Payload::Request(request) if request.spec().effect != SideEffect::None);
+        // A request with a side effect is not idempotent, and TCP would not duplicate it either.
         let journey = self.network.journey(self.now, (from, to, shard), once, slowdown);
         self.counts.lost += u64::from(journey.arrivals.is_empty());
         self.counts.doubled += u64::from(journey.arrivals.len() > 1);
@@ -141,7 +146,7 @@ impl Cluster {
         }
     }
 
-    /// A frame after it went through the real codec and back.
+    /// Encodes and decodes a frame with the real codec. A failure is a violation.
     pub(crate) fn carried<M: Content + Brief>(
         &mut self,
         frame: &Frame<M>,
@@ -150,7 +155,7 @@ impl Cluster {
         carried.map_err(|why| self.violate("wire", format!("{} {why}", brief(frame)))).ok()
     }
 
-    /// A member's number by place.
+    /// The member number of the node with this index.
     pub(crate) fn number(&self, node: usize) -> MemberNumber {
         self.nodes[node].number
     }

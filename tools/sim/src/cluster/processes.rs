@@ -1,6 +1,6 @@
-//! What the processes of nodes wait for: ticks, syncs, late reads, new segments.
+//! Schedules what a node's process waits for: ticks, fsyncs, deferred reads and new segments.
 //!
-//! Not here: starting, stepping and ending them (`world::processes`).
+//! Not here: starting, stepping and ending processes (`world::processes`).
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Cluster {
         }
     }
 
-    /// Resumes a stopped node, with all events that waited for it.
+    /// Resumes a paused node, and delivers the events that were queued for it.
     pub(crate) fn resume(&mut self, node: usize, start: u64) {
         if !self.nodes[node].runs(start) {
             return;
@@ -40,7 +40,7 @@ impl Cluster {
         self.trace.line(self.now, || format!("n{} goes on", node + 1));
     }
 
-    /// After a step: plans a flush, a tick, and late reads.
+    /// Schedules the flush, the tick and the deferred reads that a shard needs after a step.
     pub(crate) fn after_step(&mut self, node: usize, shard: usize) {
         let slowdown = self.nodes[node].slowdown;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -69,7 +69,7 @@ impl Cluster {
         }
     }
 
-    /// Has a shard's next segment made when it is time.
+    /// Schedules a shard's next segment job, if it has one, to complete after `wait`.
     pub(crate) fn make_ahead(&mut self, node: usize, shard: usize, wait: Duration) {
         let slowdown = self.nodes[node].slowdown;
         let Some(process) = &mut self.nodes[node].process else { return };
@@ -79,6 +79,7 @@ impl Cluster {
         }
     }
 
+    /// Starts a shard's pending fsync, unless one is in flight.
     pub(crate) fn sync_next(&mut self, node: usize, shard: usize) {
         let slowdown = self.nodes[node].slowdown;
         let Some(process) = &mut self.nodes[node].process else { return };

@@ -1,8 +1,10 @@
-//! Disks that went back in time: how they are put back, and which writes are excused for it.
+//! Disk rollbacks: how old copies are restored, and which lost writes that excuses.
 //!
-//! Invariant: a write is excused only when a restore took its last durable copy: no disk, as of its last sync, has its
-//! dot in a clock or in a hint. A copy that the running process has dropped since does not count. Whatever is on one
-//! other disk must survive. Not here: when that happens, and how a node handles such a disk (`world`).
+//! Invariant: a write is excused only when a restore destroyed its last durable copy, which means
+//! that no disk, as of its last fsync, has the dot in a clock or a hint. A copy that the running
+//! process has dropped since does not count. A write that is on any other disk must survive.
+//!
+//! Not here: when restores happen, and how a node handles such a disk (`world`).
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,8 @@ use crate::checkers::Silent;
 use crate::cluster::Cluster;
 
 impl Cluster {
-    /// Whether a log opens although one of its live values is unreadable: a start does not read segments that have key files.
+    /// Whether a log opens although one of its live values is unreadable. That is possible because
+    /// recovery does not read segments that have key files.
     pub(crate) fn has_corrupt_value(&self, node: usize) -> bool {
         let options =
             Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
@@ -26,8 +29,9 @@ impl Cluster {
         })
     }
 
-    /// An operator removes a stopped node's key files, so that its next start finds the damage. Otherwise its repair could come
-    /// at any time, and never if no other node has the value.
+    /// Removes a stopped node's key files, as an operator would, so that its next start finds the
+    /// damage. Otherwise the repair could come at any time, or never if no other node has the
+    /// value.
     pub(crate) fn expose_damage(&mut self, node: usize) {
         self.trace.line(self.now, || {
             format!("n{} has a rotten value; its key files are removed", node + 1)
@@ -47,7 +51,7 @@ impl Cluster {
             match Store::open(disk.copy(0), options) {
                 Ok(_) => continue,
                 Err(StoreError::Damaged { .. }) => {}
-                // The beginning of a segment is damaged: it might be of a later release.
+                // A segment's header is damaged, so the segment might belong to a later release.
                 Err(_) => return false,
             }
             let spare = MemoryDisk::new(0);
@@ -62,6 +66,7 @@ impl Cluster {
         true
     }
 
+    /// Replaces a node's disks by the backup with index `chosen`, or by empty disks.
     pub(crate) fn put_back(&mut self, node: usize, chosen: Option<usize>) {
         let node_now = &mut self.nodes[node];
         let copy = chosen.map(|at| node_now.copies.remove(at));
@@ -77,7 +82,7 @@ impl Cluster {
         self.replica_sets.forgot |= !self.mix.renews;
     }
 
-    /// A node's disks hold less than they did, and nothing has noticed.
+    /// Records that a node's disks lost data and that nothing detected it.
     pub(crate) fn unnoticed_at(&mut self, node: usize) {
         self.counts.silent_restores += 1;
         self.replica_sets.forgot = true;
@@ -86,7 +91,7 @@ impl Cluster {
         self.silent_restores.push(Silent { node, at, until: fenced.then_some(at) });
     }
 
-    /// A node has the newest ring.
+    /// Records that a node has the newest ring, and so knows all its fences again.
     pub(crate) fn knows_fences_again(&mut self, node: usize) {
         let open = |silent: &&mut Silent| silent.node == node && silent.until.is_none();
         let now = self.now;
@@ -104,7 +109,7 @@ impl Cluster {
             let options = Options { segment_bytes, last_actor_nonce: None };
             let disk = node.disks[shard].durable_copy(0);
             let Ok((store, _)) = Store::open(disk, options) else { continue };
-            // The running process may have dropped it, and its disk will follow.
+            // If the running process has dropped a dot, its disk is about to lose it too.
             let running = node.process.as_ref().map(|process| process.shards[shard].shard.store());
             let has = |(slot, dot): &(Slot, Dot)| {
                 store.clock(*slot).contains(*dot)

@@ -1,8 +1,10 @@
-//! Faults of disks that a node uses: full for a while, failing calls, flipped bits.
+//! Faults of disks in use: a full disk, failing calls, and flipped bits.
 //!
-//! Invariant: a full disk has room again by itself, and a call fails once; so a node needs no help but a restart. A
-//! flipped bit stays until its log is found damaged (`world::accidents`).
-//! Not here: what a power loss takes (`ringdove::storage::MemoryDisk`), old copies (`world::accidents`).
+//! Invariant: a full disk gets free space again by itself, and a call fails only once, so a node
+//! needs at most a restart. A flipped bit stays until its log is found to be damaged.
+//!
+//! Not here: what a power loss destroys (`ringdove::storage::MemoryDisk`), and restores and the
+//! repair of damaged logs (`world::node_faults`).
 
 use std::time::Duration;
 
@@ -29,8 +31,8 @@ impl Faults {
         }
     }
 
-    /// A node's disks have no room for another segment, for a while. Every other node has a copy-on-write file system:
-    /// it cannot overwrite existing segments, either.
+    /// Fills a node's disks for a while, so that no new segment fits. Every second node has a
+    /// copy-on-write file system, and cannot overwrite its existing segments either.
     pub(crate) fn fill_disks(&mut self, cluster: &mut Cluster, node: usize) {
         cluster.nodes[node].full = true;
         for disk in &cluster.nodes[node].disks {
@@ -43,7 +45,7 @@ impl Faults {
         cluster.plan_in(wait, Happening::Room { node });
     }
 
-    /// The next call of one of these kinds fails at one of a node's disks.
+    /// Makes the next call of one of these kinds fail on one of a node's disks.
     pub(crate) fn fail_next(&mut self, cluster: &mut Cluster, node: usize, calls: &[DiskCall]) {
         let call = self.dice.pick(calls);
         let shard = self.dice.index(cluster.nodes[node].disks.len());
@@ -70,7 +72,8 @@ impl Faults {
         let bit = self.dice.range(0, last * 8 + 7);
         disk.flip(file, bit);
         cluster.nodes[node].corrupt = true;
-        // In the last batch it looks like a torn tail: synced data are cut off, and that disk went back in time.
+        // In the last batch a flipped bit looks like a torn tail. Recovery then cuts off fsynced
+        // data, which amounts to a rollback.
         cluster.nodes[node].ever_restored = true;
         cluster.replica_sets.forgot = true;
         cluster.counts.flips += 1;

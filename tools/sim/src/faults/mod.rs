@@ -1,8 +1,9 @@
-//! The faults of a run, and when they happen: those of links and processes.
+//! Schedules the faults of a run, and injects those of links and paused processes.
 //!
-//! Invariant: every fault is one that the promises cover. Others do not happen (Byzantine members), or are excused (a
-//! restore that takes the last disk of a write, see `cluster::restores`). Not here: faults after which a node starts or
-//! goes back in time (`world::accidents`).
+//! Invariant: the promises cover every injected fault. Other faults are never injected (Byzantine
+//! members), or are excused (a restore that destroys a write's last copy, see `cluster::restores`).
+//!
+//! Not here: faults that restart a node or roll back its disks (`world::node_faults`).
 
 pub(crate) mod disks;
 
@@ -22,7 +23,7 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
-    /// Breaks the lanes between two nodes, and lets both hear of it.
+    /// Breaks the lanes between two nodes, and notifies both after a delay.
     pub(crate) fn lose_lane(&mut self, cluster: &mut Cluster, a: usize, b: usize) {
         cluster.network.break_lanes(a, b);
         for (node, other) in [(a, b), (b, a)] {
@@ -66,7 +67,7 @@ impl Faults {
         }
     }
 
-    /// All links work again; the lanes over links that were cut have broken meanwhile.
+    /// Restores all links. The lanes over links that were cut count as broken.
     pub(crate) fn heal_network(&mut self, cluster: &mut Cluster) {
         for (a, b) in cluster.network.cut_pairs() {
             cluster.network.set_open(a, b, true);
@@ -75,7 +76,7 @@ impl Faults {
         }
     }
 
-    /// A link fails or works again, and does so a few times more.
+    /// Toggles a link, and schedules the next toggle until `left` of them are done.
     pub(crate) fn flap(&mut self, cluster: &mut Cluster, a: usize, b: usize, left: u32) {
         if cluster.healed {
             return;

@@ -1,10 +1,13 @@
-//! Whole control machines (`ringdove::control`) on one simulated network, each with a disk whose writes take time.
+//! Runs control state machines (`ringdove::control`) on a simulated network, each with a slow disk.
 //!
-//! Datagrams are lost, doubled and late; links are cut one way, or the network splits; processes are killed while they
-//! write, and paused. The caller decides which faults happen when, and a [`Watch`] judges what machines do. The tests of
-//! control (`tests/core/control`) include this folder by its path.
+//! Datagrams are lost, duplicated and delayed. Links are cut in one direction, or the network
+//! splits. Processes are paused, and killed while they write. The caller decides which faults
+//! happen when, and an [`Observer`] checks what the machines do. The tests in `tests/core/control`
+//! include this folder by its path.
 //!
-//! Invariant: everything follows from the dice. Not here: shards, and the promises.
+//! Invariant: the random stream determines everything.
+//!
+//! Not here: shards, and the promises about data.
 
 mod network;
 
@@ -29,10 +32,10 @@ pub(crate) const LEAST: Duration = Duration::from_micros(50);
 /// The true time when a run begins, in milliseconds since 1970.
 const WALL_START_MS: u64 = 1_700_000_000_000;
 
-/// The place of every node ID that ever ran.
+/// The node index of every node ID that ever ran.
 pub(crate) type Ids = BTreeMap<NodeId, usize>;
 
-/// Follows what machines do. Each method may change what it is given, or take it out.
+/// Hooks that observe the machines. Some of them may also change or drop what they are given.
 pub(crate) trait Watch {
     /// A machine sends a datagram. Returns whether it can arrive.
     fn sends(&mut self, _now: Duration, _from: usize, _to: Option<usize>, _bytes: &[u8]) -> bool {
@@ -57,7 +60,8 @@ pub(crate) trait Watch {
     /// A disk has this state now.
     fn wrote(&mut self, _state: &ControlState) {}
 
-    /// A machine publishes a view. Its node still has the last one. `ids` are all node IDs that ever ran.
+    /// A machine publishes a view. `nodes` still has the previous view, and `ids` has all node IDs
+    /// that ever ran.
     fn published(&mut self, _nodes: &[Node], _ids: &Ids, _at: usize, _view: &View) {}
 }
 
@@ -71,33 +75,33 @@ enum Item {
     Tick { at: usize, run_id: u64 },
 }
 
-/// One machine with its disk, and what it told the rest of its node.
+/// One control machine with its disk, and the effects that it has produced for its node.
 pub(crate) struct Node {
     pub(crate) config: ControlConfig,
     pub(crate) addr: SocketAddr,
     /// The source address that others see, if addresses are translated on the way.
     pub(crate) outside: Option<SocketAddr>,
     pub(crate) disk: ControlState,
-    /// States handed out and not yet on the disk, by number.
+    /// The states that are being written and are not durable yet, with their write numbers.
     writing: Vec<(u64, ControlState)>,
-    /// Whether its disk is full.
+    /// Whether the node's disk is full.
     pub(crate) full: bool,
     pub(crate) machine: Option<Control>,
     run_id: u64,
     pub(crate) born: Duration,
-    /// How far its clock is ahead of its uptime.
+    /// How far the node's monotonic clock is ahead of its uptime.
     pub(crate) skew: Duration,
-    /// How far its wall clock is ahead of the true time.
+    /// How far the node's wall clock is ahead of the true time.
     pub(crate) wall_ahead_ms: i64,
-    /// Whether it is started with `--hold-protocol`.
+    /// Whether the node is started with `--hold-protocol`.
     pub(crate) holds_protocol: bool,
     pub(crate) paused: Duration,
-    /// The part of the network that it is in: parts cannot reach each other.
+    /// The node's side of a network split. Different sides cannot reach each other.
     pub(crate) part: u8,
     pub(crate) view: Option<View>,
     pub(crate) routes: Vec<Route>,
     pub(crate) said: Vec<String>,
-    /// Actor IDs that its shards must refuse, not answered yet.
+    /// Actor IDs that the node's shards were asked to refuse, and have not answered for yet.
     pub(crate) refused: Vec<Actor>,
     /// The outcomes of requests, by request number.
     pub(crate) answers: BTreeMap<u64, Outcome>,
@@ -110,9 +114,9 @@ pub(crate) struct Machines<W> {
     pub(crate) now: Duration,
     pub(crate) nodes: Vec<Node>,
     pub(crate) weather: Weather,
-    /// One-way cuts, by place in `nodes`.
+    /// Links that are cut in one direction, by index in `nodes`.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// Links that take this much longer, by place in `nodes`.
+    /// The extra delay of slow links, by index in `nodes`.
     pub(crate) slow: BTreeMap<(usize, usize), Duration>,
     /// The addresses of seeds that are names.
     pub(crate) names: BTreeMap<String, Vec<SocketAddr>>,
@@ -153,7 +157,7 @@ impl<W: Watch> Machines<W> {
         }
     }
 
-    /// Adds machines that are not started yet; `seeds` are places of nodes.
+    /// Adds machines without starting them. `seeds` are node indexes.
     pub(crate) fn add_all(&mut self, count: usize, seeds: &[usize]) {
         for place in self.nodes.len()..self.nodes.len() + count {
             let config = ControlConfig {
@@ -205,7 +209,7 @@ impl<W: Watch> Machines<W> {
         self.step(at, Event::Tick);
     }
 
-    /// Kills a process. Of the states that it was writing some prefix has reached the disk.
+    /// Kills a process. A random prefix of its writes in flight reaches the disk.
     pub(crate) fn kill(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         node.machine = None;
@@ -218,7 +222,7 @@ impl<W: Watch> Machines<W> {
         self.watch.wrote(&node.disk);
     }
 
-    /// Runs for so long, or until `done`. Returns whether it is.
+    /// Runs for `length`, or until `done` is true. Returns the last value of `done`.
     pub(crate) fn run_until(
         &mut self,
         length: Duration,
@@ -270,7 +274,7 @@ impl<W: Watch> Machines<W> {
                 let addrs = self.names.get(&seed).cloned().unwrap_or_default();
                 Event::Resolved(seed, addrs)
             }
-            // Something else came first, and was followed by a tick of its own.
+            // An earlier event has moved the deadline, and scheduled a tick of its own.
             Item::Tick { .. } if machine.next_deadline() > now => return,
             Item::Tick { .. } => Event::Tick,
         };

@@ -1,6 +1,6 @@
 //! The network between machines: datagrams, and messages on connections.
 //!
-//! Invariant: a node gets what was sent to the address at which it listens when that arrives.
+//! Invariant: a message goes to the node that listens at its address at the time of arrival.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::dice::Dice;
 /// Faults and delays of the network and the disks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Weather {
-    /// The fraction of datagrams that is lost, and that is doubled.
+    /// The fractions of datagrams that are lost and duplicated.
     pub(crate) loss: f64,
     pub(crate) double: f64,
-    /// How long a datagram takes, and a write: on average, or at most if `bounded`.
+    /// The latency of a datagram and of a disk write: the mean, or the maximum if `bounded`.
     pub(crate) delay: Duration,
     pub(crate) disk: Duration,
     pub(crate) bounded: bool,
@@ -39,7 +39,7 @@ impl Weather {
     }
 }
 
-/// Where the machine at this place listens at first.
+/// The initial address of the machine with this index.
 pub(crate) fn addr(place: usize) -> SocketAddr {
     let [high, low] = (place as u16 + 1).to_be_bytes();
     ([10, 0, high, low], 7400).into()

@@ -1,12 +1,16 @@
-//! Changes of replica sets: the steps of partitions, drawn here and not decided by a leader.
+//! Replica set changes by random steps, which cover more orders than a real leader would choose.
 //!
-//! From time to time some partitions take their next step: a new replica is prepared, takes over, is replaced before it
-//! has settled, settles, or is withdrawn; a replica set gains a member or loses one; a partition is cut in two. Each
-//! node hears of the ring in its own time, some much later. Once everything is healed, steps under way are completed.
+//! From time to time some partitions take their next step. A new replica is prepared, takes over,
+//! is replaced before it has settled, settles, or is withdrawn. A replica set gains or loses a
+//! member, or a partition is split in two. Each node learns of the ring after its own delay, some
+//! much later. Once everything is healed, the changes in progress are completed.
 //!
-//! Invariant: a partition settles only when the new replica said so, and a former replica is forgotten only when it
-//! said that it has dropped its copy; everything else may be decided at any moment. Not here: how nodes hear of
-//! the ring (`rings`), and how a shard handles the steps (`ringdove::shard`).
+//! Invariant: a partition settles only when the new replica has reported so, and a former replica
+//! is forgotten only when it has reported that it dropped its copy. Every other step may be taken
+//! at any moment.
+//!
+//! Not here: how nodes learn of the ring (`world::rings`), and how a shard handles the steps
+//! (`ringdove::shard`).
 
 mod planning;
 
@@ -22,18 +26,18 @@ use crate::dice::Dice;
 use crate::mix::Mix;
 use crate::nodes::Nodes;
 
-/// How often a new replica takes over that has not said that it has copied everything.
+/// The probability that a new replica takes over before it has reported its copy as complete.
 const PREMATURE: f64 = 0.25;
-/// How often a partition that may take a step replaces a leaving replica first.
+/// The probability that a partition with a leaving replica replaces that replica next.
 const SUCCEEDED: f64 = 0.7;
 /// How many partitions take a step in one epoch, at most.
 const STEPS_MAX: u64 = 3;
 
-/// The steps that nodes have reported as done, and the dice for the next.
+/// The steps that nodes have reported as done, and the random stream that chooses the next ones.
 #[derive(Debug)]
 pub(crate) struct Moves {
     pub(crate) dice: Dice,
-    /// By step that a node has reported: its shards that have yet to do so.
+    /// For each step that some shard has reported, the node's shards that have not reported it yet.
     reported: BTreeMap<Report, BTreeSet<usize>>,
     /// Since when each member that the leader considers down has been so.
     pub(crate) down: BTreeMap<MemberNumber, Duration>,
@@ -44,7 +48,7 @@ impl Moves {
         Moves { dice: Dice::new(seed, "moves"), reported: BTreeMap::new(), down: BTreeMap::new() }
     }
 
-    /// One of a node's `shards` is done with a step.
+    /// Records that one of a node's `shards` has completed a step.
     pub(crate) fn note(&mut self, report: Report, shard: usize, shards: usize) {
         self.reported.entry(report).or_insert_with(|| (0..shards).collect()).remove(&shard);
     }
@@ -59,7 +63,7 @@ impl Moves {
         self.reported.retain(|report, _| report.is_awaited(ring));
     }
 
-    /// Whether all shards of a member reported this stage of this partition as it is.
+    /// Whether all shards of a member have reported this stage for the partition's current step.
     fn has_reached(&self, member: MemberNumber, partition: &Partition, stage: Stage) -> bool {
         let (first, since) = (partition.first, partition.since);
         let report = Report { first, since, by: member, stage };
@@ -78,11 +82,11 @@ pub(crate) struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// The next ring, if any partition takes a step, and the slots of which no replica is settling any more. Only
-    /// partitions of `slots` take steps: those with keys.
+    /// The next ring, if any partition takes a step, and the slots of which no replica is settling
+    /// any more. Only partitions of `slots` take steps: those with keys.
     pub(crate) fn play(mut self, slots: &BTreeSet<Slot>) -> Option<(Ring, BTreeSet<Slot>)> {
         let epoch = Epoch(self.ring.epoch.0 + 1);
-        // Copied only when a partition takes a step: mostly none does.
+        // The ring is cloned lazily, because in most rounds no partition takes a step.
         let mut ring = Arc::clone(self.ring);
         let mut busy: Vec<usize> = slots.iter().map(|slot| ring.partition_index(*slot)).collect();
         busy.dedup();
@@ -128,7 +132,7 @@ impl Round<'_> {
                     next.change = None;
                     return Some(next);
                 }
-                // Too few replicas stay to cover.
+                // Leaving replicas may never report, so a majority needs another member.
                 let stay =
                     partition.row.iter().filter(|replica| !leaves(self.ring, **replica)).count();
                 let few = stay <= partition.row.len() / 2;
@@ -156,7 +160,8 @@ impl Round<'_> {
                 let left = partition.former.iter().copied().filter(|member| !gone(member));
                 let left: Vec<MemberNumber> = left.collect();
                 if left.len() < partition.former.len() {
-                    // The replica set and its epoch stay: no request is refused because of this step.
+                    // The replica set and its epoch stay: no request is refused because of this
+                    // step.
                     return Some(Partition { former: left, ..partition.clone() });
                 }
                 let leaves =
@@ -172,7 +177,8 @@ impl Round<'_> {
         }
     }
 
-    /// A member outside the replica set. With `at_once`, one that has heard of a ring that names it.
+    /// A member outside the replica set. With `at_once`, one that has heard of a ring that names
+    /// it.
     fn outsider(&mut self, partition: &Partition, at_once: bool) -> Option<MemberNumber> {
         let members = self.ring.members.iter().map(|member| member.number);
         let others =
@@ -183,11 +189,12 @@ impl Round<'_> {
         (!others.is_empty()).then(|| others[self.moves.dice.index(others.len())])
     }
 
-    /// Another member takes over before the new replica has settled.
+    /// Replaces a new replica by another member before it has settled.
     fn give_on(&mut self, partition: &Partition, mut next: Partition) -> Option<Partition> {
         let (settling, before) = partition.settling()?;
         let incoming = self.outsider(partition, true)?;
         let mut before = before.to_vec();
+        // The replaced replica may have acknowledged writes, so its set must be pulled from, too.
         before.push(partition.row.clone());
         next.row
             .iter_mut()
@@ -199,7 +206,7 @@ impl Round<'_> {
         Some(next)
     }
 
-    /// A replica set that has lost a member gains one, before it covers what the lost one may have had alone.
+    /// Adds a member to a shrunken replica set that has not yet covered the lost replica's writes.
     fn gain_at_once(
         &mut self,
         partition: &Partition,
@@ -230,7 +237,8 @@ impl Round<'_> {
         Some(next)
     }
 
-    /// A leaving member is replaced by its successor, or by another member if the successor is a replica here already.
+    /// Begins to replace a leaving member by its successor, or by another member if the successor
+    /// is already a replica of the partition.
     fn begin_to_succeed(
         &mut self,
         partition: &Partition,
@@ -264,7 +272,7 @@ fn switch(
     next
 }
 
-/// Cuts a partition in which nothing changes. Returns whether it could.
+/// Splits a partition in two, unless it is changing. Returns whether it did.
 fn cut(ring: &mut Ring, index: usize) -> bool {
     let partition = &ring.partitions[index];
     let slots: Vec<Slot> = ring.slots_of(index).collect();

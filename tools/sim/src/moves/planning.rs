@@ -1,14 +1,16 @@
-//! The ring as a real leader drives it, by `ringdove::ring::steps`: changes that operators ask for, and the steps of
-//! partitions that follow.
+//! Drives the ring as the real leader does, with `ringdove::ring::steps`.
 //!
-//! The oldest member that runs and knows the newest ring leads: from time to time it looks at the ring. It admits nodes
-//! that are ready, accepts what operators ask for (a member leaves, or gets another weight or zone; changes pause,
-//! resume, or are cancelled), and advances partitions as members report, by its own view of which members are up, which
-//! may be wrong. A removed node is started again with an empty disk, and joins with a new node ID.
+//! The leader is the oldest member that runs and knows the newest ring. From time to time it admits
+//! nodes that are ready, accepts operators' changes, and advances partitions as members report. An
+//! operator makes a member leave, changes its weight or zone, or pauses, resumes or cancels the
+//! changes. The leader relies on its own view of which members are up, which may be wrong. A
+//! removed node is restarted with an empty disk, and joins with a new node ID.
 //!
-//! Invariant: goals and steps come from the functions that `control` uses; the world only speeds up partitions without
-//! keys. Not here: how a ring is agreed on (`register`), which node succeeds which member (`cluster::members`), and runs in
-//! which the world itself changes replica sets at any moment (the module above).
+//! Invariant: goals and steps come from the functions that `control` uses. The simulator only
+//! speeds up partitions without keys.
+//!
+//! Not here: consensus on a ring (`register`), which node succeeds which member
+//! (`cluster::members`), and runs with random steps (`moves`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,13 +28,13 @@ use crate::moves::Moves;
 
 /// The mean time between rounds once everything is healed.
 const HEALED_EVERY: Duration = Duration::from_millis(100);
-/// How often operators ask for something when the leader looks.
+/// The probability that an operator requests a change in a round of the leader.
 const WISHED: f64 = 0.2;
 /// How long a member is down before others that can do without it stop waiting for it.
 const MISSING: Duration = Duration::from_secs(5);
-/// How often the ring admits ready nodes at once.
+/// The probability that ready nodes are admitted in a round.
 const TAKEN_IN: f64 = 0.5;
-/// How often an operator gives up at once copies that a partition waits for in vain.
+/// The probability, per round, that an operator gives up lost copies that a partition waits for.
 const GIVEN_UP: f64 = 0.1;
 
 impl Moves {
@@ -44,7 +46,7 @@ impl Moves {
         }
     }
 
-    /// A shard is done with a step.
+    /// Records that a shard has completed a step.
     pub(crate) fn note_report(
         &mut self,
         cluster: &mut Cluster,
@@ -63,7 +65,8 @@ impl Moves {
         }
     }
 
-    /// The members that the leader considers up, itself included. Notes since when the others are down.
+    /// The members that the leader considers up, itself included. Notes since when the others are
+    /// down.
     pub(crate) fn seen_by(&mut self, cluster: &Cluster, leader: usize) -> Vec<MemberNumber> {
         let believes = cluster.nodes[leader].believes.iter().filter(|(_, up)| **up);
         let mut up: Vec<MemberNumber> = believes.map(|(member, _)| *member).collect();
@@ -90,7 +93,7 @@ impl Moves {
         Some(next)
     }
 
-    /// A change that operators ask for, if they do and it is accepted.
+    /// The ring after a random change by an operator, if one is requested and accepted.
     pub(crate) fn planned(
         &mut self,
         cluster: &mut Cluster,
@@ -122,7 +125,8 @@ impl Moves {
         Some(next)
     }
 
-    /// Redirects partitions whose next replica is missing, or else takes the steps that members are ready for.
+    /// Redirects partitions whose next replica is missing, or else takes the steps that members are
+    /// ready for.
     pub(crate) fn stepped(
         &self,
         cluster: &Cluster,
@@ -141,8 +145,9 @@ impl Moves {
             .or_else(|| advance(&cluster.ring, &progress, &lives, Limits::default()))
     }
 
-    /// The next ring, if it has other members: ready nodes are admitted, members without any data left are removed, and
-    /// an operator gives up copies that will never come back, where a partition waits for them.
+    /// The next ring, if it has other members: ready nodes are admitted, members without any data
+    /// left are removed, and an operator gives up copies that will never come back, where a
+    /// partition waits for them.
     pub(crate) fn other_members(&mut self, cluster: &mut Cluster) -> Option<Ring> {
         if !cluster.mix.renews {
             return None;
@@ -163,7 +168,7 @@ impl Moves {
                 .trace
                 .line(cluster.now, || format!("the copies of members {lost:?} are given up"));
             cluster.counts.given_up += lost.len() as u64;
-            // What only they had acknowledged may be missed until it is copied from their successors.
+            // Reads may miss what only these members had acknowledged, as after a silent restore.
             let (nodes, at) = (&cluster.nodes, cluster.now);
             let silent =
                 |lost: &MemberNumber| Silent { node: nodes.place(*lost), at, until: Some(at) };

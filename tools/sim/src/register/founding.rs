@@ -1,12 +1,17 @@
-//! Foundings: whole control machines that must become one cluster, whatever goes wrong meanwhile.
+//! Cluster formation: real control machines must found one cluster, whatever fails meanwhile.
 //!
-//! Three to five machines are started with one seed list. Datagrams are lost, doubled and late, links cut one way,
-//! processes killed while they write, paused, and restarted, some in another zone; disks are slow, and wiped. Two
-//! checkers: `vote`: a node ID votes once, and a ring is used only when all founders' votes for it are or were on their
-//! disks; `fork`: no node is in two foundings, and the first epoch of a cluster is one ring.
+//! Three to five machines start with the same seed list. Datagrams are lost, duplicated and
+//! delayed, and links are cut in one direction. Processes are killed while they write, paused and
+//! restarted, some in another zone. Disks are slow, and are wiped. The checkers:
 //!
-//! Invariant: everything follows from the seed. Not here: that the machines finish once all is healed
-//! (`tests/core/control`), and later rings (`world`).
+//! - `vote`: a node ID votes once, and a ring is used only after every founder's vote for it has
+//!   reached that founder's disk.
+//! - `fork`: no node is in two foundings, and the first epoch of a cluster has only one ring.
+//!
+//! Invariant: the seed determines everything.
+//!
+//! Not here: that the machines finish once everything is healed (`tests/core/control`), and later
+//! rings (`world`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +59,7 @@ pub(super) fn run(seed: u64) -> (Seen, Vec<Violation>) {
 }
 
 impl Watch for Checks {
-    /// Connections break: later rings are tested in other histories.
+    /// Drops all messages on connections, because other histories test the later rings.
     fn tells(&mut self, _message: Box<ControlMessage>) -> Option<Box<ControlMessage>> {
         None
     }

@@ -1,7 +1,9 @@
 //! One machine: a register, the disk under it, and its part in the founding.
 //!
-//! Invariant: what a machine tells others depends only on what is on its disk, as far as the register ensures that;
-//! when it stops, only its disk is left. Not here: the network, and which machines stop (`world`).
+//! Invariant: a machine's messages depend only on what is on its disk, as far as the register
+//! ensures that. When the machine stops, only its disk is left.
+//!
+//! Not here: the network, and which machines stop (`world`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,7 +26,7 @@ const LATELY: u64 = 1500;
 #[derive(Debug, Clone)]
 pub(super) struct Disk {
     pub state: ControlState,
-    /// The founding that it voted for.
+    /// The founding ring that the machine voted for.
     pub founding: Option<Box<Ring>>,
 }
 
@@ -41,7 +43,7 @@ pub(super) struct Machine {
     founding: Option<Box<Ring>>,
     pub register: Register,
     pub id: NodeId,
-    /// Every node ID that it ever had.
+    /// Every node ID that the machine ever had.
     pub ids: BTreeSet<NodeId>,
     pub copies: Vec<Disk>,
     /// When each member last answered, by node ID.
@@ -81,7 +83,7 @@ impl Machine {
         }
     }
 
-    /// The machine is empty again, and has a new node ID.
+    /// Wipes the machine's disk, and restarts it with a new node ID.
     pub fn format(&mut self, dice: &mut Dice) {
         self.synced = Disk { state: new_state(dice), founding: None };
         if !holds(Rule::WipeIsNew) {
@@ -90,7 +92,8 @@ impl Machine {
         self.start(dice);
     }
 
-    /// An old copy replaces its disk, and the machine knows.
+    /// Restores the machine's disk from a backup, and restarts it as a node that knows of the
+    /// restore.
     pub fn restore(&mut self, dice: &mut Dice) {
         self.synced = self.copies[dice.index(self.copies.len())].clone();
         let before = self.synced.state.id;
@@ -101,7 +104,8 @@ impl Machine {
         self.start(dice);
     }
 
-    /// The process stops. Some of what it was writing may be on the disk.
+    /// Stops the process. A random prefix of its writes in flight reaches the disk. Returns the
+    /// number of lost writes.
     pub fn stop(&mut self, dice: &mut Dice) -> u64 {
         self.up = false;
         let written = dice.index(self.writing.len() + 1);
@@ -113,7 +117,7 @@ impl Machine {
         lost as u64
     }
 
-    /// A process begins, with what is on the disk.
+    /// Starts a process from the state on the disk.
     pub fn start(&mut self, dice: &mut Dice) {
         self.up = true;
         self.writing.clear();
@@ -143,7 +147,7 @@ impl Machine {
         self.writing.push_back((self.number, disk));
     }
 
-    /// All that is being written is on the disk.
+    /// Makes all writes in flight durable.
     pub fn sync(&mut self) {
         if let Some((number, disk)) = self.writing.pop_back() {
             self.writing.clear();
@@ -171,7 +175,7 @@ impl Machine {
         }
     }
 
-    // -- founding and joining: a seed list is places; the ring that it founds is ids -------------------
+    // Founding and joining. A seed list names machine indexes, and the founding ring node IDs.
 
     pub fn hello(&mut self) {
         let mine = self.ring().map(|ring| ring.cluster);
@@ -200,7 +204,8 @@ impl Machine {
         if let Some(ring) = self.ring() {
             let (mine, is_member) = (ring.cluster, ring.member_by_id(id).is_some());
             if is_member {
-                // A node that knows the ring dials its members, because a member may know none of our seeds.
+                // A node that knows the ring dials its members, because a member may know none of
+                // our seeds.
                 self.register.show_ring(id, &mut self.outbox);
             }
             if cluster == Some(mine) {
@@ -216,14 +221,15 @@ impl Machine {
         let Some(ids) = self.seen.into_iter().collect::<Option<Vec<_>>>() else { return };
         let ring = founding_ring(&ids);
         if self.founding.as_ref().is_some_and(|voted| **voted != ring) {
+            // A node ID votes for only one founding.
             return; // see `must_give_way`
         }
         let found = |id| (To::Id(id), Saying::Found(self.id, Box::new(ring.clone())));
         self.sayings.extend(ids.into_iter().map(found));
     }
 
-    /// Whether the founding that this founder voted for is impossible, because another founder was wiped halfway.
-    /// Nothing was served yet, so it begins again, with a new node ID.
+    /// Whether the founding that this founder voted for is impossible, because another founder was
+    /// wiped halfway. Nothing was served yet, so it begins again, with a new node ID.
     pub fn must_give_way(&self) -> bool {
         let Some(ids) = self.seen.into_iter().collect::<Option<Vec<_>>>() else { return false };
         let voted = self.founding.as_ref().filter(|_| self.ring().is_none());
@@ -239,6 +245,7 @@ impl Machine {
             return;
         }
         self.founding = Some(ring.clone());
+        // The vote must be durable before it is sent, or a restart could vote for another ring.
         self.write();
         self.sync();
         self.sayings.push((To::Id(from), Saying::Vote(self.id, ring)));
@@ -255,7 +262,7 @@ impl Machine {
         }
     }
 
-    // -- leading ----------------------------------------------------------------------------------------
+    // Leading.
 
     /// Nodes that answered recently, or said that they are ready to join.
     pub fn answered_lately(&self, now: u64) -> BTreeSet<NodeId> {
@@ -284,8 +291,8 @@ impl Machine {
     }
 }
 
-/// The ring after this one, without some members and with some nodes. Partitions play no part here: there is one, which
-/// stays, and so do its replicas.
+/// The successor of `ring`, without the members in `gone` and with the nodes in `new`. Partitions
+/// play no part here: there is only one, and its replicas never leave.
 pub(super) fn plan(ring: &Ring, gone: &BTreeSet<NodeId>, new: &[NodeId], tag: u32) -> Ring {
     let mut next = successor(ring);
     let replica_set = &ring.partitions[0].row;

@@ -1,7 +1,7 @@
 //! The messages between machines, and the ring that the seeds found.
 //!
-//! Invariant: all seeds compute the same founding ring from the same node IDs. Not here: when a machine says something
-//! (`machine`), and whether it arrives (`world`).
+//! Invariant: all seeds compute the same founding ring from the same node IDs. Not here: when a
+//! machine says something (`machine`), and whether it arrives (`world`).
 
 use ringdove::causality::{RetiredActors, Secret};
 use ringdove::ring::{
@@ -19,22 +19,23 @@ pub(super) const SEEDS: usize = 3;
 pub(super) enum To {
     /// The machine with this node ID.
     Id(NodeId),
-    /// The machine at this place.
+    /// The machine with this index.
     Place(usize),
 }
 
 /// A message between machines.
 #[derive(Debug, Clone)]
 pub(super) enum Saying {
-    /// Something about the ring.
+    /// A message of the ring register, with its sender.
     Control(NodeId, ControlMessage),
-    /// Who is there? I am at this place, and of this cluster.
+    /// Asks for the receiver's identity. Carries the sender's index and cluster.
     Who(usize, Option<ClusterId>),
-    /// This place, this id; and the cluster that it is in, or ready for.
+    /// Answers with the sender's index, its node ID, and the cluster that it is in or ready to
+    /// join.
     IAm(usize, NodeId, Option<ClusterId>),
-    /// Shall we found this?
+    /// Proposes a founding ring.
     Found(NodeId, Box<Ring>),
-    /// I voted for this.
+    /// Votes for a founding ring.
     Vote(NodeId, Box<Ring>),
 }
 

@@ -1,21 +1,22 @@
 //! Histories of the ring register: every node may try to lead, and no ring may fork.
 //!
-//! Six machines found a cluster and change its membership by several members at a time. Messages are lost, doubled,
-//! reordered; processes stop and return, with or without what they were just writing; machines are wiped, or restored
-//! from old copies, and know it; removed machines are discarded as soon as they say that they may go. The registers are
-//! the real ones ([`ringdove::control::register`]); the founding is simulated, as simply as possible. Every fourth
-//! history is one of the real founding instead (`founding`), and every eighth one of a cluster whose disks are
-//! restored, many at once (`restored`).
-//! Three checkers:
+//! Six machines found a cluster and change several of its members at a time. Messages are lost,
+//! duplicated and reordered. Processes stop and return, with or without their last writes. Machines
+//! are wiped or restored from backups, and know it. Removed machines are discarded as soon as they
+//! say that they may go. The Paxos registers are the real ones ([`ringdove::control::register`]),
+//! while the founding is a minimal model. Every fourth history tests the real founding instead
+//! (`founding`), and every eighth a cluster of which many disks are restored at once (`restored`).
 //!
-//! | checker | says |
-//! |---|---|
-//! | fork | one epoch is one ring, chosen or learnt; no node is in two foundings |
-//! | vote | founders are unanimous, and vote once |
-//! | stuck | once all is healed, and a quorum of the newest ring is up, another epoch can be decided |
+//! The main checkers:
 //!
-//! Invariant: the checkers count votes themselves, and know nothing of the registers' rules. Not here: time, heartbeats
-//! and the choice of a leader; a disk that goes back in time unnoticed, which no vote survives.
+//! - `fork`: each epoch has only one ring, whether chosen or learnt. No node is in two foundings.
+//! - `vote`: founders are unanimous, and vote once.
+//! - `stuck`: after healing, another epoch can be decided if a quorum of the newest ring is up.
+//!
+//! Invariant: the checkers count votes themselves, and know nothing of the registers' rules.
+//!
+//! Not here: time, heartbeats, leader election, and undetected disk rollbacks, which no vote
+//! survives.
 
 mod founding;
 mod machine;
@@ -92,7 +93,7 @@ impl Seen {
         self.refounded += other.refounded;
     }
 
-    /// Whether all of it happened.
+    /// Whether every kind of event occurred at least once.
     pub fn is_whole(&self) -> bool {
         let Seen { founded, epochs, attempts, refused, adopted, .. } = *self;
         let Seen { writes_lost, disks_back, thrown_away, refounded, .. } = *self;
@@ -132,7 +133,8 @@ impl fmt::Display for Seen {
     }
 }
 
-/// One history, with one rule switched off or none. A panic of a machine is a violation like any other.
+/// One history, with one rule switched off or none. A panic of a machine is a violation like any
+/// other.
 pub fn run(seed: u64, broken: Option<Rule>) -> (Seen, Vec<Violation>) {
     let run = AssertUnwindSafe(|| {
         // Foundings and restored clusters are histories of their own kinds.

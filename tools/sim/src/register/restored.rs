@@ -1,18 +1,20 @@
-//! Clusters of which many disks, or all, are restored from backups: whole control machines that must recover.
+//! Clusters of which many disks, or all, are restored from backups: whole control machines that
+//! must recover.
 //!
-//! One to three machines found a cluster, and others may join it. Backups are taken and restored, one at a time or all
-//! at once, with and without the restore-detection file; machines are killed and paused, links are cut. Then all is
-//! healed, and an operator runs the commands that `doctor` names. Checkers:
+//! One to three machines found a cluster, and others may join it. Backups are taken and restored,
+//! one at a time or all at once, with and without the restore-detection file; machines are killed
+//! and paused, links are cut. Then all is healed, and an operator runs the commands that `doctor`
+//! names. Checkers:
 //!
-//! | checker | says |
-//! |---|---|
-//! | vote | a node ID votes for one founding of a next ring |
-//! | fork | one epoch of one lineage is one ring |
-//! | lineages | no two lineages can both decide |
-//! | stuck | once all is healed, all machines are in one ring |
+//! - `vote`: a node ID votes for only one founding of a next ring.
+//! - `fork`: each epoch of a lineage has only one ring.
+//! - `lineages`: no two lineages both have a quorum.
+//! - `stuck`: once everything is healed, all machines are in one ring.
 //!
-//! Invariant: everything follows from the seed. Not here: data (`world::accidents`), and originals that come back beside their copies,
-//! which no rule can keep apart when they are a quorum.
+//! Invariant: the seed determines everything.
+//!
+//! Not here: data (`world::node_faults`), and originals that come back beside their copies, which
+//! no rule can keep apart if they are a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +40,8 @@ const BLOWS: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 struct Checks {
-    /// What the restore-detection file of each node keeps: the state that was written last, or is about to be.
+    /// What the restore-detection file of each node keeps: the state that was written last, or is
+    /// about to be.
     files: BTreeMap<usize, ControlState>,
     copies: BTreeMap<usize, ControlState>,
     rings: BTreeMap<(u16, Epoch), u64>,

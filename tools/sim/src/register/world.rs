@@ -1,7 +1,7 @@
 //! The events at six machines, and an observer that sees all of them.
 //!
-//! Invariant: everything follows from the seed. The observer takes a ring for chosen when a quorum of the ring before
-//! has *told* that it accepted it, or a node learnt it.
+//! Invariant: the seed determines everything. The observer considers a ring chosen when a quorum of
+//! the previous ring has *sent* its acceptance, or when a node has learnt it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,7 +84,7 @@ impl World {
         (self.seen, self.bad)
     }
 
-    // -- what happens -----------------------------------------------------------------------------------
+    // Events and faults.
 
     fn step(&mut self) {
         let at = self.dice.index(MACHINES);
@@ -174,7 +174,8 @@ impl World {
         let Some(at) = at.filter(|at| self.machines[*at].up) else { return };
         self.machines[at].hear(self.now, saying);
         if self.machines[at].must_give_way() {
-            // A real founder first asks whether any of the others has founded a cluster: here that may have happened.
+            // A real founder first asks whether any of the others has founded a cluster: here that
+            // may have happened.
             self.lost.insert(self.machines[at].id);
             self.machines[at].format(&mut self.dice);
         }
@@ -224,9 +225,9 @@ impl World {
         }
     }
 
-    // -- leading ----------------------------------------------------------------------------------------
+    // Leading.
 
-    /// Whether it is the oldest member that is up.
+    /// Whether the machine is the oldest member that is up.
     fn leads(&self, at: usize) -> bool {
         let machine = &self.machines[at];
         let Some(ring) = machine.ring() else { return false };
@@ -271,7 +272,7 @@ impl World {
         self.settle(at);
     }
 
-    // -- the observer -------------------------------------------------------------------------------------
+    // The observer.
 
     fn observe(&mut self, from: NodeId, message: &ControlMessage) {
         match message {
@@ -345,7 +346,7 @@ impl World {
         }
     }
 
-    /// A node uses this ring from now on: never an older one than before, nor another cluster's.
+    /// Checks that a node never goes back to an older ring, or changes to another cluster's.
     fn uses(&mut self, id: NodeId, ring: &Ring) {
         let mark = RingId::of(ring);
         let before = self.used.insert(id, mark);
@@ -356,7 +357,7 @@ impl World {
         }
     }
 
-    // -- the end --------------------------------------------------------------------------------------------
+    // The liveness check.
 
     /// No more faults; the oldest member that is up leads, as all others would let it.
     fn heal(&mut self) {
@@ -396,7 +397,7 @@ impl World {
         }
     }
 
-    /// Nothing more was decided. Reports that, unless lost disks explain it.
+    /// Reports that no further ring was decided, unless lost disks explain it.
     fn judge(&mut self, before: &Ring) {
         let living: BTreeSet<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
         let knows = |machine: &&Machine| machine.ring() == Some(before);

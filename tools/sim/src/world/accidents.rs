@@ -1,7 +1,8 @@
-//! Faults after which nodes end, start, or have other disks than before: old copies, empty ones, damaged ones, and copies
-//! run elsewhere.
+//! Chooses each fault, and injects those that stop or start a node or replace its disks: restores,
+//! wipes, damaged logs, and copies that run elsewhere.
 //!
-//! Not here: all other faults (`faults`), and which writes are excused (`cluster::restores`).
+//! Not here: how other faults are injected (`faults`), and which writes are excused
+//! (`cluster::restores`).
 
 use std::time::Duration;
 
@@ -13,13 +14,13 @@ use crate::mix::Fault;
 use crate::node::Original;
 use crate::world::World;
 
-/// How often a restore leaves empty disks.
+/// The probability that a restore leaves empty disks.
 const WIPED: f64 = 0.25;
-/// How often a damaged log is salvaged.
+/// The probability that a damaged log is salvaged.
 const SALVAGED: f64 = 0.7;
-/// How often the operator tells a node of a restore that it did not notice.
+/// The probability that the operator declares a restore which the node cannot detect.
 const TOLD: f64 = 0.8;
-/// How often a flapping link changes, at most, and the mean time between two changes.
+/// The most state changes of a flapping link.
 const FLAPS_MAX: u64 = 12;
 
 impl World {
@@ -39,8 +40,8 @@ impl World {
         self.went_back(node, noticed);
     }
 
-    /// Repairs logs that are too damaged to open: mostly their intact part is salvaged. Otherwise the latest intact
-    /// copy replaces all disks, or empty ones do, and the operator says so.
+    /// Repairs logs that are too damaged to open: mostly their intact part is salvaged. Otherwise
+    /// the latest intact copy replaces all disks, or empty ones do, and the operator says so.
     pub(crate) fn mend_logs(&mut self, node: usize) {
         self.cluster.counts.damaged_logs += 1;
         self.cluster.nodes[node].ever_restored = true;
@@ -56,13 +57,13 @@ impl World {
         self.cluster.excuse();
     }
 
-    /// A node's disks hold less than they did. If nothing notices, most operators tell the node.
+    /// Handles a rollback of a node's disks. If it is not `noticed`, most operators declare it.
     fn went_back(&mut self, node: usize, noticed: bool) {
         let told = !noticed && self.faults.dice.chance(TOLD);
         let it = &mut self.cluster.nodes[node];
         it.restore_file_knows = noticed;
-        // A node that is put back to a former identity is told so, whatever the restore-detection file of the later one
-        // says.
+        // A restore to a former identity is always declared, whatever the restore-detection file of
+        // the later identity says.
         it.restored = told || it.was_another;
         if noticed || it.restored {
             self.closing.went_back(node);
@@ -72,7 +73,7 @@ impl World {
         self.cluster.excuse();
     }
 
-    /// A node's restore-detection file is gone, and with it what only the file knew.
+    /// Destroys a node's restore-detection file, and with it the evidence of a pending rollback.
     pub(crate) fn lose_restore_file(&mut self, node: usize) {
         self.cluster.nodes[node].restore_file = None;
         if std::mem::take(&mut self.cluster.nodes[node].restore_file_knows) {
@@ -80,9 +81,9 @@ impl World {
         }
     }
 
-    /// Starts a copy of a node's directory: first beside it, where the restore-detection file is locked; then on
-    /// another machine, which has no such file, while the original stands still. If a copy runs already, the original
-    /// takes its place again.
+    /// Starts a copy of a node's directory. On the same machine it is refused, because the
+    /// restore-detection file is locked. It then runs on another machine, which has no such file,
+    /// while the original is stopped. If a copy already runs, the original replaces it again.
     pub(crate) fn run_copy(&mut self, node: usize) {
         if let Some(original) = self.cluster.nodes[node].original.take() {
             self.kill(node);
@@ -92,10 +93,10 @@ impl World {
             self.cluster.nodes[node].put_in_place(Some(&original.copy));
             self.cluster.nodes[node].restore_file = original.restore_file;
             self.cluster.counts.originals_back += 1;
-            // Its restore-detection file fits its disks: it knows nothing of the copy.
+            // The original's restore-detection file matches its disks, so it detects nothing.
             self.went_back(node, false);
         } else {
-            // `Page::open` refuses a file that a process holds.
+            // A real start refuses a restore-detection file that another process has locked.
             self.cluster.counts.clones_refused +=
                 u64::from(self.cluster.nodes[node].process.is_some());
             self.kill(node);
@@ -111,7 +112,7 @@ impl World {
         self.start(node);
     }
 
-    /// Causes or repairs a fault.
+    /// Injects or repairs a random fault, and schedules the next one.
     pub(crate) fn fault(&mut self) {
         if self.cluster.healed {
             return;

@@ -1,7 +1,8 @@
 //! The history of a run as JSON lines, so that others can check it with tools of their own.
 //!
-//! Invariant: it says what clients did and were told, in the order of invocation; any other field is marked as seen
-//! from above. Its fields are documented in `src/docs/simulator.md`.
+//! Invariant: the export has the clients' operations and their results, in the order of invocation.
+//! `src/docs/simulator.md` documents the fields, and marks those that only the observer can know.
+//!
 //! Not here: verdicts.
 
 use std::fmt::Write;

@@ -1,11 +1,13 @@
-//! A run: all its parts, and the events that happen on virtual time.
+//! The event loop of a run, which owns all its parts and dispatches events in virtual time.
 //!
 //! ```text
-//! phases ─▶ world ─▶ accidents · rings · processes ─▶ faults · moves · closing · clients ─▶ cluster
+//! phases ─▶ world ─▶ node_faults · rings · actor_gc · processes
 //! ```
 //!
-//! Invariant: nothing here depends on anything but the seed and the options: no clock, no thread, no map with a random
-//! order.
+//! These modules use `faults`, `moves` and `clients`, which in turn use `cluster`.
+//!
+//! Invariant: everything here depends only on the seed and the options. There is no real clock, no
+//! thread, and no map with a random order.
 
 mod accidents;
 mod export;
@@ -132,7 +134,7 @@ impl World {
                         return;
                     }
                 }
-                // Its process is gone, and so is the event.
+                // The event was meant for a process that has ended.
                 _ => return,
             }
         }
@@ -209,6 +211,7 @@ impl World {
     pub(crate) fn step(&mut self, node: usize, shard: usize, event: Event) {
         let now = self.cluster.nodes[node].now(self.cluster.now);
         let it = &self.cluster.nodes[node];
+        // A step may mint a dot and replace values at once, so the prior state is recorded first.
         let glimpse = before_mint(&self.cluster.history, it, shard, &event);
         self.floors.note_met(&self.cluster.ring, (node, it));
         let old_copies = self.cluster.replica_sets.old_copies(&self.cluster.history, it, shard);
@@ -239,7 +242,7 @@ impl World {
         } else if may_mint_late {
             watch.note_late_mints(history, it, shard);
         }
-        // Before its frames are observed, because they name the dots, too.
+        // This must precede the observation of the frames, which carry the same dots.
         watch.note_hints(history, it, shard, |history, key, context| {
             self.clients.deleting(history, &self.cluster.ring, node, key, context, doing)
         });
@@ -290,7 +293,7 @@ impl World {
         self.clients.deliver_reply(&mut self.cluster, origin, frame);
     }
 
-    /// A node checks which members are up, and tells its shards what changed.
+    /// Runs a node's failure detector, and tells its shards what changed.
     pub(crate) fn detect(&mut self, node: usize) {
         let wait = self.cluster.mix.detect_every / 2
             + self.detector_dice.around(self.cluster.mix.detect_every / 2);

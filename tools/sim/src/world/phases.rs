@@ -1,11 +1,13 @@
 //! The phases of a run, and the conditions at the end of each.
 //!
-//! First the safety phase: clients work while things go wrong. Then everything is healed and started, and the liveness
-//! phase requires that the cluster becomes quiet within a bounded virtual time. Then every node reads every key at all
-//! replicas, the disks are dumped, and the checkers judge.
+//! In the safety phase, clients work while faults are injected. Then everything is healed and
+//! restarted, and the liveness phase requires that the cluster becomes quiet within a bounded
+//! virtual time. Finally every key is read at level `all` through every node, the disks are dumped,
+//! and the checkers run.
 //!
-//! Invariant: a phase begins only if no promise was broken before. Not here: the events of a phase (the module above), and the
-//! checkers (`checkers`, `idle`).
+//! Invariant: a phase begins only if no promise was broken before.
+//!
+//! Not here: the events of a phase (`world`), and the checkers (`checkers`, `idle`).
 
 use std::time::Duration;
 
@@ -21,15 +23,15 @@ use crate::idle::{Idle, residue};
 use crate::mix::Weather;
 use crate::world::World;
 
-/// How long the cluster may take to become quiet once everything is well.
+/// How long the cluster may take to become quiet once everything is healed.
 const QUIET_WITHIN: Duration = Duration::from_secs(180);
-/// How often to check whether it is quiet.
+/// How often to check whether the cluster is quiet.
 const QUIET_EVERY: Duration = Duration::from_millis(500);
 /// How often a final read is retried when it is refused.
 const FINAL_TRIES: u32 = 5;
 /// How long cleaning up may take.
 const TIDY_WITHIN: Duration = Duration::from_secs(180);
-/// How often to check whether it is done.
+/// How often to check whether cleaning up is done.
 const TIDY_EVERY: Duration = Duration::from_millis(500);
 
 /// How long the faults last at most, whatever the clients have left to do.
@@ -61,6 +63,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     let healed_at = world.cluster.now;
     world.settle();
     let quiet_after = world.cluster.now - healed_at;
+    // Replicas are compared before the final reads, whose read repair would hide differences.
     if world.cluster.goes_on() {
         world.cluster.violations = unequal(&world.cluster.history, &world.cluster.dumps());
     }
@@ -202,7 +205,7 @@ impl World {
 
     /// Lets the cluster clean up.
     fn tidy(&mut self) {
-        // Requests under way when everything was healed may still be answered.
+        // Requests that were in flight when everything was healed may still be answered.
         let stragglers = self.cluster.agenda.last_under_way().unwrap_or_default();
         let deadline = self.cluster.now.max(stragglers) + TIDY_WITHIN;
         while self.cluster.goes_on() {
@@ -218,8 +221,9 @@ impl World {
         }
     }
 
-    /// Whether a clock names an actor ID in use that its member was not asked about yet. That happens once for each ID, and
-    /// causes a write. An ID may first be used for the delete of the last value that expires.
+    /// Whether a clock contains an actor ID in use that its member was not asked about yet. Asking
+    /// happens once for each ID and causes a write, so the cluster is not idle before it. An ID may
+    /// first be used to delete the last value that expires.
     fn will_ask_about_an_actor(&self) -> bool {
         if self.cluster.mix.closing.is_none() {
             return false;
@@ -247,8 +251,8 @@ impl World {
         self.cluster.violations.extend(found);
     }
 
-    /// Reads every key at all replicas from every node, one read after the other. A node with small limits may be busy
-    /// with its own repairs, so a refused read is retried.
+    /// Reads every key at all replicas from every node, one read after the other. A node with small
+    /// limits may be busy with its own repairs, so a refused read is retried.
     fn read_everything(&mut self) -> Vec<OpId> {
         let mut reads = Vec::new();
         for key in 0..self.cluster.history.keys.len() {

@@ -1,7 +1,7 @@
 //! Starting, driving and ending the processes of nodes: what `server` does for real ones.
 //!
-//! Invariant: as in the real driver, a shard is stepped, then flushed, then its batches are synced one job after the
-//! other; nothing is reported as synced before the disk says so.
+//! Invariant: as in the real driver, a shard is stepped, then flushed, and then its batches are
+//! fsynced one job after the other. Nothing is reported as durable before the disk says so.
 
 use std::time::Duration;
 
@@ -47,7 +47,8 @@ impl World {
             Err(why) => return self.does_not_start(node, &why),
         };
         if std::mem::take(&mut self.cluster.nodes[node].corrupt) {
-            // The logs open, so the flipped bit was in their last batches, and these are cut off; or a key file hides it.
+            // The logs open, so the flipped bit was in their last batches, and these are cut off;
+            // or a key file hides it.
             if !self.cluster.nodes[node].recovers() {
                 self.cluster.unnoticed_at(node);
             }
@@ -69,7 +70,8 @@ impl World {
         self.plan_learning(node);
     }
 
-    /// A store did not open. If a disk failed, the start is retried later; damage is repaired, if a fault explains it.
+    /// A store did not open. If a disk failed, the start is retried later; damage is repaired, if a
+    /// fault explains it.
     fn does_not_start(&mut self, node: usize, why: &StoreError) {
         self.cluster
             .trace
@@ -113,7 +115,7 @@ impl World {
         self.step_all(node, |_| Event::View(view.clone()));
     }
 
-    /// Ends a node's process at once. What was written stays written.
+    /// Kills a node's process. Its completed writes survive in the page cache.
     pub(crate) fn kill(&mut self, node: usize) {
         self.cluster.close_books(node);
         if !self.cluster.nodes[node].end_process() {
@@ -128,7 +130,7 @@ impl World {
         self.clients.lose(&mut self.cluster, node);
     }
 
-    /// A shard's deadline has come.
+    /// Delivers a tick to a shard whose deadline has come.
     pub(crate) fn tick(&mut self, node: usize, shard: usize) {
         let now = self.cluster.now;
         if let Some(process) = &mut self.cluster.nodes[node].process {
@@ -140,12 +142,12 @@ impl World {
         self.step(node, shard, Event::Tick);
     }
 
-    /// A driver ends its round.
+    /// Ends a driver's round: appends what the shard has staged, and queues the fsync.
     pub(crate) fn flush(&mut self, node: usize, shard: usize) {
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let running = &mut process.shards[shard];
         let flushed = running.shard.flush();
-        // Data that found no room are tried again only after a while.
+        // An append that found no space is retried only after a while.
         running.flush_due = running.shard.store().append_blocked().is_some();
         if running.flush_due {
             let start = process.start;
@@ -168,6 +170,7 @@ impl World {
             Ok(Some(job)) => {
                 match &mut running.unsynced {
                     Some(waiting) => {
+                        // Group commit: the queued fsync covers this batch, too.
                         waiting.upto = job.upto;
                         waiting.handles.extend(job.handles);
                     }
@@ -184,7 +187,7 @@ impl World {
         }
     }
 
-    /// A segment is made, if the disk lets it; if not, this is tried again later.
+    /// Runs a segment job. A job that fails is retried later.
     pub(crate) fn segment_made(&mut self, node: usize, shard: usize, job: SegmentJob<MemoryMake>) {
         let made = job.run();
         let wait = if made.result.is_ok() { SEGMENT_TAKES } else { SEGMENT_RETRY };
@@ -203,7 +206,7 @@ impl World {
         }
     }
 
-    /// A sync is done, if the disk lets it.
+    /// Completes an fsync, and tells the shard its result.
     pub(crate) fn synced(&mut self, node: usize, shard: usize, job: &SyncJob<MemorySync>) {
         let result = job.run();
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
@@ -218,6 +221,7 @@ impl World {
                     .trace
                     .line(self.cluster.now, || format!("n{name}/{shard} synced up to {}", upto.0));
                 let mut excuse = std::mem::take(&mut running.excuse_due);
+                // The reset of a slot may be in a later batch, which is not durable yet.
                 if excuse && running.unsynced.is_some() {
                     (running.excuse_due, excuse) = (true, false);
                 }

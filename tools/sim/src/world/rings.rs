@@ -1,7 +1,9 @@
-//! How the ring changes: when partitions take steps and actor IDs are listed, and when nodes hear of that.
+//! Decides new rings, and delivers them to the nodes.
 //!
-//! Invariant: each ring follows the one before, and each node hears of the newest in its own time, some much later. Not
-//! here: which steps partitions take (`moves`), and which actor IDs may be listed (`closing`).
+//! Invariant: each ring is the successor of the one before. Each node learns of the newest ring
+//! after its own delay, some much later.
+//!
+//! Not here: which steps partitions take (`moves`), and which actor IDs are listed (`actor_gc`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,13 +19,13 @@ use crate::happening::Happening;
 use crate::moves::Round;
 use crate::world::World;
 
-/// How often a node is asked in a round of retirement.
+/// The probability that a node is asked in a round of retirement.
 const ASKED: f64 = 0.8;
-/// How often a node hears of a ring late.
+/// The probability that a node learns of a ring late.
 const LATE: f64 = 0.2;
 
 impl World {
-    /// Some partitions take a step.
+    /// Runs one round of ring changes.
     pub(crate) fn move_on(&mut self) {
         self.moves.plan_next_move(&mut self.cluster);
         if self.cluster.mix.led {
@@ -42,8 +44,8 @@ impl World {
         }
     }
 
-    /// The next ring is decided, and no replica of the slots in `whole` is settling any more. Nodes hear of the ring in
-    /// their own time.
+    /// Makes `ring` the next ring, and checks the slots in `whole`, whose replicas have just
+    /// settled.
     pub(crate) fn decide(&mut self, ring: Ring, whole: impl IntoIterator<Item = Slot>) {
         let (epoch, previous) = (Epoch(self.cluster.ring.epoch.0 + 1), self.cluster.ring.hash());
         let ring = Ring { epoch, previous, ..ring };
@@ -66,7 +68,7 @@ impl World {
         (0..self.cluster.nodes.len()).for_each(|node| self.plan_learning(node));
     }
 
-    /// Plans when a node hears of the newest ring.
+    /// Schedules when a node learns of the newest ring.
     pub(crate) fn plan_learning(&mut self, node: usize) {
         let late = !self.cluster.healed && self.closing.dice.chance(LATE);
         let mean = Duration::from_millis(if late { 8_000 } else { 300 });
@@ -74,7 +76,7 @@ impl World {
         self.cluster.plan_in(wait, Happening::Learn { node });
     }
 
-    /// A node hears of the newest ring.
+    /// Delivers the newest ring to a node, or tries again later if the node is down or paused.
     pub(crate) fn learn(&mut self, node: usize) {
         if !self.cluster.nodes[node].answers() {
             return self.plan_learning(node);
@@ -96,7 +98,7 @@ impl World {
         }
     }
 
-    /// A round of retirement: asks about actor IDs, and lists those that all have confirmed.
+    /// Runs a round of retirement: asks about actor IDs, and lists those that all have confirmed.
     pub(crate) fn close(&mut self) {
         self.closing.plan_next_closing(&mut self.cluster);
         for actor in self.closing.candidates(&self.cluster.ring, self.cluster.healed) {
@@ -125,13 +127,14 @@ impl World {
         }
     }
 
-    /// A shard hears that another one gave up their actor ID: the ID may be asked about again.
+    /// Tells a shard that another shard has stopped using their actor ID, which may then be
+    /// proposed for retirement again.
     pub(crate) fn hear_retired(&mut self, node: usize, shard: usize, (old, new): (Actor, Actor)) {
         self.step(node, shard, Event::Retire(old, new));
         self.closing.spared.remove(&old);
     }
 
-    /// The leader looks at the ring, and has the next one decided if there is something to change.
+    /// Runs one round of the leader, which decides the next ring if there is something to change.
     pub(crate) fn lead(&mut self) {
         let next = match self.cluster.leads() {
             Some(leader) => {
@@ -143,7 +146,7 @@ impl World {
                     .or_else(|| self.moves.planned(&mut self.cluster, is_up));
                 next.or_else(|| self.moves.stepped(&self.cluster, is_up))
             }
-            // All have lost their disks. An operator begins anew with the nodes that are there.
+            // All members have lost their disks. An operator starts over with the nodes that run.
             None if self.cluster.nodes.iter().all(|node| !node.joined) => {
                 self.moves.with_who_is_ready(&mut self.cluster, |_| false)
             }
@@ -178,7 +181,7 @@ impl World {
         self.moves.forget(&self.cluster.ring);
     }
 
-    /// A node hears that it was removed: it starts again with an empty directory.
+    /// Restarts a node that has learnt of its removal, with an empty directory.
     pub(crate) fn is_let_go(&mut self, node: usize) {
         self.cluster.trace.line(self.cluster.now, || format!("n{} has left", node + 1));
         self.cluster.counts.left += 1;
@@ -189,7 +192,7 @@ impl World {
         self.start(node);
     }
 
-    /// A node starts with an empty directory: nothing tells it which member it was.
+    /// Gives a new identity to a node whose directory is empty.
     pub(crate) fn begins_anew(&mut self, node: usize) {
         self.cluster.nodes.renumber(node);
         let it = &mut self.cluster.nodes[node];
@@ -198,7 +201,7 @@ impl World {
         self.is_renewed(node);
     }
 
-    /// A node is another member than before.
+    /// Records that a node has become another member.
     pub(crate) fn is_renewed(&mut self, node: usize) {
         self.cluster.counts.renewed += 1;
         self.closing.went_back(node);
