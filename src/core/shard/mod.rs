@@ -9,8 +9,8 @@
 //!
 //! # Layers
 //!
-//! The modules form four layers. None uses a module of a layer above it, apart from the [`Shard`]
-//! type itself, and `tests/source/layers.rs` checks that there are no cycles.
+//! The modules form four layers. None imports from a layer above it, apart from the [`Shard`] type
+//! itself, and `tests/source/layers.rs` checks that there are no cycles.
 //!
 //! **Dispatch** passes each event to the part that handles it.
 //!

@@ -1,4 +1,4 @@
-//! A disk in memory that does no more than it must, so that it hardly counts.
+//! An in-memory disk that does as little as possible, so that it adds little to the measurement.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,11 +12,12 @@ type Files = BTreeMap<FileName, Vec<u8>>;
 #[derive(Debug, Clone, Default)]
 pub struct QuickDisk(Arc<Mutex<Files>>);
 
-/// Makes files of a [`QuickDisk`]; any other change is left out, because no cost depends on it.
+/// A job that creates a file of a [`QuickDisk`]. Other changes to files are skipped, because no
+/// measured cost depends on them.
 #[derive(Debug)]
 pub struct Make(QuickDisk, Option<(FileName, u64)>);
 
-/// Everything is durable.
+/// An fsync that does nothing.
 #[derive(Debug)]
 pub struct Durable;
 

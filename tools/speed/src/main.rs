@@ -1,10 +1,11 @@
-//! Prints what a request costs in the shards of three nodes together: `ringdove-speed [put|get|both] [KEYS] [BATCHES]`.
+//! Prints what a request costs in the shards of three nodes together: `ringdove-speed
+//! [put|get|both] [KEYS] [BATCHES]`.
 
 use std::time::{Duration, Instant};
 
 use ringdove_speed::{BATCH, Kind, Nodes};
 
-/// The steps of the reference.
+/// How many steps the reference loop takes.
 const STEPS: u32 = 2_000_000;
 
 fn main() -> Result<(), String> {
@@ -55,11 +56,12 @@ fn serve_measured(nodes: &mut Nodes) {
     nodes.serve();
 }
 
-/// The time of a thousand steps through memory that fits into no cache of a core. Machines differ, and so do minutes: a ratio
-/// to this can be compared with an earlier one.
+/// Measures the reference: the time of a thousand random accesses to memory that does not fit into
+/// a core's cache. Speed differs between machines and from minute to minute, but a ratio to this
+/// time can be compared with an earlier one.
 fn reference() -> Duration {
     let mut places: Vec<u32> = (0..1 << 22).collect();
-    // A fixed order, in which each place leads to a distant one.
+    // A fixed permutation, in which each element points to a distant one.
     let len = places.len() as u32;
     places.iter_mut().for_each(|place| *place = place.wrapping_mul(2_654_435_761) % len);
     let (began, mut at, mut sum) = (Instant::now(), 1, 0u32);

@@ -1,8 +1,10 @@
-//! The usual load stays on the short path: no frame of it is handled as a message, and next to nothing is allocated.
+//! A plain load stays on the fast path: no frame is decoded into a message, and almost nothing is
+//! allocated.
 
 use ringdove_speed::{BATCH, Kind, Nodes};
 
-/// Allocations for each request, in the shards of all three nodes. Some are made for each batch, not for each request.
+/// The limit on allocations for each request, in the shards of all three nodes together. It is
+/// above zero because some allocations are made for each batch.
 const MOST: [(Kind, f64); 2] = [(Kind::Put, 0.3), (Kind::Get, 0.1)];
 const BATCHES: u64 = 40;
 
@@ -20,7 +22,8 @@ fn a_usual_request_builds_no_message_and_allocates_next_to_nothing() {
         }
         let after = nodes.metrics();
         assert_eq!(after.slow, before.slow, "{kind:?}");
-        // A read has a request, a question and an answer; a write has two questions, and two answers.
+        // A read takes the request, one fetch and its answer. A write takes the request, two stores
+        // and their acknowledgements.
         let frames = if kind == Kind::Get { 3 } else { 5 };
         assert_eq!(after.fast - before.fast, frames * BATCHES * BATCH as u64, "{kind:?}");
         let each = allocations as f64 / (BATCHES * BATCH as u64) as f64;

@@ -1,18 +1,22 @@
-//! How many dots this shard's actor has minted in each slot, and where the own copy may lack some of them.
+//! How many dots this shard's actor has minted in each slot, and in which slots the local clock may
+//! lack some of them.
 //!
-//! Invariant: the clock of a slot that is not doubted has all of them.
+//! Invariant: if a slot is not in `maybe_gaps`, its clock has every dot that was minted for it
+//! here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ring::{SLOTS, Slot};
 
-/// One counter for each slot. Every write looks one up, so they lie side by side.
+/// One counter for each slot. Every write looks one up, so they are kept in a flat array.
 #[derive(Debug)]
 pub(in crate::shard) struct DotCounters {
     last: Box<[u64]>,
-    /// Each new view asks for gaps, and a look at all clocks would hold up requests for milliseconds.
+    /// The slots whose clock may lack a minted dot. Each new view checks for gaps, and a scan of
+    /// all clocks would hold up requests for milliseconds.
     maybe_gaps: BTreeSet<Slot>,
-    /// Slots in which this node has discarded data that perhaps no replica has, since the last check for gaps.
+    /// The slots in which, since the last check for gaps, this node has discarded data that may be
+    /// on no replica.
     discarded: BTreeSet<Slot>,
 }
 
@@ -24,7 +28,7 @@ impl Default for DotCounters {
 }
 
 impl DotCounters {
-    /// The counters that were reached.
+    /// Resumes from the counters that an earlier process had reached under the same actor ID.
     pub(in crate::shard) fn of(reached: BTreeMap<Slot, u64>) -> Self {
         let mut counters = DotCounters::default();
         for (slot, reached) in reached {
@@ -34,38 +38,40 @@ impl DotCounters {
         counters
     }
 
-    /// The last dot in a slot, or 0.
+    /// The counter of the last dot that was minted in a slot, or 0.
     pub(in crate::shard) fn last(&self, slot: Slot) -> u64 {
         self.last[usize::from(slot.number())]
     }
 
-    /// Counts one more dot in a slot. Unless the clock gets it at once, the slot must be doubted.
+    /// Counts one more dot in a slot. Unless the clock gets that dot at once, the caller must also
+    /// call `mark_possible_gap`.
     pub(in crate::shard) fn increment(&mut self, slot: Slot) {
         self.last[usize::from(slot.number())] += 1;
     }
 
-    /// The clock of a slot may lack dots that were minted here.
+    /// Records that the clock of a slot may lack dots that were minted here.
     pub(in crate::shard) fn mark_possible_gap(&mut self, slot: Slot) {
         self.maybe_gaps.insert(slot);
     }
 
-    /// Data of a slot were discarded although perhaps no replica has them.
+    /// Records that data of a slot was discarded although it may be on no replica.
     pub(in crate::shard) fn note_discarded(&mut self, slot: Slot) {
         self.discarded.insert(slot);
     }
 
-    /// The slots in which data were discarded since the last call.
+    /// Returns the slots in which data was discarded since the last call.
     pub(in crate::shard) fn take_discarded(&mut self) -> BTreeSet<Slot> {
         std::mem::take(&mut self.discarded)
     }
 
-    /// The slots whose clocks lack some. `base` tells up to which counter a slot's clock has all.
+    /// Returns the slots whose clocks lack a minted dot. `base` gives the counter up to which a
+    /// slot's clock has no gap.
     pub(in crate::shard) fn gaps(&mut self, base: impl Fn(Slot) -> u64) -> &BTreeSet<Slot> {
         self.maybe_gaps.retain(|slot| self.last[usize::from(slot.number())] > base(*slot));
         &self.maybe_gaps
     }
 
-    /// The slots with a dot, and the last one in each.
+    /// The slots in which dots were minted, each with its last counter.
     pub(in crate::shard) fn reached(&self) -> impl Iterator<Item = (Slot, u64)> + '_ {
         Slot::all().zip(self.last.iter().copied()).filter(|(_, last)| *last > 0)
     }

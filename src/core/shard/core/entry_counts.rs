@@ -1,8 +1,11 @@
-//! What the shard knows of its entries without walking them: which keys have siblings, and which have a
-//! residual context or a renewal that waits for its value. Both of these go when the clock grows.
+//! An index of the rare entries, so that they can be found without a scan of the store: keys with
+//! siblings, and keys with a *residue*.
 //!
-//! Invariant: it equals the result of a walk of the whole store. A walk fills it at the start, and every change after
-//! that updates it.
+//! A residue is a residual context, or a renewal that waits for its value. Both are dropped once
+//! the slot's clock covers them.
+//!
+//! Invariant: the index equals the result of a scan of the whole store. One scan fills it at
+//! startup, and every later change updates it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +14,7 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::storage::{Disk, Store};
 
-/// Counts and lists of entries, by slot.
+/// The keys with siblings and the keys with a residue, by slot.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct EntryCounts {
     siblings: BTreeMap<Slot, BTreeMap<Key, u16>>,
@@ -19,7 +22,7 @@ pub(in crate::shard) struct EntryCounts {
 }
 
 impl EntryCounts {
-    /// What a store holds.
+    /// Builds the index from the entries of a store.
     pub(in crate::shard) fn of<D: Disk>(store: &Store<D>) -> Self {
         let mut counts = EntryCounts::default();
         for slot in store.occupied() {
@@ -30,7 +33,7 @@ impl EntryCounts {
         counts
     }
 
-    /// A key that had `before` values has this entry now.
+    /// Updates the index for a key that had `before` values, and now has this entry.
     pub(in crate::shard) fn changed<V>(
         &mut self,
         slot: Slot,
@@ -60,7 +63,7 @@ impl EntryCounts {
         }
     }
 
-    /// Forgets a slot whose data are all gone.
+    /// Forgets a slot whose data is all gone.
     pub(in crate::shard) fn forget(&mut self, slot: Slot) {
         self.siblings.remove(&slot);
         self.residues.remove(&slot);
@@ -76,14 +79,15 @@ impl EntryCounts {
         self.siblings.values().map(|keys| keys.len() as u64).sum()
     }
 
-    /// Keys with siblings and how many values each has, by slot.
+    /// The keys with siblings, in the order of their slots, each with its number of values.
     pub(in crate::shard) fn siblings(&self) -> impl Iterator<Item = (Slot, &Key, u16)> + '_ {
         self.siblings
             .iter()
             .flat_map(|(slot, keys)| keys.iter().map(|(key, count)| (*slot, key, *count)))
     }
 
-    /// Keys with a residual context in slots from `from` on: whole slots, until there are `limit`.
+    /// The keys with a residue in the slots from `from` on. Whole slots are added until there are
+    /// at least `limit` keys.
     pub(in crate::shard) fn residues_from(&self, from: Slot, limit: usize) -> Vec<(Slot, Key)> {
         let mut some = Vec::new();
         for (slot, keys) in self.residues.range(from..) {
@@ -95,7 +99,7 @@ impl EntryCounts {
         some
     }
 
-    /// The keys of a slot with a residual context, or with a renewal that waits.
+    /// The keys of a slot that have a residue.
     pub(in crate::shard) fn residues_of(&self, slot: Slot) -> Vec<Key> {
         self.residues.get(&slot).into_iter().flatten().cloned().collect()
     }

@@ -10,27 +10,29 @@ use crate::ring::{MemberNumber, Partition, Slot, View, enough};
 /// The slots that have not caught up.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Recovery {
+    /// Whether recovery has begun in this process.
     pub(in crate::shard) begun: bool,
-    /// The members heard in this process, by slot.
+    /// For each slot that has not caught up, the members that this process has copied it from.
     pub(in crate::shard) slots: BTreeMap<Slot, CopiedFrom>,
 }
 
-/// The members that have sent all they had of a slot, and whether each of them had caught up itself.
+/// The members from which a slot was copied completely, each with whether its own copy was
+/// complete.
 pub(in crate::shard) type CopiedFrom = BTreeMap<MemberNumber, bool>;
 
 impl Recovery {
-    /// How many slots there are.
+    /// How many slots have not caught up.
     pub(in crate::shard) fn len(&self) -> u64 {
         self.slots.len() as u64
     }
 
-    /// How many there are in a class.
+    /// How many slots of a class have not caught up.
     pub(in crate::shard) fn count_class(&self, class: u16, classes: u16) -> u64 {
         self.slots.keys().filter(|slot| slot.shard(classes) == class).count() as u64
     }
 
-    /// Members that do not answer, and without which slots of a class cannot catch up: the others may lack acknowledged
-    /// writes.
+    /// The unreachable members without which slots of a class cannot catch up, because the other
+    /// replicas may lack acknowledged writes.
     pub(in crate::shard) fn waits_for(
         &self,
         view: &View,
@@ -39,7 +41,7 @@ impl Recovery {
     ) -> BTreeSet<MemberNumber> {
         let mut missed = BTreeSet::new();
         for (slot, heard) in self.slots.iter().filter(|(slot, _)| slot.shard(classes) == class) {
-            // A member that answers, and was not heard yet, will be.
+            // Assume the best of members that are up: they will be copied from, and be complete.
             let answers =
                 |replica: &MemberNumber| view.is_up(*replica) && !heard.contains_key(replica);
             let mut hoped = heard.clone();
@@ -54,22 +56,26 @@ impl Recovery {
     }
 }
 
-/// The replica sets of which enough members must be heard: writes that a quorum of an earlier set acknowledged may be
-/// on no other member of the current set yet.
+/// The replica sets from each of which enough members must be copied. Earlier sets are among them,
+/// because a write that their quorum acknowledged may be on no other member of the current set yet.
 pub(in crate::shard) fn source_sets(
     partition: &Partition,
 ) -> impl Iterator<Item = &[MemberNumber]> {
     partition.before().iter().map(Vec::as_slice).chain([partition.row.as_slice()])
 }
 
-/// The members of a replica set that can be heard at all.
+/// The members of a replica set that can be copied from: all but this node and those that an
+/// operator has declared lost.
 fn others(set: &[MemberNumber], view: &View) -> impl Iterator<Item = MemberNumber> {
     let there = |replica: &MemberNumber| *replica != view.me && !view.ring.lost.contains(replica);
     set.iter().copied().filter(there)
 }
 
-/// Whether the members heard have everything that a quorum of this set can have acknowledged.
+/// Whether the members that were copied from hold everything that a quorum of this set can have
+/// acknowledged.
 pub(in crate::shard) fn suffices(heard: &CopiedFrom, set: &[MemberNumber], view: &View) -> bool {
     let whole = others(set, view).filter(|replica| heard.get(replica) == Some(&true)).count();
+    // Every write quorum includes one of `enough` complete replicas. Failing that, once all others
+    // have been copied from there is no more to be had.
     whole >= enough(set.len()) || others(set, view).all(|replica| heard.contains_key(&replica))
 }

@@ -1,6 +1,8 @@
-//! The partitions in which this node is a replica that counts, and their other replicas. Usual requests need no more of the ring.
+//! A compact table of the partitions in which this node is a replica that counts, with their other
+//! replicas. It is all that the fast path needs of the ring.
 //!
-//! Invariant: it is made anew from each view, so it says what the view says. Not here: all other partitions (`seats`).
+//! Invariant: the table is rebuilt from each view, so it always agrees with the view. Not here: the
+//! other partitions (`replica_sets`).
 
 use std::time::Duration;
 
@@ -8,7 +10,8 @@ use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::wire::Level;
 
-/// The most other replicas. A partition with more is none of these.
+/// The most other replicas that the table holds for a partition. A partition with more always takes
+/// the slow path.
 const OTHER_REPLICAS_MAX: usize = 6;
 
 /// The other replicas of a partition.
@@ -16,24 +19,26 @@ const OTHER_REPLICAS_MAX: usize = 6;
 pub(in crate::shard) struct OtherReplicas {
     /// The epoch of the replica set.
     pub(in crate::shard) replica_set_epoch: Epoch,
-    /// First those that are up, then the others.
+    /// The other replicas, with those that are up first.
     members: [MemberNumber; OTHER_REPLICAS_MAX],
     up: u8,
     count: u8,
-    /// Whether another member could keep hints for those that are down.
+    /// Whether any member could keep hints for the replicas that are down.
     has_fallbacks: bool,
-    /// The member that will be a replica, if it is up. It gets writes, and has no vote.
+    /// The member that is about to join the set, if it is up. It gets writes, but has no vote.
     pub(in crate::shard) incoming: Option<MemberNumber>,
-    /// The replica that may not count yet.
+    /// The replica that has just joined the set, and may not count yet.
     settling: Option<MemberNumber>,
 }
 
 impl OtherReplicas {
-    /// Those of a partition, if this node is one of its replicas and counts for sure.
+    /// Returns the other replicas of a partition, if this node is one of its replicas and certainly
+    /// counts.
     fn of(view: &View, partition: &Partition) -> Option<Self> {
         let others = partition.row.iter().copied().filter(|member| *member != view.me);
         let count = others.clone().count();
         let settling = partition.settling().map(|(member, _)| member);
+        // An unchanged count means that this node is not in the set.
         if count == partition.row.len() || count > OTHER_REPLICAS_MAX || settling == Some(view.me) {
             return None;
         }
@@ -54,60 +59,64 @@ impl OtherReplicas {
         })
     }
 
-    /// Whether each of them counts for this level if it says so. A replica that settles may count for a quorum only.
+    /// Whether every acknowledgement counts for this level without a further check. That of a
+    /// settling replica does so only for a quorum.
     pub(in crate::shard) fn count_for(&self, level: Level) -> bool {
         self.settling.is_none() || level == Level::Quorum
     }
 
-    /// The numbers of those that are up, in the order in which they are asked.
+    /// The other replicas that are up, in the order in which they are asked.
     #[inline]
     pub(in crate::shard) fn up(&self) -> &[MemberNumber] {
         &self.members[..usize::from(self.up)]
     }
 
-    /// Those that are down.
+    /// The other replicas that are down.
     pub(in crate::shard) fn down(&self) -> &[MemberNumber] {
         &self.members[usize::from(self.up)..usize::from(self.count)]
     }
 
-    /// How many replicas there are, with this node and those that are down.
+    /// The size of the replica set, including this node and the replicas that are down.
     pub(in crate::shard) fn copies(&self) -> usize {
         usize::from(self.count) + 1
     }
 
-    /// Whether a write is sent to replicas only.
+    /// Whether a write needs no hints, because all replicas are up or no member could keep one.
     pub(in crate::shard) fn needs_no_hints(&self) -> bool {
         self.up == self.count || !self.has_fallbacks
     }
 
-    /// The same in the order in which a read asks them: silent ones last, and before those the one that settles.
+    /// Sorts the replicas into the order in which a read asks them. Slow ones come last, and a
+    /// settling one just before those.
     #[inline]
     pub(in crate::shard) fn in_read_order(mut self, silent: &SlowPeers, now: Duration) -> Self {
         if let Some(settling) = self.settling {
             self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
         }
+        // Normally the first replica is fine, and nothing needs sorting.
         if self.up().first().is_some_and(|first| silent.rank(*first, now) > 0) {
-            // The sort is stable.
+            // The sort is stable, so a settling replica stays behind others of the same rank.
             self.members[..usize::from(self.up)].sort_by_key(|it| silent.rank(*it, now));
         }
         self
     }
 
-    /// The place of a member among them.
+    /// The index of a member among the other replicas that are up.
     pub(in crate::shard) fn position(&self, member: MemberNumber) -> Option<usize> {
         self.up().iter().position(|other| *other == member)
     }
 }
 
-/// The partitions of a ring.
+/// The other replicas of each partition, for the partitions in which this node counts.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct ReplicaTable {
+    /// The first slot of each partition, in ascending order.
     firsts: Vec<Slot>,
     partitions: Vec<Option<OtherReplicas>>,
 }
 
 impl ReplicaTable {
-    /// The partitions as this view has them.
+    /// Builds the table for a view.
     pub(in crate::shard) fn of(view: &View) -> Self {
         let partitions = &view.ring.partitions;
         ReplicaTable {

@@ -10,34 +10,38 @@ use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 use crate::storage::Batch;
 use crate::wire::{PeerMessage, Response};
 
-/// The waiting steps, by the batch that they wait for, in ascending order.
+/// The continuations that wait for an fsync.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Unsynced {
+    /// The continuations of each batch, in ascending order of batches.
     pub(in crate::shard) waiting: VecDeque<(Batch, Vec<AfterFsync>)>,
     pub(in crate::shard) count: usize,
-    /// How many waited for the last batch that had any. The next list begins so long, and need not grow step by step.
+    /// How many continuations the last batch had. The next list is allocated with this capacity, so
+    /// that it need not grow.
     pub(in crate::shard) capacity_hint: usize,
-    /// The last batch that acknowledgements may go by although it is only written.
+    /// The last batch that is written but perhaps not fsynced, if the node acknowledges writes
+    /// before the fsync.
     pub(in crate::shard) appended: Batch,
     /// The batch of the latest staged data.
     pub(in crate::shard) last_staged: Batch,
-    /// Answers that wait, by the number of each.
+    /// The answers that wait, by the number in their `AfterFsync::Answer`.
     pub(in crate::shard) answers: BTreeMap<u64, DeferredAnswer>,
     pub(in crate::shard) next: u64,
 }
 
 impl Unsynced {
-    /// Nothing waits. A log that ends with this batch was read; all of it is synced, unless the disk is full.
+    /// Starts with nothing waiting, for a log that ends with the batch `last`. That log is durable,
+    /// unless the disk is full.
     pub(in crate::shard) fn after(last: Batch) -> Self {
         Unsynced { last_staged: last, ..Unsynced::default() }
     }
 
-    /// How many acknowledgements wait.
+    /// How many continuations wait.
     pub(in crate::shard) fn len(&self) -> usize {
         self.count
     }
 
-    /// Takes out the steps that may run once the batches up to this one are written or synced.
+    /// Removes and returns the continuations of the batches up to `upto` for which `ripe` is true.
     pub(in crate::shard) fn take(
         &mut self,
         upto: Batch,
@@ -48,6 +52,7 @@ impl Unsynced {
             if !dues.is_empty() {
                 self.capacity_hint = dues.len();
             }
+            // Normally the whole list is ready, and can be moved instead of copied.
             if taken.is_empty() && dues.iter().all(|due| ripe(*due)) {
                 taken = std::mem::take(dues);
             } else {
@@ -62,7 +67,7 @@ impl Unsynced {
     }
 }
 
-/// An answer that may only be sent once the data behind it are durable.
+/// An answer that may be sent only once the data behind it is durable.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "few answers wait at a time")]
 pub(in crate::shard) enum DeferredAnswer {

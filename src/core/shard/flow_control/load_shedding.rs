@@ -1,66 +1,71 @@
-//! How many requests may be under way before more are refused.
+//! Load shedding: an adaptive limit on the requests in flight.
 //!
-//! A node that has no time left answers a request only after all that came before. So it takes as many as it answers in
-//! [`SOON`], by the rate at which it has answered lately, and refuses the others at once (a concurrency limit by Little's
-//! law; the wait is what counts, as in CoDel: Nichols and Jacobson, 2012). A node that has time left refuses none: its
-//! requests wait for other nodes or for the disk, and one more delays nobody.
+//! A saturated node answers a request only after all that came before it. So it admits as many
+//! requests as it can answer within [`TARGET_QUEUE_DELAY`] at its recent rate, and rejects the
+//! others at once. This is a concurrency limit by Little's law, with the queueing delay as its
+//! target, as in CoDel (Nichols and Jacobson, 2012). A node that is not saturated rejects nothing:
+//! its requests wait for other nodes or for the disk, and one more delays no other.
 //!
-//! A driver has time left if its rounds are short: while one lasts, new requests wait in the sockets. Clients that await
-//! answers before they send more are no overload, however many they are, and neither is a burst. So nothing is refused
-//! until clients have sent more than may be under way for [`PATIENCE`].
+//! A driver counts as saturated if its rounds are long, because new requests wait in the sockets
+//! during a round. Clients that await their answers before they send more are no overload, however
+//! many they are, and neither is a burst. So nothing is rejected until clients have exceeded their
+//! limit of pipelined requests for [`BURST_TOLERANCE`].
 //!
-//! Invariant: up to [`FEW`] requests are never too many. Not here: the fixed limits on requests and bytes (`admission`).
+//! Invariant: the limit is never below [`MIN_REQUEST_LIMIT`]. Not here: the fixed limits on
+//! requests and bytes (`admission`).
 
 use std::time::Duration;
 
-/// How long a request may wait for those before it.
+/// How long a request may have to wait behind earlier ones.
 const TARGET_QUEUE_DELAY: Duration = Duration::from_millis(25);
-/// So many requests are taken in any case.
+/// This many requests in flight are always admitted.
 const MIN_REQUEST_LIMIT: usize = 1024;
-/// How long requests may be left in the sockets before any is refused.
+/// How long a backlog in the sockets is tolerated before any request is rejected.
 const BURST_TOLERANCE: Duration = Duration::from_secs(1);
-/// An overload that comes back within this time is the same one, and there is no patience for it: clients that were refused turn
-/// to other nodes for a while.
+/// If an overload returns within this time, shedding resumes at once. It is likely the same
+/// overload, because rejected clients turn to other nodes for a while.
 const RELAPSE_WINDOW: Duration = Duration::from_secs(3);
-/// A round of a driver that takes longer is long.
+/// A round of the driver that takes at least this long counts as long.
 const LONG_ROUND: Duration = Duration::from_millis(3);
-/// A driver is busy until so many short rounds have followed a long one.
+/// A driver counts as busy until this many short rounds have followed a long one.
 const SHORT_ROUNDS_UNTIL_IDLE: u32 = 32;
-/// How often the limit is set anew.
+/// How often the limit is recomputed.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(20);
-/// If long rounds take more than this part of the time, there is none left, ...
+/// A driver with a backlog is saturated if long rounds take more than this share of its time.
 const SATURATED_SHARE: f64 = 0.5;
-/// ... and a pause does not change that for so long.
+/// How long a driver still counts as saturated after it last was, so that a short lull changes
+/// nothing.
 const SATURATION_HOLD: Duration = Duration::from_millis(200);
-/// The rate is an average over about this time.
+/// The time over which the rate of answers is averaged.
 const RATE_WINDOW: Duration = Duration::from_millis(100);
 
-/// Whether a node has time left, and what it can take if not.
+/// Tracks whether a shard is saturated, and how many requests it admits if so.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct LoadShedder {
     updated_at: Duration,
-    /// The time that long rounds have taken since then.
+    /// The time spent in long rounds since the last update.
     long_round_time: Duration,
-    /// The short rounds that must come before the driver is not busy any more.
+    /// How many more short rounds must pass before the driver stops counting as busy.
     busy_rounds: u32,
-    /// Whether requests were left in the sockets, or refused, since then.
+    /// Whether requests were left in the sockets, or rejected, since the last update.
     had_backlog: bool,
-    /// How many requests had ended then.
+    /// How many requests had completed at the last update.
     completed: u64,
-    /// Answers per second.
+    /// The moving average of answers per second.
     rate: f64,
-    /// Since when there are too many requests without a pause, ...
+    /// When the current period of saturation began.
     saturated_since: Option<Duration>,
-    /// ... and until when they count as too many.
+    /// When that period ends, unless it is extended.
     saturated_until: Duration,
-    /// Until when an overload would be a relapse.
+    /// Until when a new overload is shed at once.
     relapse_until: Duration,
-    /// How many requests may be under way; `None` while there is time left.
+    /// The limit on requests in flight, or `None` while no load is shed.
     limit: Option<usize>,
 }
 
 impl LoadShedder {
-    /// A round of the driver took so long. `left` says whether it left requests in the sockets.
+    /// Records the duration of a round of the driver. `left` says whether the round left requests
+    /// in the sockets.
     pub(in crate::shard) fn record_round(&mut self, time: Duration, left: bool) {
         self.busy_rounds = self.busy_rounds.saturating_sub(1);
         if time >= LONG_ROUND {
@@ -70,41 +75,48 @@ impl LoadShedder {
         self.had_backlog |= left;
     }
 
-    /// Whether one more request can be answered soon. So many have begun since the start, and so many are under way.
+    /// Whether one more request is admitted. `begun` counts all requests since the start, including
+    /// those `in_flight`.
     #[inline]
     pub(in crate::shard) fn admits(&mut self, now: Duration, begun: u64, in_flight: usize) -> bool {
         if now >= self.updated_at + UPDATE_INTERVAL {
             self.update_limit(now, begun.saturating_sub(in_flight as u64));
         }
         let admits = self.limit.is_none_or(|limit| in_flight < limit);
+        // While load is shed the sockets are drained, so rejections take the place of the backlog.
         self.had_backlog |= !admits;
         admits
     }
 
-    /// A request was refused for another reason: its client has too many under way.
+    /// Records a request that the driver rejected without asking `admits`.
     pub(in crate::shard) fn record_rejection(&mut self) {
         self.had_backlog = true;
     }
 
-    /// Whether a round was long lately.
+    /// Whether a recent round was long.
     pub(in crate::shard) fn is_busy(&self) -> bool {
         self.busy_rounds > 0
     }
 
-    /// Whether there is no time left.
+    /// Whether load is being shed.
     pub(in crate::shard) fn is_shedding(&self) -> bool {
         self.limit.is_some()
     }
 
+    /// Recomputes the limit. `ended` counts all requests that have completed since the start.
     fn update_limit(&mut self, now: Duration, ended: u64) {
         let passed = (now - self.updated_at).as_secs_f64();
         let rate = ended.saturating_sub(self.completed) as f64 / passed;
+        // Updates come at irregular times, so each sample is weighted by the time that it covers.
         self.rate += (rate - self.rate) * passed / (passed + RATE_WINDOW.as_secs_f64());
+        // A backlog with short rounds waits for other nodes or the disk, and shedding would not
+        // help it.
         if self.had_backlog && self.long_round_time.as_secs_f64() > passed * SATURATED_SHARE {
             self.saturated_until = now + SATURATION_HOLD;
         }
         self.saturated_since =
             (now < self.saturated_until).then(|| self.saturated_since.unwrap_or(now));
+        // Little's law: requests in flight = rate × time in the queue.
         let limit = MIN_REQUEST_LIMIT.max((self.rate * TARGET_QUEUE_DELAY.as_secs_f64()) as usize);
         self.limit = self
             .saturated_since
@@ -124,7 +136,8 @@ mod tests {
 
     const ROUND: Duration = Duration::from_millis(5);
 
-    /// A node that answers up to `capacity` requests in each round, and leaves what comes beyond `most` in the sockets.
+    /// A node that answers up to `capacity` requests in each round, and leaves requests in the
+    /// sockets once `most` are in flight.
     struct Node {
         overload: LoadShedder,
         capacity: usize,
@@ -142,7 +155,8 @@ mod tests {
             Node { overload, capacity, most, now, begun: 0, in_flight: 0, refused: 0 }
         }
 
-        /// So many requests come in the next round, of which the driver works for `work`. Returns how many were answered.
+        /// Runs one round, in which `requests` arrive and the driver works for `work`. Returns how
+        /// many requests were answered.
         fn pass(&mut self, requests: usize, work: Duration) -> usize {
             let mut left = false;
             for _ in 0..requests {

@@ -1,54 +1,62 @@
-//! How fast data are copied from peers: as fast as possible without slowing this node's clients. And how long requests
-//! usually take.
+//! Pacing by the latency of client requests: how fast data is copied from peers, and when a read is
+//! hedged.
 //!
-//! Pages take from a budget that fills at a *rate*. During copying, the latency of requests that this shard coordinates
-//! is compared with the usual latency without copying. If it is much longer the rate is halved, else it grows by a
-//! factor: additive steps are of no use where disks differ by a thousand (the idea of AIMD: Chiu and Jain, 1989).
+//! Copied pages draw on a token bucket. While data is being copied, the latency of the requests
+//! that this shard coordinates is compared with their latency without copying. If it is much
+//! higher, the rate is halved. Otherwise the rate grows by a factor. This follows AIMD (Chiu and
+//! Jain, 1989), but additive steps are of no use when disks differ in speed a thousandfold.
 //!
-//! Invariant: the rate is never zero, so that every copy catches up. A page that is larger than the budget runs it into
-//! debt, which is paid off before the next. Not here: which data are copied (`sync`).
+//! Invariant: the rate is never zero, so every replica catches up. A page that exceeds the budget
+//! leaves a debt, which is paid off before the next page. Not here: which data is copied
+//! (`anti_entropy`).
 
 use std::time::Duration;
 
 /// How often the rate is adjusted.
 const ADJUST_INTERVAL: Duration = Duration::from_millis(250);
-/// How much of a second's budget may be saved up.
+/// The size of the token bucket, in seconds at the current rate.
 const BURST_SECONDS: f64 = 0.25;
-/// How much longer requests may take during copying: a factor, and this many seconds on top.
+/// The latency that is tolerated during copying: a factor on the typical latency, plus this many
+/// seconds.
 const TOLERATED_SLOWDOWN: (f64, f64) = (2.0, 0.002);
-/// A member is late after this many times the usual wait, and at least this long. One needless extra request costs
-/// little, but many at once, when all nodes are busy, would be a burden: then the usual wait is longer, too.
+/// The hedge delay: a factor on the typical read latency, and a minimum. One needless hedged read
+/// costs little, but many would add load when all nodes are busy. The typical latency is higher
+/// then, so the delay grows with it.
 const HEDGE_DELAY: (f64, Duration) = (4.0, Duration::from_millis(5));
-/// For so many reads under way a member has so much longer. When it stalls, all of them are late together, and to ask others
-/// would take about that long: a node with much to do would only fall further behind.
+/// For each this many reads in flight, the hedge delay grows by this much. When a replica stalls,
+/// all its reads are late together. Hedging them all would take about that long, and a busy node
+/// would only fall further behind.
 const HEDGE_DELAY_PER_READS: (usize, Duration) = (8, Duration::from_millis(1));
-/// How fast averages follow: of the usual waits, and of those during copying.
+/// The weight of a new sample in the moving averages: for the typical latencies, and for the
+/// latency during copying.
 const SMOOTHING: (f64, f64) = (1.0 / 64.0, 1.0 / 8.0);
-/// The factors for the rate: when clients are slowed, and when they are not.
+/// The factors by which the rate changes: if clients are slowed down, and if they are not.
 const RATE_FACTORS: (f64, f64) = (0.5, 1.25);
 
-/// The budget of bytes to be copied.
+/// The budget for copying data, and the latencies that steer it.
 #[derive(Debug)]
 pub(in crate::shard) struct Pacer {
-    /// Bytes a second, at least and at most.
+    /// The lowest and the highest rate, in bytes per second.
     bounds: (f64, f64),
     rate: f64,
-    /// Bytes that may be copied now; negative is debt.
+    /// The bytes that may be copied now. A negative number is a debt.
     budget: f64,
     filled_at: Duration,
     next_adjustment: Duration,
-    /// The usual wait of requests, in seconds.
+    /// The average latency of requests while nothing is copied, in seconds.
     typical: Option<f64>,
-    /// The usual wait of reads.
+    /// The average latency of reads, in seconds.
     read_latency: Option<f64>,
-    /// The recent wait of requests during copying; `None` when there were none.
+    /// The average latency of requests during copying, since the last adjustment. `None` if there
+    /// were no requests.
     copying_latency: Option<f64>,
-    /// Whether slots are being copied, or wait to be.
+    /// Whether paced background work is running or waiting: the copying of slots, or the removal of
+    /// expired values.
     pub(in crate::shard) copying: bool,
 }
 
 impl Pacer {
-    /// A budget that fills at `least` to `most` bytes per second.
+    /// Creates a pacer whose rate stays between `least` and `most` bytes per second.
     pub(in crate::shard) fn new(least: u64, most: u64) -> Self {
         let bounds = (least as f64, most as f64);
         let rate = bounds.1 / 4.0;
@@ -65,13 +73,14 @@ impl Pacer {
         }
     }
 
-    /// A client's request was answered after this time.
+    /// Records the latency of a client's request.
     #[inline]
     pub(in crate::shard) fn record_latency(&mut self, waited: Duration) {
         let waited = waited.as_secs_f64();
         let follow = |average: Option<f64>, part: f64| {
             Some(average.map_or(waited, |average| average + (waited - average) * part))
         };
+        // Latencies during copying stay out of the baseline, or it would drift up to meet them.
         if self.copying {
             self.copying_latency = follow(self.copying_latency, SMOOTHING.1);
         } else {
@@ -79,7 +88,7 @@ impl Pacer {
         }
     }
 
-    /// The same for a read.
+    /// Records the latency of a client's read, which also steers the hedge delay.
     #[inline]
     pub(in crate::shard) fn record_read_latency(&mut self, waited: Duration) {
         self.record_latency(waited);
@@ -88,8 +97,8 @@ impl Pacer {
             Some(self.read_latency.map_or(waited, |reads| reads + (waited - reads) * SMOOTHING.0));
     }
 
-    /// When a replica that was asked to read is late: after a few times the usual wait for a read, later if many are under
-    /// way, and after `patience` at the latest.
+    /// How long a read waits for a replica before it asks another one as well. That is a few times
+    /// the typical read latency, more if many reads are in flight, and at most `patience`.
     #[inline]
     pub(in crate::shard) fn hedge_delay(&self, in_flight: usize, patience: Duration) -> Duration {
         let crowd = HEDGE_DELAY_PER_READS
@@ -101,25 +110,26 @@ impl Pacer {
         typical.map_or(patience, |typical| (typical + crowd).min(patience))
     }
 
-    /// Whether more may be copied now, when so many bytes are on their way.
+    /// Whether another page may be requested while `coming` bytes are already in flight.
     pub(in crate::shard) fn may_pull(&mut self, now: Duration, coming: u64) -> bool {
         self.refill(now);
         self.budget > coming as f64
     }
 
-    /// This many bytes were copied.
+    /// Charges copied bytes to the budget.
     pub(in crate::shard) fn record_pulled(&mut self, now: Duration, bytes: u64) {
         self.refill(now);
         self.budget -= bytes as f64;
     }
 
-    /// When more may be copied again.
+    /// When the budget will be positive again.
     pub(in crate::shard) fn next_pull_at(&self) -> Duration {
         let wait = Duration::from_secs_f64((1.0 - self.budget).max(0.0) / self.rate);
         // At least a moment later, so that the caller does not spin.
         self.filled_at + wait.max(Duration::from_millis(1))
     }
 
+    /// Adds to the budget what the time since the last call has earned.
     fn refill(&mut self, now: Duration) {
         if now >= self.next_adjustment {
             self.next_adjustment = now + ADJUST_INTERVAL;
@@ -130,10 +140,11 @@ impl Pacer {
         self.budget = (self.budget + self.rate * passed).min(self.rate * BURST_SECONDS);
     }
 
-    /// Slows down when clients are slowed, else speeds up.
+    /// Lowers the rate if clients were slowed down, and raises it otherwise.
     fn adjust_rate(&mut self) {
         let bearable =
             self.typical.map(|typical| typical * TOLERATED_SLOWDOWN.0 + TOLERATED_SLOWDOWN.1);
+        // Without requests, or without a baseline, there is no sign of harm, so the rate grows.
         let noticed =
             self.copying_latency.take().zip(bearable).is_some_and(|(lately, most)| lately > most);
         let step = if noticed { RATE_FACTORS.0 } else { RATE_FACTORS.1 };
@@ -147,7 +158,8 @@ mod tests {
 
     const MB: u64 = 1_000_000;
 
-    /// Copies pages as fast as the pace allows, while each client request takes `wait`. Returns bytes per second.
+    /// Copies pages as fast as the pacer allows, while each client request takes `wait`. Returns
+    /// the bytes per second.
     fn pull(pace: &mut Pacer, from: Duration, seconds: u64, wait: Duration) -> f64 {
         let (end, mut pulled) = (from + Duration::from_secs(seconds), 0);
         let mut now = from;

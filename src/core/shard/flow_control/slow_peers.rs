@@ -1,42 +1,47 @@
-//! Members that owe this shard an answer for longer than usual, or that have missed writes: they are asked last.
+//! Peers that are asked last: *slow* ones, which owe this shard an answer, and *lagging* ones,
+//! which have missed writes.
 //!
-//! The members agree within seconds that a host is gone. A shard that waits for its answer notices within milliseconds, and
-//! need not wait for it again with every read. A node that only pauses, or has much to do, is left alone for as long. One
-//! that catches up has much to do, too, and each of its old answers would cost a repair.
+//! The failure detector needs seconds to find that a host is gone. A shard that waits for an answer
+//! notices within milliseconds, and need not wait for that peer again on every read. A node that is
+//! only paused or busy is spared in the same way. A lagging node is busy catching up, and each of
+//! its stale answers would cost a read repair.
 //!
-//! Invariant: this is an order, and nothing else. A silent member is still asked where its answer is needed, and one
-//! message from it is enough to make it a replica like any other. Not here: which members are down (`control`), and
-//! when another one is asked as well (`pace`).
+//! Invariant: this only decides an order. A slow peer is still asked when its answer is needed, and
+//! any message from it ends its slowness. Not here: which members are down (`control`), and when a
+//! read is hedged (`pacing`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ring::MemberNumber;
 
-/// A member that was asked and sends nothing for so long is silent.
+/// A peer that was asked and sends nothing for this long is slow.
 const SLOW_AFTER: Duration = Duration::from_millis(3);
-/// A member that has missed writes is spared for so long. Then a read shows whether it has caught up.
+/// A peer that has missed writes is avoided for this long. After that, a read shows whether it has
+/// caught up.
 const LAGGING_FOR: Duration = Duration::from_millis(100);
 
-/// The members that are asked last. There are few.
+/// The peers that are asked last. There are few, so plain lists are enough.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct SlowPeers {
-    /// Those that were asked and have not been heard since, each with the time from which it is silent.
+    /// The peers that were asked and have sent nothing since, each with the time from which it is
+    /// slow. Zero marks a peer that a request has already waited for in vain.
     awaited: Vec<(MemberNumber, Duration)>,
-    /// Those that have missed writes, each with the time until which it is spared.
+    /// The peers that have missed writes, each with the time until which it is avoided.
     lagging: Vec<(MemberNumber, Duration)>,
 }
 
 impl SlowPeers {
-    /// This member was asked for something that it can answer at once.
+    /// Records that a peer was asked for something that it can answer at once.
     #[inline]
     pub(in crate::shard) fn on_request_sent(&mut self, member: MemberNumber, now: Duration) {
+        // The time runs from the oldest unanswered request.
         if self.awaited.iter().all(|(other, _)| *other != member) {
             self.awaited.push((member, now + SLOW_AFTER));
         }
     }
 
-    /// These members are late with an answer.
+    /// Records that a request has waited for these peers in vain.
     pub(in crate::shard) fn mark_late(&mut self, members: &BTreeSet<MemberNumber>) {
         for member in members {
             self.on_message(*member);
@@ -44,7 +49,7 @@ impl SlowPeers {
         }
     }
 
-    /// A message from this member arrived.
+    /// Records that a message from a peer has arrived.
     #[inline]
     pub(in crate::shard) fn on_message(&mut self, member: MemberNumber) {
         if let Some(place) = self.awaited.iter().position(|(other, _)| *other == member) {
@@ -52,19 +57,23 @@ impl SlowPeers {
         }
     }
 
-    /// Whether this member is silent.
+    /// Whether a peer is slow.
     pub(in crate::shard) fn is_slow(&self, member: MemberNumber, now: Duration) -> bool {
         self.awaited.iter().any(|(other, from)| *other == member && *from <= now)
     }
 
-    /// This member's answer showed that it has missed writes.
+    /// Records that a peer's answer showed that it has missed writes.
     pub(in crate::shard) fn mark_lagging(&mut self, member: MemberNumber, now: Duration) {
         self.lagging.retain(|(other, until)| *other != member && now < *until);
         self.lagging.push((member, now + LAGGING_FOR));
     }
 
-    /// Members are asked in the order of this number, which is 0 for most. One that is behind comes before a silent one only
-    /// once a request has waited for that one in vain.
+    /// The rank of a peer. Lower ranks are asked first:
+    ///
+    /// - 0: normal.
+    /// - 1: slow.
+    /// - 2: lagging.
+    /// - 3: both slow and lagging, or a request has already waited for it in vain.
     #[inline]
     pub(in crate::shard) fn rank(&self, member: MemberNumber, now: Duration) -> u8 {
         if self.lagging.iter().any(|(other, until)| *other == member && now < *until) {
@@ -77,7 +86,7 @@ impl SlowPeers {
         }
     }
 
-    /// The replicas that a read asks, in their order as far as their rank is the same.
+    /// Sorts the replicas that a read asks by rank. Replicas of equal rank keep their order.
     pub(in crate::shard) fn ranked<C: FromIterator<MemberNumber>>(
         &self,
         now: Duration,
@@ -88,8 +97,9 @@ impl SlowPeers {
         members.into_iter().collect()
     }
 
-    /// The members in their order, but silent ones last. Forwarded requests change their way no more often than that, because
-    /// they must not overtake each other.
+    /// Moves the slow members to the end, and otherwise keeps the order. Forwarded requests use
+    /// this instead of `ranked`, because they could overtake each other whenever their route
+    /// changes.
     pub(in crate::shard) fn slow_last<C: FromIterator<MemberNumber>>(
         &self,
         now: Duration,

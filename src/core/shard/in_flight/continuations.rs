@@ -1,6 +1,7 @@
-//! Steps that wait, as plain data: for values from the disk, for data to be durable, for the current step to end.
+//! Continuations: work that is resumed after a disk read, after an fsync, or after the current
+//! step. They are plain data, not closures.
 //!
-//! Invariant: a part that waits is not called from here. The shard gives each step to its part (`ready`).
+//! Invariant: nothing here calls a part of the shard. `ready` passes each continuation to its part.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,61 +15,62 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
 use crate::wire::{AntiEntropyPage, FailureReason, Put, Renew, Request};
 
-/// The step that follows once the values are loaded.
+/// What to do once values have been read from the disk.
 #[derive(Debug)]
 pub(in crate::shard) enum AfterRead {
-    /// A member is sent this node's copy of a key.
+    /// Send this replica's entry of a key to a coordinator.
     Fetched(PendingFetch),
-    /// A read goes on.
+    /// Continue the read with this request ID.
     Get(u64),
-    /// An earlier attempt at a write is looked for among them.
+    /// Look among the values for an earlier attempt at a write.
     RetryLookup(u64),
-    /// A read at level one is answered from hints.
+    /// Answer a read at level one from hints.
     FromHints(PendingHintRead),
-    /// Replicas that answered a read with less are repaired.
+    /// Repair the replicas that were behind in a read.
     ReadRepair(PendingRepair),
-    /// A hint is sent to the member that it is owed to.
+    /// Send a hint to its recipient.
     DeliverHint(u64),
-    /// A page of a slot is sent.
+    /// Send a page of anti-entropy.
     Page(PendingPage),
-    /// The values of an entry that is too large for a page are sent one by one.
+    /// Send the values of an entry that is too large for a page, one by one.
     Push(PendingPush),
-    /// A key's values are checked.
+    /// Check which of a key's values could be read.
     Scrub(Slot, Key, Vec<(Dot, ValuePointer)>),
-    /// The values are applied again, after their slot started over.
+    /// Apply the values again, because their slot was reset.
     Reapply(Slot, Key),
-    /// An entry is shown to an operator.
+    /// Show an entry to an operator.
     Inspect(PendingInspection),
-    /// The coordinator of an overwrite is told which values it did not cover.
+    /// Tell the coordinator of an overwrite which values it did not cover.
     Uncovered(UncoveredCheck),
 }
 
-/// What happens when a batch is durable.
+/// What to do once a batch of the log is durable.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) enum AfterFsync {
-    /// A member is told that its delta is stored.
+    /// Tell a member that its repair, hint or copied value is stored.
     Stored(MemberNumber, Head),
-    /// A member is told that a hint is kept.
+    /// Tell a coordinator that its hint is kept.
     HintKept(MemberNumber, Head),
-    /// A member is told that its delta is stored, and this counts for the write.
+    /// Acknowledge a write to its coordinator, which counts this toward the level.
     Voted(MemberNumber, Head),
-    /// The own copy, or own hint, of the put with this request id counts.
+    /// Count the local replica, or the local hints, for the write with this request ID.
     LocalAck(u64),
-    /// An answer that must contain only durable data is sent, by its number.
+    /// Send the deferred answer with this number.
     Answer(u64),
-    /// A peer is sent the dots of retired actors here.
+    /// Send a peer this replica's dots of retired actors.
     FoldReport(u64),
-    /// The node is told whether actors may be listed as retired.
+    /// Tell the node whether actors may be retired.
     FenceVerdict(u64),
-    /// A peer that will drop its copy is sent the clocks here.
+    /// Send the local clocks to a peer that wants to drop its copy.
     Clocks(u64),
-    /// The node is told this shard's step of a replica change.
+    /// Tell the node that this shard has completed a step of a replica set change.
     Report(Report),
 }
 
 impl AfterFsync {
-    /// Whether it may be enough that the batch is written. That holds for acknowledgements of a write under way, but
-    /// not if the receiver then drops data from its own disk.
+    /// Whether this may run before the fsync, on a node that acknowledges written data. That holds
+    /// for the acknowledgements of a write in flight, but not for a message after which the
+    /// receiver drops data from its own disk.
     pub(in crate::shard) fn is_acknowledgement(self) -> bool {
         match self {
             AfterFsync::HintKept(..)
@@ -84,24 +86,24 @@ impl AfterFsync {
     }
 }
 
-/// A step that can go on.
+/// A continuation that can run now.
 #[derive(Debug)]
 pub(in crate::shard) enum Ready {
-    /// Its values are loaded.
+    /// A disk read has finished.
     Loaded(Load<AfterRead>),
-    /// Its data are durable, or never will be.
+    /// The data of a continuation is durable (`true`), or never will be (`false`).
     Durable(AfterFsync, bool),
-    /// The same for several steps, in their order.
+    /// Like `Durable`, for several continuations in order.
     AllDurable(Vec<AfterFsync>, bool),
     /// A value of this key could not be read.
     Corrupt(Slot, Key),
-    /// No replica took this request.
+    /// No replica took this forwarded request. The failure is that of the last one that refused it.
     NoReplica(ReplyTo, Request, Option<FailureReason>),
-    /// This node keeps less for others than before.
+    /// A hint was removed, which a leaving node may be waiting for.
     HintRemoved,
-    /// A read has met expired values.
+    /// A read has met expired values, which must be deleted.
     Expired(ExpiredValues),
-    /// The request with this ID, which the shard itself made, has ended; and whether it met its level.
+    /// A request that the shard itself made has ended. The flag says whether it met its level.
     InternalRequestEnded(u64, bool),
     /// The read before a renewal has ended.
     Renew(Box<PendingRenewal>),
@@ -110,23 +112,23 @@ pub(in crate::shard) enum Ready {
 /// A client's request to change a TTL.
 #[derive(Debug)]
 pub(in crate::shard) struct RenewRequest {
-    /// Has the key, the write level and the timeout.
+    /// Supplies the key, the write level and the timeout.
     pub(in crate::shard) put: Put,
     pub(in crate::shard) renew: Renew,
-    /// Covers the values that are meant, if not all are.
+    /// The values to renew, or `None` for all.
     pub(in crate::shard) only: Option<DotSet>,
 }
 
-/// Such a request, with what its read found.
+/// A request to change a TTL, with the result of its read.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingRenewal {
     pub(in crate::shard) reply_to: ReplyTo,
     pub(in crate::shard) requested: RenewRequest,
-    /// The joined answers.
+    /// The joined answers of the replicas.
     pub(in crate::shard) seen: Seen<()>,
-    /// When each of their values expires unless it is renewed.
+    /// When each value expires if it is not renewed.
     pub(in crate::shard) deadlines: BTreeMap<Dot, Option<u64>>,
-    /// The node's clock before the replicas were asked.
+    /// The wall clock before the replicas were asked.
     pub(in crate::shard) began_ms: u64,
     /// When the client stops waiting.
     pub(in crate::shard) deadline: Duration,
@@ -135,20 +137,20 @@ pub(in crate::shard) struct PendingRenewal {
 /// Expired values that a read hides.
 #[derive(Debug)]
 pub(in crate::shard) struct ExpiredValues {
-    /// The read that waits until they are deleted.
+    /// The request ID of the read that waits for the delete.
     pub(in crate::shard) read: u64,
     pub(in crate::shard) key: Key,
-    /// Covers these values and what they had replaced.
+    /// A context that covers these values and what they had replaced.
     pub(in crate::shard) context: DotSet,
 }
 
-/// An answer about a key that waits until the values are loaded.
+/// An answer to a `Fetch` that waits for its values to be loaded.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) to: MemberNumber,
     pub(in crate::shard) head: Head,
     pub(in crate::shard) key: Key,
-    /// Whether the copy was catching up, and so did not count, when it was read.
+    /// Whether the replica was catching up, and so did not count, when the entry was taken.
     pub(in crate::shard) recovering: bool,
     /// Whether the answer is sent only once its contents are durable.
     pub(in crate::shard) synced: bool,
@@ -166,31 +168,31 @@ pub(in crate::shard) struct PendingHintRead {
     pub(in crate::shard) renewals: Renewals,
 }
 
-/// Replicas that will be repaired once the values that they lack are loaded.
+/// A read repair that waits for its values to be loaded.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingRepair {
     pub(in crate::shard) token: Token,
     pub(in crate::shard) key: Key,
     /// The values that each replica lacks.
     pub(in crate::shard) lacking: Vec<(MemberNumber, Vec<Dot>)>,
-    /// All that the answers had seen together. Used only when a test breaks a rule.
+    /// The joined context of all answers. Used only when a test breaks a rule.
     pub(in crate::shard) covered: DotSet,
-    /// Bytes that are here already.
+    /// The values that the read has obtained already.
     pub(in crate::shard) values: Values,
 }
 
-/// A page whose values are being read.
+/// A page of anti-entropy that waits for its values to be loaded.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingPage {
     pub(in crate::shard) to: MemberNumber,
     pub(in crate::shard) head: Head,
-    /// The ring's epoch when it was drafted.
+    /// The ring's epoch when the page was put together.
     pub(in crate::shard) epoch: Epoch,
     pub(in crate::shard) page: AntiEntropyPage,
     pub(in crate::shard) entries: Vec<(Key, Entry<ValuePointer>)>,
 }
 
-/// Values of one entry on their way to a peer, one by one.
+/// The values of one entry, which will be sent to a peer one by one.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingPush {
     pub(in crate::shard) to: MemberNumber,
@@ -198,7 +200,7 @@ pub(in crate::shard) struct PendingPush {
     pub(in crate::shard) key: Key,
 }
 
-/// An entry and hints that are shown once their values are read.
+/// An entry and its hints, which are shown to an operator once their values are loaded.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingInspection {
     pub(in crate::shard) viewer: Viewer,
@@ -207,29 +209,29 @@ pub(in crate::shard) struct PendingInspection {
     pub(in crate::shard) hints: Vec<HintHead>,
 }
 
-/// The recipient.
+/// The receiver of an inspection's result.
 #[derive(Debug)]
 pub(in crate::shard) enum Viewer {
-    /// A question of this node's own client, by request id.
+    /// A question that this shard coordinates, by request ID.
     Own(u64),
     /// Another member.
     Member(MemberNumber, Head),
 }
 
-/// Values that are live beside an overwrite, while they are read.
+/// An overwrite whose siblings are being loaded, to find those that it did not cover.
 #[derive(Debug)]
 pub(in crate::shard) struct UncoveredCheck {
     pub(in crate::shard) slot: Slot,
     pub(in crate::shard) key: Key,
-    /// The overwrite.
+    /// The dot of the overwrite.
     pub(in crate::shard) dot: Dot,
     pub(in crate::shard) to: Coordinator,
 }
 
-/// The coordinator of the overwrite.
+/// The coordinator of an overwrite.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) enum Coordinator {
-    /// This shard, by request id.
+    /// This shard, with the write's request ID.
     Own(u64),
     /// Another member.
     Member(MemberNumber, Head),

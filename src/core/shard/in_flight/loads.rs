@@ -1,28 +1,30 @@
-//! Values being read from the disk, and the steps that wait for them.
+//! Disk reads in flight, and the continuations that wait for them.
 //!
-//! Invariant: the step that follows a read was decided when the read began, and keeps the entry and the clock of that
-//! moment, so late bytes never mix two states. Not here: what the steps are.
+//! Invariant: a continuation is fixed when its read begins, and holds the entry and the clock of
+//! that moment. So values that arrive late never mix two states of a key. Not here: the
+//! continuations themselves (`continuations`).
 
 use std::collections::BTreeMap;
 
 use crate::causality::{Dot, Value};
 use crate::storage::{Disk, ReadResult, ReadTicket, Store, ValuePointer};
 
-/// The values that a load brought, by dot.
+/// Loaded values, by dot.
 pub(in crate::shard) type Values = BTreeMap<Dot, Value>;
 
-/// Values that are loaded, as far as they can be read.
+/// A set of values that are read together.
 #[derive(Debug)]
 pub(in crate::shard) struct Load<T> {
+    /// How many of the reads have not finished.
     missing: usize,
     pub(in crate::shard) values: Values,
-    /// Why some are missing.
+    /// The error, if any value could not be read.
     pub(in crate::shard) failed: Option<String>,
-    /// The step that follows.
+    /// The continuation.
     pub(in crate::shard) then: T,
 }
 
-/// All loads under way.
+/// All loads in flight.
 #[derive(Debug)]
 pub(in crate::shard) struct Loads<T> {
     in_flight: BTreeMap<u64, Load<T>>,
@@ -37,12 +39,12 @@ impl<T> Default for Loads<T> {
 }
 
 impl<T> Loads<T> {
-    /// How many are under way.
+    /// How many loads are in flight.
     pub(in crate::shard) fn len(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// Reads values. Returns them when all are here at once.
+    /// Starts to read values. Returns the load if it has finished at once.
     pub(in crate::shard) fn begin<D: Disk>(
         &mut self,
         store: &mut Store<D>,
@@ -61,6 +63,7 @@ impl<T> Loads<T> {
                     load.missing += 1;
                     self.tickets.insert(ticket, (self.next, dot));
                 }
+                // The other values are still read, because most continuations can use them.
                 Err(error) => load.failed = Some(error.to_string()),
             }
         }
@@ -71,7 +74,7 @@ impl<T> Loads<T> {
         None
     }
 
-    /// A read is done. Returns the values when it was the last one that they waited for.
+    /// Handles a finished read. Returns its load if no other read of it is outstanding.
     pub(in crate::shard) fn on_read<D: Disk>(
         &mut self,
         store: &Store<D>,

@@ -1,21 +1,21 @@
-//! The sender of a request, and the header of the frame that brought it.
+//! Where the reply to a request goes, and the header fields that the reply repeats.
 //!
-//! Not here: answers (`reply`).
+//! Not here: sending the reply (`replies`).
 
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::shard::event::Origin;
 use crate::wire::Frame;
 
-/// The header of a frame.
+/// The fields of a frame's header that say what it is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) struct Head {
-    /// The slot.
+    /// The slot, which also selects the receiver's shard.
     pub(in crate::shard) slot: Slot,
-    /// The key's token, or 0.
+    /// The key's position on the ring, or 0 if there is no key.
     pub(in crate::shard) token: Token,
     /// The sender's request ID.
     pub(in crate::shard) request: u64,
-    /// The epoch of a received frame, 0 for one that is made here.
+    /// The epoch of a received frame. It is 0 in a header made here, because `send` fills it in.
     pub(in crate::shard) epoch: Epoch,
 }
 
@@ -36,13 +36,13 @@ impl Head {
     }
 }
 
-/// The sender of a request.
+/// Where the reply to a request goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) enum ReplyTo {
     /// A client of this node.
     Client(Origin),
-    /// A member that forwarded a client's request.
+    /// A member that forwarded a client's request, with its request ID.
     Member(MemberNumber, u64),
-    /// This shard itself, which looks for expired values or deletes them under this request ID.
+    /// This shard itself, which reads or deletes expired values under this request ID.
     Shard(u64),
 }

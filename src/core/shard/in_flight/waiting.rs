@@ -1,18 +1,19 @@
-//! Requests that wait for an answer, by request ID, each with its next deadline. Each part of the shard has its own list.
+//! The request waiting list: requests that wait for answers, by request ID, each with a timer.
+//! Every part of the shard has its own list.
 //!
-//! Invariant: a waiting request has exactly one wake-up, and IDs start at a random number in every process, so that an
-//! answer to a request of an earlier process matches none here.
-//! Not here: what the requests wait for.
+//! Invariant: a waiting request has exactly one timer. Request IDs start at a random number in
+//! every process, so an answer to a request of an earlier process matches nothing. Not here: what
+//! the requests wait for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The request IDs of a shard. All its lists share them, so an ID is in one list at most.
+/// The source of a shard's request IDs. All lists share it, so an ID is in at most one list.
 #[derive(Debug)]
 pub(in crate::shard) struct RequestIds(pub(in crate::shard) u64);
 
 impl RequestIds {
-    /// An ID that was not used before in this process.
+    /// Returns an ID that this process has not used before.
     pub(in crate::shard) fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(1);
         self.0
@@ -42,7 +43,8 @@ impl<T> Default for Waiting<T> {
 }
 
 impl<T> Waiting<T> {
-    /// Makes a place for a request that is being worked on, under an ID that was drawn.
+    /// Registers a request that the caller is still working on, as if it had been taken. `wake` is
+    /// its timer, and `bytes` the memory that it holds.
     pub(in crate::shard) fn begin(&mut self, id: u64, wake: Duration, bytes: u64) {
         let before = self.waiters.insert(id, Waiter { wake, bytes, request: None });
         assert!(before.is_none(), "a request id is given once");
@@ -50,7 +52,7 @@ impl<T> Waiting<T> {
         self.bytes += bytes;
     }
 
-    /// Puts a request on the list, under an ID that was drawn.
+    /// Adds a request under a new ID. `wake` is its timer, and `bytes` the memory that it holds.
     pub(in crate::shard) fn insert(&mut self, id: u64, wake: Duration, bytes: u64, request: T) {
         self.begin(id, wake, bytes);
         self.restore(id, request);
@@ -61,19 +63,21 @@ impl<T> Waiting<T> {
         self.waiters.contains_key(&id)
     }
 
-    /// Takes a request out to work on it. Its place is kept until [`Waiting::restore`] or [`Waiting::remove`].
+    /// Takes a request out to work on it. Its ID and timer stay registered, and the caller must
+    /// follow with [`Waiting::restore`] or [`Waiting::remove`].
     pub(in crate::shard) fn take(&mut self, id: u64) -> Option<T> {
         self.waiters.get_mut(&id)?.request.take()
     }
 
-    /// Puts a request back that was taken.
+    /// Puts back a request that was taken.
     pub(in crate::shard) fn restore(&mut self, id: u64, request: T) {
         let place = self.waiters.get_mut(&id).expect("a request that was taken keeps its place");
         assert!(place.request.is_none(), "a request is worked on once at a time");
         place.request = Some(request);
     }
 
-    /// Gives a request that was taken another ID: answers to the old one match no request. Returns the new ID.
+    /// Gives a request that was taken a new ID, and returns it. Answers under the old ID then match
+    /// nothing.
     pub(in crate::shard) fn change_id(&mut self, id: u64, new: u64) -> u64 {
         let place = self.waiters.remove(&id).expect("a request that was taken keeps its place");
         self.wakes.remove(&(place.wake, id));
@@ -82,7 +86,7 @@ impl<T> Waiting<T> {
         new
     }
 
-    /// Ends a request.
+    /// Removes a request and its timer.
     pub(in crate::shard) fn remove(&mut self, id: u64) {
         if let Some(place) = self.waiters.remove(&id) {
             self.wakes.remove(&(place.wake, id));
@@ -90,7 +94,7 @@ impl<T> Waiting<T> {
         }
     }
 
-    /// Changes when a request wakes up next.
+    /// Changes when a request's timer fires.
     pub(in crate::shard) fn rearm(&mut self, id: u64, wake: Duration) {
         if let Some(place) = self.waiters.get_mut(&id) {
             self.wakes.remove(&(place.wake, id));
@@ -99,7 +103,7 @@ impl<T> Waiting<T> {
         }
     }
 
-    /// Counts more bytes that a request holds.
+    /// Adds to the bytes that a request is counted as holding.
     pub(in crate::shard) fn grow(&mut self, id: u64, bytes: u64) {
         if let Some(place) = self.waiters.get_mut(&id) {
             place.bytes += bytes;
@@ -107,33 +111,34 @@ impl<T> Waiting<T> {
         }
     }
 
-    /// The first wake-up, and whose it is.
+    /// The earliest timer, with the ID of its request.
     pub(in crate::shard) fn next(&self) -> Option<(Duration, u64)> {
         self.wakes.first().copied()
     }
 
-    /// The requests that are not being worked on and meet a condition, oldest first.
+    /// The IDs of the requests that meet a condition, oldest first. Requests that are taken are
+    /// skipped.
     pub(in crate::shard) fn ids(&self, is: impl Fn(&T) -> bool) -> Vec<u64> {
         let meets = |place: &Waiter<T>| place.request.as_ref().is_some_and(&is);
         self.waiters.iter().filter(|(_, place)| meets(place)).map(|(id, _)| *id).collect()
     }
 
-    /// The latest request of which this can be told.
+    /// The result of `pick` for the newest request for which it gives one.
     pub(in crate::shard) fn latest<R>(&self, told: impl Fn(&T) -> Option<R>) -> Option<R> {
         self.waiters.values().rev().filter_map(|place| place.request.as_ref()).find_map(told)
     }
 
-    /// Whether any request that is not being worked on meets a condition.
+    /// Whether any request meets a condition. Requests that are taken are skipped.
     pub(in crate::shard) fn any(&self, is: impl Fn(&T) -> bool) -> bool {
         self.waiters.values().filter_map(|place| place.request.as_ref()).any(is)
     }
 
-    /// How many there are.
+    /// How many requests are on the list.
     pub(in crate::shard) fn len(&self) -> usize {
         self.waiters.len()
     }
 
-    /// How many bytes they hold.
+    /// How many bytes the requests hold.
     pub(in crate::shard) fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -1,17 +1,19 @@
-//! Usual requests under way, by request ID.
+//! The request waiting list of the fast path: a sliding window over request IDs.
 //!
-//! IDs ascend, so the requests lie one behind the other, and an ID leads to its place without a search. A request that
-//! has waited for long must leave: everything behind it keeps its place until then.
+//! IDs ascend, so the requests are kept in a ring buffer, and an ID gives the index without a
+//! search. The window cannot slide past its oldest request, so one that has waited too long must be
+//! evicted.
 //!
-//! Invariant: no request is forgotten, because [`Window::due`] names each whose time has come. Not here: all other requests
-//! (`waiting`).
+//! Invariant: no request is forgotten, because [`Window::take_due`] returns each one whose timer
+//! has fired. Not here: the requests on the slow path (`waiting`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The most places. IDs of other requests take some, too, so the first request must leave when many were drawn since.
+/// The widest range of IDs that a window spans. All requests of the shard draw IDs, so the span can
+/// be much larger than the number of requests in the window.
 const ID_SPAN_MAX: u64 = 1 << 16;
-/// An empty window keeps the memory of so many.
+/// The capacity to which an empty window shrinks.
 const IDLE_CAPACITY: usize = 1 << 12;
 
 #[derive(Debug)]
@@ -21,15 +23,16 @@ struct Waiter<T> {
     request: T,
 }
 
-/// The usual requests of one kind.
+/// The fast-path requests of one kind.
 #[derive(Debug)]
 pub(in crate::shard) struct Window<T> {
-    /// The ID of the first place.
+    /// The request ID at the front of `waiters`.
     first: u64,
     waiters: VecDeque<Option<Waiter<T>>>,
     len: usize,
     bytes: u64,
-    /// No request wakes before this. It may be that of one that has ended.
+    /// No timer fires before this time. It may be the timer of a request that has finished, because
+    /// finding the true minimum would need a scan.
     earliest: Duration,
 }
 
@@ -41,12 +44,14 @@ impl<T> Default for Window<T> {
 }
 
 impl<T> Window<T> {
-    /// Adds a request under an ID that was just drawn. It wakes up then, and holds so many bytes.
+    /// Adds a request under the newest ID. `wake` is its timer, and `bytes` the memory that it
+    /// holds.
     pub(in crate::shard) fn insert(&mut self, id: u64, wake: Duration, bytes: u32, request: T) {
         if self.waiters.is_empty() {
             self.first = id;
         }
         let place = id.wrapping_sub(self.first) as usize;
+        // IDs that went to other requests leave empty entries.
         self.waiters.resize_with(place, || None);
         self.waiters.push_back(Some(Waiter { wake, bytes, request }));
         self.len += 1;
@@ -54,7 +59,7 @@ impl<T> Window<T> {
         self.earliest = self.earliest.min(wake);
     }
 
-    /// A request that must leave before one with this ID is added, if any.
+    /// Returns the oldest request if it must be evicted before `id` fits into the window.
     pub(in crate::shard) fn must_evict(&self, id: u64) -> Option<u64> {
         let far = id.wrapping_sub(self.first) >= ID_SPAN_MAX;
         (far && !self.waiters.is_empty()).then_some(self.first)
@@ -65,23 +70,24 @@ impl<T> Window<T> {
         (place < self.waiters.len() as u64).then_some(place as usize)
     }
 
-    /// A request.
+    /// The request with this ID.
     pub(in crate::shard) fn get(&self, id: u64) -> Option<&T> {
         self.waiters[self.position(id)?].as_ref().map(|place| &place.request)
     }
 
-    /// The same, to be changed.
+    /// The request with this ID, to be changed.
     pub(in crate::shard) fn get_mut(&mut self, id: u64) -> Option<&mut T> {
         let place = self.position(id)?;
         self.waiters[place].as_mut().map(|place| &mut place.request)
     }
 
-    /// Takes a request out, and when it would have woken up.
+    /// Removes a request, and returns it with its timer.
     pub(in crate::shard) fn remove(&mut self, id: u64) -> Option<(T, Duration)> {
         let place = self.position(id)?;
         let Waiter { request, wake, bytes } = self.waiters[place].take()?;
         self.len -= 1;
         self.bytes -= u64::from(bytes);
+        // The window slides up to the oldest request that is left.
         while let Some(None) = self.waiters.front() {
             self.waiters.pop_front();
             self.first = self.first.wrapping_add(1);
@@ -93,22 +99,23 @@ impl<T> Window<T> {
         Some((request, wake))
     }
 
-    /// How many there are.
+    /// How many requests are in the window.
     pub(in crate::shard) fn len(&self) -> usize {
         self.len
     }
 
-    /// How many bytes they hold.
+    /// How many bytes the requests hold.
     pub(in crate::shard) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// When it must be asked for requests that are due.
+    /// When [`Window::take_due`] must be called next.
     pub(in crate::shard) fn next(&self) -> Option<Duration> {
         (self.len > 0).then_some(self.earliest)
     }
 
-    /// The requests that have to wake up by now, oldest first.
+    /// Returns the IDs of the requests whose timers have fired, oldest first. The caller must
+    /// remove them, because they no longer count for [`Window::next`].
     pub(in crate::shard) fn take_due(&mut self, now: Duration) -> Vec<u64> {
         if self.earliest > now {
             return Vec::new();
@@ -126,7 +133,7 @@ impl<T> Window<T> {
         due
     }
 
-    /// All requests, oldest first.
+    /// The IDs of all requests, oldest first.
     pub(in crate::shard) fn all(&self) -> Vec<u64> {
         let taken = self.waiters.iter().enumerate().filter(|(_, request)| request.is_some());
         taken.map(|(place, _)| self.first.wrapping_add(place as u64)).collect()
@@ -147,7 +154,7 @@ mod tests {
     #[test]
     fn a_request_is_found_until_it_ends_and_wakes_in_time() {
         let mut window = Window::default();
-        // IDs may go round the end of all numbers, and others are drawn in between.
+        // IDs may wrap around, and other requests draw some in between.
         let ids = [u64::MAX - 1, 0, 1, 5];
         for (number, id) in (1..).zip(ids) {
             window.insert(id, SECOND * (9 - number), 10, number);

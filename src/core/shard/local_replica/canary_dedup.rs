@@ -1,6 +1,8 @@
-//! Replicas that merge values which are alike: built only for tests, which check that this is noticed.
+//! A deliberate bug that merges siblings. It is built only for tests, which check that the bug is
+//! detected.
 //!
-//! Two attempts at one write, and two writes of equal bytes, are two values of a key. Only readers may take them for one.
+//! Two attempts at one write are two values of a key, and so are two writes of equal bytes. A
+//! replica must keep both. Only readers may show them as one.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +12,8 @@ use crate::shard::core::Core;
 use crate::storage::{Body, Disk, ReadResult};
 
 impl<D: Disk> Core<D> {
-    /// The entry as a replica would keep it that breaks one of these rules.
+    /// Returns the entry as a replica would store it that breaks `Rule::Attempts` or
+    /// `Rule::EqualIsTwo`.
     pub(in crate::shard) fn canary_dedup(&mut self, mut entry: Entry<Body>) -> Entry<Body> {
         if !holds(Rule::Attempts) {
             entry = self.one_of_each(entry, |value| value.meta.operation);
@@ -21,7 +24,7 @@ impl<D: Disk> Core<D> {
         entry
     }
 
-    /// Keeps only the first of several values that are alike in something.
+    /// Keeps only the first of the values for which `alike` gives the same result.
     fn one_of_each<T: Ord>(
         &mut self,
         entry: Entry<Body>,
@@ -30,7 +33,7 @@ impl<D: Disk> Core<D> {
         let mut kept = BTreeSet::new();
         let mut values = entry.values().to_vec();
         values.retain(|(_, body)| match body {
-            // A compaction moves entries as they are.
+            // Compaction moves entries as they are.
             Body::Moved(_) => true,
             Body::New(value) => kept.insert(alike(value)),
             Body::Kept(place) => match self.store.read(*place) {

@@ -1,8 +1,9 @@
-//! Whether the own disk, and the memory for keys, have room for a write now.
+//! Checks whether the disk, and the memory for keys, have room for a write.
 //!
-//! Invariant: this is checked before anything is staged, so that a write that finds no room has no effect. Records that
-//! take little and free much (deletes, delivered hints) may also use the store's reserve.
-//! Not here: how much room there is (`storage`), and what a request may hold in memory (`admission`).
+//! Invariant: the checks come before anything is staged, so a write that finds no room has no
+//! effect. Small records that free much space (deletes, and the ends of hints) may also use the
+//! store's reserve. Not here: how much room there is (`storage`), and the memory that requests hold
+//! (`admission`).
 
 use crate::causality::{Delta, Value};
 use crate::key::Key;
@@ -11,11 +12,11 @@ use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::{Decline, FailureReason};
 
-/// Bytes of a record besides its key and values, when its contexts are small.
+/// An estimate of a record's bytes besides its key and values, if its contexts are small.
 const RECORD_BYTES: u64 = 512;
 
 impl<D: Disk> Core<D> {
-    /// Whether a client's write with this many bytes of key and values may be staged.
+    /// Checks that the disk can take a client's write with this many bytes of key and values.
     pub(in crate::shard) fn check_disk(
         &self,
         bytes: u64,
@@ -30,7 +31,7 @@ impl<D: Disk> Core<D> {
         Ok(())
     }
 
-    /// Whether the memory for keys allows a client to write a value for this key.
+    /// Checks that the memory for keys allows a client to write a value for this key.
     pub(in crate::shard) fn check_key_memory(&self, key: &Key) -> Result<(), FailureReason> {
         if !self.lacks_key_memory(key) {
             return Ok(());
@@ -42,15 +43,16 @@ impl<D: Disk> Core<D> {
     }
 
     fn lacks_key_memory(&self, key: &Key) -> bool {
+        // A key that exists needs no further memory, so it can always be overwritten.
         self.is_key_memory_full() && self.store.entry(Token::of(key).slot(), key).is_none()
     }
 
-    /// Whether the keys fill the memory for them.
+    /// Whether the keys have used up the memory that they may take.
     pub(in crate::shard) fn is_key_memory_full(&self) -> bool {
         self.store.memory() >= self.config.key_memory_max
     }
 
-    /// Why the own disk cannot take a member's delta, if it cannot.
+    /// Returns why the disk cannot take a member's delta, or `None` if it can.
     pub(in crate::shard) fn disk_declines(
         &self,
         key: &Key,
@@ -61,23 +63,26 @@ impl<D: Disk> Core<D> {
         }
         let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
         let bytes = key.as_bytes().len() as u64 + values.sum::<u64>();
-        // Renewals free nothing, so like values they leave the reserve to deletes.
+        // Renewals free nothing, so like values they must leave the reserve to deletes.
         let brings_values = !delta.values.is_empty() || !delta.renewals.is_empty();
         let full = self.why_full(bytes, brings_values).is_some();
         (full || brings_values && self.lacks_key_memory(key)).then_some(Decline::Full)
     }
 
-    /// Whether the next page of a slot may be copied here.
+    /// Whether anti-entropy may copy another page to this node.
     pub(in crate::shard) fn can_accept_pages(&self) -> bool {
         self.disk_has_room() && !self.is_key_memory_full()
     }
 
-    /// Whether the own disk has room for as much as a page.
+    /// Whether the disk has room for at least one page of anti-entropy.
     pub(in crate::shard) fn disk_has_room(&self) -> bool {
         self.store.poisoned().is_none() && self.why_full(self.config.page_bytes, true).is_none()
     }
 
+    /// Returns why a record with this many bytes of key and values does not fit, or `None` if it
+    /// does.
     fn why_full(&self, bytes: u64, brings_values: bool) -> Option<&str> {
+        // A nearly full disk needs its remaining space for deletes and for compaction.
         if brings_values && let Some(why) = self.store.low_space() {
             return Some(why);
         }

@@ -1,13 +1,13 @@
-//! Steps that wait for a batch to be durable: acknowledgements to peers, own copies that may count, reports to the
-//! ring.
+//! Waiting for the fsync. Acknowledgements, votes and reports are held back until the data behind
+//! them is durable.
 //!
-//! A node may be set to acknowledge data that are written but not synced. Then acknowledgements go by
-//! [`Event::Appended`](crate::shard::Event::Appended); messages that let others forget or drop something still wait for the
-//! sync.
+//! A node can be configured to acknowledge writes that are in the log but not fsynced.
+//! Acknowledgements then go out on [`Event::Appended`](crate::shard::Event::Appended). Messages
+//! that let another node forget or drop something still wait for the fsync.
 //!
-//! Invariant: nothing is acknowledged before everything staged up to that moment is synced (or written). A delta that
-//! changed nothing waits too: the data that made it redundant may be in a batch that is not synced.
-//! A step that can never be durable does not wait.
+//! Invariant: nothing is acknowledged before everything that was staged up to that moment is
+//! fsynced (or written, in that configuration). Even a delta that changed nothing waits, because
+//! the data that made it redundant may not be durable yet.
 
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
@@ -17,18 +17,21 @@ use crate::storage::{Batch, Disk};
 use crate::wire::{Decline, FailureReason, PeerMessage};
 
 impl<D: Disk> Core<D> {
-    /// Must be called whenever something is staged.
+    /// Records that the open batch holds new data. Must be called whenever something is staged.
     pub(in crate::shard) fn staged(&mut self) {
         self.unsynced.last_staged = self.store.open_batch();
     }
 
-    /// Does `due` once everything staged so far is durable. If it never will be, reports that.
+    /// Runs a continuation once everything staged so far is durable, or once it is known that it
+    /// never will be.
     pub(in crate::shard) fn when_synced(&mut self, due: AfterFsync) {
         let batch = self.unsynced.last_staged;
         let acknowledged = due.is_acknowledgement() && batch <= self.unsynced.appended;
         if batch <= self.store.synced() || acknowledged || !holds(Rule::AckAfterSync) {
+            // Even then it goes through the queue, so that the caller is not re-entered.
             return self.ready.push_back(Ready::Durable(due, true));
         }
+        // After a failed fsync no other follows, so waiting would never end.
         if self.store.poisoned().is_some() {
             return self.ready.push_back(Ready::Durable(due, false));
         }
@@ -52,7 +55,7 @@ impl<D: Disk> Core<D> {
         self.when_synced(AfterFsync::Answer(id));
     }
 
-    /// The contents of an answer are durable now, or never will be.
+    /// Sends a deferred answer, or an error if its data will never be durable.
     pub(in crate::shard) fn on_answer_durable(&mut self, id: u64, durable: bool) {
         let Some(answer) = self.unsynced.answers.remove(&id) else { return };
         match answer {
@@ -76,29 +79,34 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// Whether anything waits for the disk.
+    /// Whether anything waits for an fsync.
     pub fn waits_for_disk(&self) -> bool {
         self.unsynced.count > 0 || self.store.waits_for_sync()
     }
 
+    /// Releases the acknowledgements of batches that are written. Other continuations wait for the
+    /// fsync.
     pub(in crate::shard) fn on_appended(&mut self, upto: Batch) {
         self.unsynced.appended = upto;
         let ripe = self.unsynced.take(upto, AfterFsync::is_acknowledgement);
         self.ready.push_back(Ready::AllDurable(ripe, true));
     }
 
+    /// Releases all continuations of batches that are durable.
     pub(in crate::shard) fn on_synced(&mut self, upto: Batch) {
         self.store.on_synced(upto);
         let ripe = self.unsynced.take(self.store.synced(), |_| true);
         self.ready.push_back(Ready::AllDurable(ripe, true));
     }
 
-    /// No waiting data will ever be durable in this process: every waiting step is told.
+    /// Makes the shard read-only after a failed fsync, and fails all waiting continuations.
     pub(in crate::shard) fn on_sync_failed(&mut self, why: String) {
         log::error!(
             "shard {}: read-only until a restart: {why}; synced data is safe",
             self.config.shard
         );
+        // The fsync is not retried. The kernel may have dropped the dirty pages, so a second
+        // attempt could succeed without writing them.
         self.store.poison(why);
         let all = self.unsynced.take(Batch(u64::MAX), |_| true);
         self.ready.push_back(Ready::AllDurable(all, false));

@@ -1,9 +1,12 @@
-//! The node's own copy of its slots: causality on top of the store.
+//! The local replica: the rules of causality, applied to the store.
 //!
-//! Invariant: an entry and its slot's clock change in one step, so in one batch. Everything that
-//! reaches the own copy comes through [`Core::apply`], or, when a whole slot is adopted, through
-//! [`Core::put_entry`].
-//! Not here: when and why deltas are sent.
+//! The submodules check for free space (`capacity`), wait for the fsync (`durability`), and deal
+//! with lost and unreadable data (`recovery`, `unreadable`).
+//!
+//! Invariant: an entry and its slot's clock change in one step, and so in one batch of the log. On
+//! the slow path every delta goes through [`Core::apply`], and every entry that anti-entropy copies
+//! goes through [`Core::put_entry`]. The fast path stages the same change directly. Not here: when
+//! and why deltas are sent.
 
 #[cfg(any(test, feature = "canaries"))]
 mod canary_dedup;
@@ -21,22 +24,22 @@ use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
 
-/// The live values of a key once a delta is joined.
+/// The live values of a key after a delta was applied.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) struct LiveValues {
-    /// How many values that have not expired.
+    /// How many values have not expired.
     pub(in crate::shard) values: usize,
-    /// Whether another write than the delta's brought any of them.
+    /// Whether the key has a value from another write than this delta.
     pub(in crate::shard) others: bool,
 }
 
 impl<D: Disk> Core<D> {
-    /// The own entry of a key, empty when there is none.
+    /// The local entry of a key, which is empty if the key is not stored.
     pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<ValuePointer> {
         self.store.entry(slot, key).unwrap_or_default()
     }
 
-    /// A value of a key could not be read just now: all of them will be checked.
+    /// Has the scrubber check all values of a key, because one of them could not be read.
     pub(in crate::shard) fn report_corrupt(&mut self, slot: Slot, key: &Key) {
         self.ready.push_back(Ready::Corrupt(slot, key.clone()));
     }
@@ -47,21 +50,24 @@ impl<D: Disk> Core<D> {
         Dot::new(Actor::new(view.me.0, self.actor_nonce), self.counters.last(slot) + 1)
     }
 
-    /// The next dot of this shard's actor in a slot. Never the same twice.
+    /// Mints the next dot of this shard's actor in a slot. No dot is ever minted twice.
     pub(in crate::shard) fn mint(&mut self, slot: Slot) -> Dot {
         let dot = self.next_dot(slot);
         self.counters.increment(slot);
+        // The dot may never reach the local clock, for example if the write is kept as hints.
         self.counters.mark_possible_gap(slot);
         dot
     }
 
-    /// Joins a delta into the own copy, and stages the change if there is one.
+    /// Applies a delta to the local replica, and stages the change if there is one.
     pub(in crate::shard) fn apply(
         &mut self,
         slot: Slot,
         key: &Key,
         mut delta: Delta<Value>,
     ) -> LiveValues {
+        // A hint carries the dots of the hints that it superseded. No new dot of a fenced actor may
+        // enter a clock, and folding closes those gaps anyway.
         delta.replaced.retain(|dot| !self.is_retired(dot.actor));
         let written = delta.dots().next();
         let before = self.local_entry(slot, key);
@@ -78,15 +84,17 @@ impl<D: Disk> Core<D> {
             at.is_some_and(|at| at <= self.now.wall_ms)
         };
         let live = LiveValues { values: entry.dots().filter(|dot| !gone(dot)).count(), others };
+        // A duplicate changes nothing, and so costs no record in the log.
         if applied.changed() {
+            // Only deletes that are new here go into the delete log.
             emptied.retain(|dot| applied.dots.contains(dot));
             self.put_entry(slot, key, count, &applied.dots, &emptied, entry);
         }
         live
     }
 
-    /// Puts an entry in the place of one that had `before` values, and adds `dots` to the clock, of
-    /// which `deletes` go into the delete log.
+    /// Replaces an entry that had `before` values, and adds `dots` to the slot's clock. Those in
+    /// `deletes` also go into the delete log.
     pub(in crate::shard) fn put_entry(
         &mut self,
         slot: Slot,
@@ -105,18 +113,21 @@ impl<D: Disk> Core<D> {
             );
         }
         self.entry_counts.changed(slot, key, before, &entry);
+        // A deleted key leaves no entry. The delete log lets anti-entropy tell a replica which key
+        // a missing dot deleted.
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };
         self.store.stage_entry(slot, key, dots, deletes, entry);
         self.staged();
     }
 
-    /// Joins a peer's clock into the own one, once all its entries are applied.
+    /// Merges a peer's clock into the local one. All entries that it covers must have been applied
+    /// before.
     pub(in crate::shard) fn merge_clock(&mut self, slot: Slot, clock: &DotSet) {
         self.store.stage_clock(slot, clock);
         self.staged();
     }
 
-    /// Writes the record of a key's entry again, without a change.
+    /// Writes a key's entry to the log again, unchanged.
     pub(in crate::shard) fn rewrite_entry(
         &mut self,
         slot: Slot,
@@ -127,7 +138,8 @@ impl<D: Disk> Core<D> {
         self.put_entry(slot, key, count, &[], &[], entry.map(|_, place| Body::Kept(place)));
     }
 
-    /// Drops what the clock now covers of a key's residual context and waiting renewals. Returns whether there was any.
+    /// Drops the part of a key's residual context, and the waiting renewals, that the clock now
+    /// covers. Returns whether anything was dropped.
     pub(in crate::shard) fn strip_residual(&mut self, slot: Slot, key: &Key) -> bool {
         let before = self.local_entry(slot, key);
         let count = before.values().len();
@@ -139,7 +151,7 @@ impl<D: Disk> Core<D> {
         strips
     }
 
-    /// The first of these values: as many as are read and sent for one request.
+    /// Keeps as many of these values as one request may read and send, and at least the first.
     pub(in crate::shard) fn limit_to_one_request(
         &self,
         lacking: Vec<(Dot, ValuePointer)>,
@@ -154,7 +166,8 @@ impl<D: Disk> Core<D> {
     }
 }
 
-/// Whether a key that got more values has just passed `most` of them, or twice as many, and so on.
+/// Whether a key's number of values has just passed `most`, or twice that, four times that, and so
+/// on.
 fn is_worth_a_warning(most: usize, before: usize, after: usize) -> bool {
     let passed =
         |count: usize| count.saturating_sub(1).checked_div(most).and_then(usize::checked_ilog2);

@@ -1,17 +1,24 @@
-//! A copy that lost synced data counts for no read before it has caught up.
+//! Catching up after data loss. A replica that lost durable data counts for no read until it has
+//! caught up.
 //!
-//! A disk may go back in time: an old copy is restored, an empty disk replaces it, or damaged parts are left out. Then
-//! the node lacks writes that it has acknowledged. It still takes writes and counts for them, because those are on its
-//! disk. But reads that count it might miss the lost ones. So it first hears from other replicas of each slot, and
-//! copies what they have: from N - majority + 1 of them, because every write quorum that it was in includes one of
-//! these; or from all others, because there is no more to be had. Replicas that are catching up themselves count only
-//! for the latter. (A quorum of writers, then one of readers: Gifford, *Weighted Voting*, 1979.) While a replica set
-//! changes, this holds for each set since the last settled one. A former replica that lost data has no source to copy
-//! from; it counts for nothing until its copy is not needed any more.
+//! A disk may go back in time: a backup is restored, an empty disk replaces it, or damaged parts of
+//! the log are left out. The node then lacks writes that it has acknowledged. It still takes new
+//! writes and counts for them, because those are on its disk. But a read that counted it could miss
+//! the lost ones.
 //!
-//! Invariant: the store says that the copy is recovering until every slot has caught up; the members heard are kept in
-//! memory, so a restart asks again. Not here: how missing data are detected (`server`, `control`), the copying
-//! (`sync`).
+//! So the node first copies each slot from other replicas. It needs either of these:
+//!
+//! - N - majority + 1 replicas that are not catching up themselves. Every write quorum that the
+//!   node was in includes one of them (Gifford, *Weighted Voting*, 1979).
+//! - All other replicas, whatever their state, because there is no more to be had.
+//!
+//! While a replica set changes, this applies to each set since the last settled one. A former
+//! replica that lost data copies nothing, and counts for nothing until its copy is no longer
+//! needed.
+//!
+//! Invariant: the store is marked as recovering until every slot has caught up. The progress is
+//! kept only in memory, so after a restart the node copies again. Not here: how data loss is
+//! detected (`server`, `control`), and the copying itself (`anti_entropy`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +36,7 @@ impl<D: Disk> Core<D> {
         !self.recovery.slots.is_empty()
     }
 
-    /// Members that do not answer, and without which this shard cannot catch up.
+    /// The unreachable members without which this shard cannot catch up.
     pub fn recovery_waits_for(&self) -> BTreeSet<MemberNumber> {
         let (class, classes) = (self.config.shard, self.config.shards);
         let view = self.view.as_ref();
@@ -43,13 +50,15 @@ impl<D: Disk> Core<D> {
         next.is_some_and(|(slot, _)| ring.partition_index(*slot) == index)
     }
 
-    /// Whether the own copy of a slot counts for no read.
+    /// Whether the local replica of a slot counts for no read, because it is recovering or
+    /// settling.
     pub(in crate::shard) fn is_catching_up(&self, slot: Slot) -> bool {
         self.recovery.slots.contains_key(&slot) && holds(Rule::RecoverFirst)
             || self.is_unsettled(slot)
     }
 
-    /// Begins when the store or a member says that data are missing, once per process.
+    /// Starts recovery if the store or another member says that data is missing. This happens at
+    /// most once in a process.
     pub(in crate::shard) fn start_recovery_if_needed(&mut self) {
         let Some(view) = self.view.clone() else { return };
         let doubted = self.store.recovering() || view.rolled_back;
@@ -62,8 +71,9 @@ impl<D: Disk> Core<D> {
             .collect::<Vec<_>>()
             .into_iter()
             .for_each(|slot| self.force_full_comparison(slot));
-        // A former replica copies nothing any more, but others copy from it: they must know that it lacks data. A
-        // joining replica has not acknowledged anything yet, and copies everything before it counts.
+        // A former replica is included: it copies nothing, but others copy from it and must know
+        // that it lacks data. A joining replica is left out, because it has acknowledged nothing
+        // yet, and copies everything before it counts. So is a sole replica, which has no source.
         let comes = |slot: &Slot| view.ring.partition(*slot).incoming() == Some(view.me);
         let shared = |slot: &Slot| {
             is_party(&view, *slot) && !comes(slot) && view.ring.replica_set(*slot) != [view.me]
@@ -75,13 +85,15 @@ impl<D: Disk> Core<D> {
             self.config.shard,
             self.recovery.len()
         );
+        // The mark is in the log, so that a restart does not end the recovery early.
         if self.is_recovering() != self.store.recovering() {
             self.store.stage_recovering(self.is_recovering());
             self.staged();
         }
     }
 
-    /// A new view: slots of which this node has no copy any more need not catch up.
+    /// Adapts the recovery to a new view. A slot is finished if this node no longer holds it, or if
+    /// the members that it was copied from now suffice.
     pub(in crate::shard) fn update_recovery(&mut self, view: &View) {
         if !self.is_recovering() {
             return;
@@ -94,6 +106,7 @@ impl<D: Disk> Core<D> {
         self.end_recovery();
     }
 
+    /// Clears the store's mark if no slot is left to catch up.
     fn end_recovery(&mut self) {
         if !self.is_recovering() {
             log::info!("shard {}: caught up with other replicas", self.config.shard);
@@ -102,13 +115,16 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// Tells the replicas again which dots the keys of a slot had seen, if its clock does not know them. After a
-    /// damaged log was salvaged no clock may name those dots, and equal clocks are not compared further. A new dot that
-    /// only the mark names makes every replica ask for the full list of the slot.
+    /// Makes every replica compare a slot in full, if its keys have seen dots that its clock lacks.
+    ///
+    /// After a damaged log was salvaged, those dots may be in no clock at all, and anti-entropy
+    /// does not look further into slots whose clocks are equal.
     fn force_full_comparison(&mut self, slot: Slot) {
         let clock = self.store.clock(slot);
         let unknown = |key: &Key| !self.local_entry(slot, key).residual().is_within(clock);
         if self.entry_counts.residues_of(slot).iter().any(unknown) && holds(Rule::TellAgain) {
+            // A new dot below the low-water mark looks like a delete that was trimmed from the log.
+            // Every replica that lacks it gets the slot's full key list.
             let dot = DotSet::of(self.mint(slot));
             self.store.stage_clock(slot, &dot);
             self.store.stage_mark(slot, &dot);
@@ -121,7 +137,8 @@ impl<D: Disk> Core<D> {
         self.recovery.slots.contains_key(&slot)
     }
 
-    /// The own copy has everything that another replica had of a slot, which may be catching up itself.
+    /// Records that a slot was copied completely from the replica `with`. `recovers` says whether
+    /// that replica was catching up itself.
     pub(in crate::shard) fn on_recovery_pulled(
         &mut self,
         slot: Slot,
@@ -131,6 +148,7 @@ impl<D: Disk> Core<D> {
         let Some(view) = &self.view else { return };
         let Some(heard) = self.recovery.slots.get_mut(&slot) else { return };
         let partition = view.ring.partition(slot);
+        // A settling replica may lack acknowledged writes too, so it is no complete source either.
         let settles = partition.settling().is_some_and(|(settling, _)| settling == with);
         heard.insert(with, !recovers && !settles);
         if source_sets(partition).all(|set| suffices(heard, set, view)) {
@@ -139,15 +157,16 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// A slot starts over: it must catch up like the others, or once more.
+    /// Makes a slot that was reset catch up from the beginning.
     pub(in crate::shard) fn restart_recovery(&mut self, slot: Slot) {
+        // Otherwise `start_recovery_if_needed` includes the slot if recovery begins.
         if self.recovery.begun {
             self.recovery.slots.insert(slot, BTreeMap::new());
         }
     }
 }
 
-/// Whether a node has a copy of a slot, or had one that others copy from.
+/// Whether this node holds a copy of a slot, as a current, incoming or former replica.
 fn is_party(view: &View, slot: Slot) -> bool {
     view.ring.partition(slot).is_party(view.me)
 }

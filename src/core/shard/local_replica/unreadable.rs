@@ -1,9 +1,10 @@
-//! Values that this disk cannot read, and of which no other replica has a copy.
+//! Values that this disk cannot read, and that no other replica has.
 //!
-//! Other replicas cannot copy the slot of such a value, so rebalancing waits. The node never gives the value up by itself,
-//! because the disk may return it later: it tells `doctor` the context with which a delete removes just that value.
+//! Other replicas cannot finish copying the slot of such a value, so rebalancing waits. The node
+//! never gives the value up by itself, because the disk may return it later. Instead it gives
+//! `doctor` a context with which an operator can delete just that value.
 //!
-//! Not here: finding the values, and asking the other replicas (`scrub`).
+//! Not here: finding such values, and asking the other replicas for them (`scrub`).
 
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
@@ -12,13 +13,16 @@ use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::UnreadableKey;
 
-/// The most keys that a shard reports at a time. Further ones are found again once these are given up.
+/// The most keys that a shard reports at a time. Further ones are found again after these are
+/// deleted.
 const MAX_KEYS: usize = 32;
 
 impl<D: Disk> Core<D> {
-    /// Notes that no replica has these unreadable values of a key. Returns whether that is new.
+    /// Records that no replica can supply these unreadable values of a key. Returns whether the key
+    /// was added to the report.
     pub(in crate::shard) fn note_unreadable(&mut self, key: &Key, values: Vec<Dot>) -> bool {
         let mut known = std::mem::take(&mut self.unreadable);
+        // Keys whose unreadable values were replaced or deleted make room for others.
         known.retain(|key, values| !self.still_held(key, values).is_empty());
         let is_new = !known.contains_key(key);
         let has_room = known.len() < MAX_KEYS;
@@ -29,7 +33,8 @@ impl<D: Disk> Core<D> {
         is_new && has_room
     }
 
-    /// The keys with such values in a class of slots.
+    /// The keys with unreadable values in a class of slots, each with the context that deletes
+    /// those values.
     pub(in crate::shard) fn unreadable_keys(&self, class: u16, classes: u16) -> Vec<UnreadableKey> {
         let in_class = |key: &Key| Token::of(key).slot().shard(classes) == class;
         let keys = self.unreadable.iter().filter(|(key, _)| in_class(key));
@@ -41,7 +46,7 @@ impl<D: Disk> Core<D> {
         reported.collect()
     }
 
-    /// The dots of those values that no write has replaced since.
+    /// Returns those of `values` that no write has replaced.
     fn still_held(&self, key: &Key, values: &[Dot]) -> Vec<Dot> {
         let entry = self.local_entry(Token::of(key).slot(), key);
         values.iter().copied().filter(|dot| entry.value(*dot).is_some()).collect()
@@ -51,7 +56,8 @@ impl<D: Disk> Core<D> {
     fn context_giving_up(&self, key: &Key, dots: &[Dot]) -> DotSet {
         let slot = Token::of(key).slot();
         let entry = self.local_entry(slot, key);
-        // It must also cover what the values had replaced, or a replica that missed them would keep that for ever.
+        // The context must also cover what the values had replaced. Otherwise a replica that missed
+        // them would keep the older values for ever.
         let all = entry.context(self.store.clock(slot));
         let mut readable = DotSet::EMPTY;
         entry.dots().filter(|dot| !dots.contains(dot)).for_each(|dot| readable.insert(dot));
@@ -59,6 +65,8 @@ impl<D: Disk> Core<D> {
             return all;
         }
         let mut context = all.minus(&readable);
+        // `minus` keeps only dots that are named one by one, which those of retired actors may not
+        // be.
         dots.iter().for_each(|dot| context.insert(*dot));
         context
     }

@@ -1,6 +1,8 @@
-//! Writes as they were written, as the values that they left tell it.
+//! Rebuilds a write's original delta or context from its stored value, and tells which stored
+//! values have expired.
 //!
-//! Invariant: a value keeps its dot, its operation and what its writer had seen, so its delta can be repeated exactly.
+//! Invariant: a value keeps its dot, its operation ID and the context that it was written with, so
+//! its delta can be repeated exactly.
 
 use crate::causality::{Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::key::Key;
@@ -10,8 +12,8 @@ use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::wire::{Frame, PeerMessage, Store};
 
-/// The context that covers exactly these values and what they had replaced: the dot and the write context of each, see
-/// `Rule::PutContext`.
+/// Returns the context that covers exactly these values and what they had replaced: the dot of
+/// each, and the context that it was written with (see `Rule::PutContext`).
 pub(in crate::shard) fn written_with(values: &[(Dot, Value)]) -> DotSet {
     let mut context = DotSet::EMPTY;
     for (dot, value) in values {
@@ -22,17 +24,17 @@ pub(in crate::shard) fn written_with(values: &[(Dot, Value)]) -> DotSet {
 }
 
 impl<D: Disk> Core<D> {
-    /// Whether a value here has expired, as far as the log tells: without reading it.
+    /// Whether the index shows a local value as expired. The value itself is not read.
     fn is_known_expired(&self, token: Token, dot: Dot) -> bool {
         self.store.expires(token, dot).is_some_and(|at| at <= self.now.wall_ms)
     }
 
-    /// Whether any value here has expired and is still there. Otherwise lists need not look at TTLs.
+    /// Whether any expired value is still stored here. If not, key lists need not look at TTLs.
     pub(in crate::shard) fn keeps_expired(&self) -> bool {
         self.store.expiring(None).next().is_some_and(|(at, ..)| at <= self.now.wall_ms)
     }
 
-    /// The dots of an entry's values that have expired here.
+    /// The dots of an entry's values that the local index shows as expired.
     pub(in crate::shard) fn expired_in<V>(&self, token: Token, entry: &Entry<V>) -> Vec<Dot> {
         if !self.keeps_expired() {
             return Vec::new();
@@ -41,8 +43,10 @@ impl<D: Disk> Core<D> {
     }
 }
 
-/// Takes the values that a read hides out of its context, as long as they are not deleted. They may have been renewed on
-/// other replicas, and a write must not replace a live value that its client was not shown.
+/// Removes from a read's context the values that the read hid as expired but did not delete.
+///
+/// Another replica may have a renewal for them, and a write must not replace a live value that its
+/// client was not shown.
 pub(in crate::shard) fn without_hidden(
     context: DotSet,
     hidden: &[Dot],
@@ -51,13 +55,13 @@ pub(in crate::shard) fn without_hidden(
     if hidden.is_empty() || !holds(Rule::HiddenIsUnseen) {
         return context;
     }
-    // This drops the retired actors, too, so the values shown are named again.
+    // `minus` also drops the folded dots of retired actors, so the values shown are added again.
     let mut context = context.minus(&hidden.iter().copied().collect());
     context.union(&written_with(shown));
     context
 }
 
-/// The key and the delta in a frame with a [`Store`] that this node wrote.
+/// Decodes the key and the delta from a [`Store`] frame that this node has encoded.
 pub(in crate::shard) fn decode_store(frame: &[u8], dead: &RetiredActors) -> (Key, Delta<Value>) {
     let frame = Frame::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
     let PeerMessage::Store(Store { key, mut delta, .. }) = frame.message else {
@@ -67,13 +71,14 @@ pub(in crate::shard) fn decode_store(frame: &[u8], dead: &RetiredActors) -> (Key
     (key, delta)
 }
 
-/// A delta that repeats a write exactly as it was.
+/// Returns the delta that repeats a write exactly as it was made.
 pub(in crate::shard) fn as_written(dot: Dot, value: Value) -> Delta<Value> {
     let context = value.meta.context.clone();
     Delta::put(dot, value, context)
 }
 
-/// Whether a delta is the second write of an overwrite.
+/// Whether a delta is the second write of an overwrite. Only such a write has its own dot in its
+/// context.
 pub(in crate::shard) fn is_second_write(delta: &Delta<Value>) -> bool {
     delta.dots().any(|dot| delta.context.contains(dot))
 }

@@ -1,23 +1,27 @@
-//! Replica changes: what a new replica has copied, whether it counts, and when an old copy may be dropped.
+//! This node's part in a replica set change: what it must copy, and what it reports when it has.
 //!
-//! ```text
-//! ring says        this node                                         it reports
-//! Prepare me       takes writes without a vote, copies               Copied
-//! Settle me        is a replica; counts for nothing before it has    Settled
-//!                  copied from enough replicas that refuse the old set
-//! Cover, I own     counts; copies from the replica that left, or     Covered
-//!                  from enough of the old replicas
-//! former me        lets the replicas copy; when all of them have     Dropped
-//!                  its data durably, drops the copy
-//! ```
+//! - **Prepare**, with this node as the incoming member. It takes writes without a vote, copies the
+//!   data, and reports `Copied`.
+//! - **Settle**, with this node as the incoming member. It is a replica now, but counts only after
+//!   it has copied from enough old replicas that have fenced the old set. Then it reports
+//!   `Settled`.
+//! - **Cover**, with this node as a replica of a set that got smaller. It keeps counting. It copies
+//!   from the replica that left or from enough of the old replicas, and reports `Covered`.
+//! - **Former replica.** It lets the replicas copy from it. When all have its data durably, it
+//!   drops its copy and reports `Dropped`.
 //!
-//! A node that knows a newer replica set refuses writes and reads under an older one: that is the *fence*. So once a
-//! new replica has copied, after their fences, from `enough` of the old replicas, every quorum of theirs is in its
-//! copy, and no more can form. (The rules are those of the model of moves; each has a name in `rules`.)
+//! A node that knows a newer replica set declines reads and writes under an older one: this is the
+//! *epoch fence*. Suppose that a new replica has copied from `enough` of the old replicas, each
+//! after it had fenced. Then every write that an old quorum acknowledged is in the new replica, and
+//! no old quorum can form any more. Each of these rules has a name in `rules`.
 //!
-//! Invariant: the record of members copied from is in memory and belongs to one step of one replica set: a restart, and
-//! the next step, begin anew. Reports are sent once they are durable. Not here: the decision on steps (`control`), the
-//! copying itself (`sync`).
+//! Invariants:
+//!
+//! - The record of the members that were copied from is kept in memory, and belongs to one step of
+//!   one replica set. After a restart, and for the next step, it starts empty.
+//! - A report is sent only when the data behind it is durable.
+//!
+//! Not here: the decision on each step (`control`), and the copying itself (`anti_entropy`).
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -43,7 +47,7 @@ impl<D: Disk> Core<D> {
         self.transitions.incoming.get(&slot).is_some_and(|coming| !coming.done)
     }
 
-    /// Whether a step is about the own copy of a slot, done or not.
+    /// Whether the current step requires this node to copy a slot, whether or not it has done so.
     pub(in crate::shard) fn has_step(&self, slot: Slot) -> bool {
         self.transitions.incoming.contains_key(&slot)
     }
@@ -53,7 +57,8 @@ impl<D: Disk> Core<D> {
         let (mut peers, mut last) = (BTreeSet::new(), None);
         for (slot, coming) in self.transitions.incoming.iter().filter(|(_, coming)| !coming.done) {
             let index = view.ring.partition_index(*slot);
-            // The slots of a partition are copied in order, so most wait for the same members as the one before.
+            // The slots of a partition are copied in order, so most wait for the same members as
+            // the slot before them.
             if last.replace((index, &coming.copied_from)) == Some((index, &coming.copied_from)) {
                 continue;
             }
@@ -74,8 +79,10 @@ impl<D: Disk> Core<D> {
         peers
     }
 
-    /// A new ring: notes which slots this node copies for a step. `false` when it knows the ring already.
+    /// Works out from a new ring which slots this node must copy. Returns `false` if the ring is
+    /// the same as before.
     pub(in crate::shard) fn update_transitions(&mut self, view: &View) -> bool {
+        // A view also changes when a member goes up or down, which affects no step.
         if self.transitions.ring.as_ref().is_some_and(|known| Arc::ptr_eq(known, &view.ring)) {
             return false;
         }
@@ -88,17 +95,19 @@ impl<D: Disk> Core<D> {
             for slot in
                 view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot)).collect::<Vec<_>>()
             {
+                // Progress carries over only within the same step. Data copied for an earlier one
+                // was read before this step's fence.
                 let known = before.remove(&slot).filter(|coming| coming.since == since);
                 let new = || IncomingSlot { since, copied_from: BTreeSet::new(), done: false };
                 let mut coming = known.unwrap_or_else(new);
-                // From this ring on, copies that were given up are not waited for.
+                // The new ring may have declared a member lost, so that fewer sources suffice.
                 coming.done |= coming.suffices(&view.ring, slot, view.me);
                 self.transitions.incoming.insert(slot, coming);
             }
         }
         self.transitions.ring = Some(Arc::clone(&view.ring));
-        // `Delivered` is reported again for each ring: in one between, which this node missed, it may not have been
-        // leaving.
+        // `Delivered` is reported again for each ring. In a ring in between, which this node
+        // missed, it may not have been leaving.
         let stands = |told: &Report| {
             told.stage != Stage::Delivered && view.ring.partition(told.first).since == told.since
         };
@@ -106,7 +115,7 @@ impl<D: Disk> Core<D> {
         true
     }
 
-    /// The own copy has everything that a peer had of a slot when it knew the ring of this epoch.
+    /// Records that a slot was copied completely from a peer whose ring had this epoch.
     pub(in crate::shard) fn on_transition_pulled(
         &mut self,
         slot: Slot,
@@ -114,6 +123,8 @@ impl<D: Disk> Core<D> {
         epoch: Epoch,
     ) {
         let Some(coming) = self.transitions.incoming.get_mut(&slot) else { return };
+        // A peer that did not know of the step could still accept writes under the old set after it
+        // was copied from.
         let fenced = epoch >= coming.since || !holds(Rule::AfterFence);
         if coming.done || !fenced {
             return;
@@ -122,7 +133,8 @@ impl<D: Disk> Core<D> {
         coming.copied_from.insert(from);
         if coming.suffices(&view.ring, slot, view.me) {
             coming.done = true;
-            // Slots are copied in order: usually another one is left, and this finds it at once.
+            // Slots are copied in order, so an unfinished one is normally the very next. That saves
+            // a scan of the partition for each slot.
             let index = view.ring.partition_index(slot);
             let after = (Bound::Excluded(slot), Bound::Unbounded);
             let next = self.transitions.incoming.range(after).next();
@@ -133,7 +145,8 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// Reports the step that this node has reached in a partition, once that is durable. Each shard reports it.
+    /// Reports a partition's step if this shard has completed it for all its slots. Every shard of
+    /// the node reports for itself.
     pub(in crate::shard) fn report_transition(&mut self, view: &View, index: usize) {
         let partition = &view.ring.partitions[index];
         let mut slots = view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot));
@@ -147,6 +160,7 @@ impl<D: Disk> Core<D> {
             };
             slots.all(done).then_some(stage)
         } else if partition.former.contains(&view.me) {
+            // A slot has been dropped when its clock is empty.
             slots.all(|slot| self.store.clock(slot).is_empty()).then_some(Stage::Dropped)
         } else {
             None
@@ -157,13 +171,15 @@ impl<D: Disk> Core<D> {
         }
     }
 
+    /// Sends a report once, when everything staged so far is durable.
     pub(in crate::shard) fn report(&mut self, report: Report) {
         if self.transitions.reported.insert(report) {
+            // The next ring relies on the report, so a crash must not take back what it says.
             self.when_synced(AfterFsync::Report(report));
         }
     }
 
-    /// The report is durable: sends it if the ring is still at that step.
+    /// Sends a report that is now durable, unless the ring has moved on to another step.
     pub(in crate::shard) fn on_report_durable(&mut self, report: Report) {
         if self.replica_set_epoch(report.first) == report.since {
             self.effects.push(Effect::Report(report));
@@ -171,8 +187,8 @@ impl<D: Disk> Core<D> {
     }
 }
 
-/// Whether a member must copy a partition for its current step: it joins the replica set, settles in it, or covers for
-/// a former replica.
+/// Whether a member must copy a partition for its current step: it joins the replica set, settles
+/// in it, or covers for a replica that left.
 fn must_copy(partition: &Partition, member: MemberNumber) -> bool {
     match &partition.change {
         Some(Change::Prepare { incoming, .. } | Change::Settle { incoming, .. }) => {

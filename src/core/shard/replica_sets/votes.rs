@@ -9,7 +9,8 @@ use crate::storage::Disk;
 use crate::wire::{EpochRule, Frame, Level, Payload};
 
 impl<D: Disk> Core<D> {
-    /// Whether this node is a replica that does not count yet.
+    /// Whether this node has just joined the replica set of a slot, and has not copied enough to
+    /// count.
     pub(in crate::shard) fn is_unsettled(&self, slot: Slot) -> bool {
         let done = || self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
         self.view.as_ref().is_some_and(|view| {
@@ -19,13 +20,15 @@ impl<D: Disk> Core<D> {
             && holds(Rule::SettledCounts)
     }
 
-    /// Whether this node still copies a slot and does not count. Quick where no replica changes.
+    /// Whether this node is still copying a slot, and does not count for it. This is cheap while no
+    /// replica set changes.
     pub(in crate::shard) fn is_still_copying(&self, slot: Slot) -> bool {
         self.is_incoming(slot) && self.has_no_vote(slot)
     }
 
-    /// Whether a write that is stored here does not count.
+    /// Whether this node's acknowledgement of a write in a slot must not be counted.
     pub(in crate::shard) fn has_no_vote(&self, slot: Slot) -> bool {
+        // The normal case: the table lists only partitions in which this node counts.
         if self.replicas.others(slot).is_some() {
             return false;
         }
@@ -33,20 +36,23 @@ impl<D: Disk> Core<D> {
         (!is_replica && holds(Rule::SeatFirst)) || self.is_unsettled(slot)
     }
 
-    /// Whether a request was sent under another replica set than the one known here.
+    /// The epoch fence: whether a frame must be declined because its sender assumed another replica
+    /// set than this node knows.
     pub(in crate::shard) fn is_of_another_epoch(&self, frame: &Frame<Payload>) -> bool {
         let is_fenced = frame.message.spec().epoch == EpochRule::Fenced;
         let since = self.replica_set_epoch(frame.slot);
+        // Declining an older epoch keeps a quorum of the old set from forming. Under a newer one,
+        // this node does not know its own role yet.
         is_fenced && (frame.epoch > since || frame.epoch < since && holds(Rule::Fence))
     }
 
-    /// The epoch when the replica set of a slot last changed, or took a step.
+    /// The epoch at which the replica set of a slot last changed or took a step.
     pub(in crate::shard) fn replica_set_epoch(&self, slot: Slot) -> Epoch {
         self.view.as_ref().map_or(Epoch(0), |view| view.ring.partition(slot).since)
     }
 
-    /// Whether a replica's answer counts for a request that needs this many. A new replica counts for quorums and lower
-    /// levels: for a higher one more of the old replicas may have been asked than it has to copy from.
+    /// Whether a replica's answer counts for a request that needs `needed` answers. A settling
+    /// replica counts for a quorum and for lower levels.
     pub(in crate::shard) fn counts_for_level(
         &self,
         slot: Slot,
@@ -57,6 +63,8 @@ impl<D: Disk> Core<D> {
         let Some(view) = &self.view else { return false };
         match view.ring.partition(slot).settling() {
             Some((settling, before)) if settling == replica && level != Level::Quorum => {
+                // The new replica stands for only as many old replicas as it had to copy from. A
+                // higher level would have asked more of them.
                 before.iter().all(|set| needed <= view.ring.needed(set).max(1))
             }
             Some(_) | None => true,
@@ -64,7 +72,7 @@ impl<D: Disk> Core<D> {
     }
 }
 
-/// The members whose answers to a read count: the replicas. One that settles comes last, because it may not count yet.
+/// The replicas that answer reads. A settling one comes last, because it may not count yet.
 pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
     let mut readers =
         Vec::from_iter(partition.row.iter().copied().chain(counted_too_early(partition)));
@@ -74,12 +82,12 @@ pub(in crate::shard) fn readers(partition: &Partition) -> Vec<MemberNumber> {
     readers
 }
 
-/// Whether a member answers reads.
+/// Whether a member answers reads of a partition.
 pub(in crate::shard) fn is_reader(partition: &Partition, member: MemberNumber) -> bool {
     partition.row.contains(&member) || counted_too_early(partition) == Some(member)
 }
 
-/// A member that would count too soon: none, unless a test breaks the rule.
+/// The incoming member if a test breaks the rule that it has no vote, and otherwise `None`.
 fn counted_too_early(partition: &Partition) -> Option<MemberNumber> {
     partition.incoming().filter(|_| !holds(Rule::SeatFirst))
 }

@@ -1,6 +1,7 @@
-//! Clients' tokens: the dots that a client has seen, sealed.
+//! Seals and opens the causal contexts that clients hold.
 //!
-//! Invariant: a token is for one key of this cluster. Not here: what a write or a read does with the dots.
+//! Invariant: a sealed context is valid for one key in one cluster. Not here: what a write or a
+//! read does with the dots.
 
 use crate::causality::{DotSet, Secret, open_context, seal_context};
 use crate::key::Key;
@@ -10,7 +11,7 @@ use crate::storage::Disk;
 use crate::wire::{FailureReason, Get};
 
 impl<D: Disk> Core<D> {
-    /// The dots that a client's token covers.
+    /// Verifies a client's sealed context, and returns the dots that it covers.
     pub(in crate::shard) fn open_context(
         &self,
         view: &View,
@@ -21,7 +22,7 @@ impl<D: Disk> Core<D> {
             .map_err(FailureReason::from)
     }
 
-    /// The dots that a read's floor covers.
+    /// Returns the dots of a read's floor, which are none if the read has no floor.
     pub(in crate::shard) fn floor_of(&self, get: &Get) -> Result<DotSet, FailureReason> {
         let view = self.view.as_ref().expect("admitted only with a ring");
         match &get.floor {
@@ -30,12 +31,13 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// The key that authenticates tokens.
+    /// The cluster's secret, which authenticates sealed contexts.
     pub(in crate::shard) fn secret(&self) -> &Secret {
         let view = self.view.as_ref().expect("admitted only with a ring");
         &view.ring.secret
     }
 
+    /// Encodes and authenticates a context for a client.
     pub(in crate::shard) fn seal_context(&self, key: &Key, context: &DotSet) -> bytes::Bytes {
         seal_context(self.secret(), key, context).into()
     }

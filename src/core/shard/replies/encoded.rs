@@ -1,6 +1,6 @@
-//! Frames that are written as bytes: where they go, and their headers.
+//! Sending frames that are encoded straight into the send buffer, as the fast path does.
 //!
-//! Invariant: a header says the same as that of the frame that `reply` would build.
+//! Invariant: such a frame has the same header as the one that `reply` or `send` would build.
 
 use std::ops::Range;
 
@@ -12,12 +12,12 @@ use crate::storage::Disk;
 use crate::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};
 
 impl<D: Disk> Core<D> {
-    /// Sends a frame that was written. Several receivers may get the same one.
+    /// Queues a frame that is in the send buffer. The same frame may go to several receivers.
     pub(in crate::shard) fn send_encoded(&mut self, to: To, frame: Range<usize>) {
         self.posts.send(to, frame, self.effects.len());
     }
 
-    /// The receiver of an answer, and the header of the frame.
+    /// Returns the receiver of a reply, and the header for its frame.
     pub(in crate::shard) fn reply_header(
         &self,
         reply_to: ReplyTo,
@@ -33,7 +33,8 @@ impl<D: Disk> Core<D> {
         (to, Header { slot, epoch, request, token, ..Header::new(kind) })
     }
 
-    /// Tells the sender that the request had no effect. The same as `refuse`, but cheap.
+    /// Tells the sender that its request had no effect. This is `refuse` without building a
+    /// message.
     pub(in crate::shard) fn send_refusal(
         &mut self,
         reply_to: ReplyTo,

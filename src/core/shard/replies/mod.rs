@@ -1,4 +1,4 @@
-//! Frames the messages and responses of a shard, and addresses them.
+//! Sending: frames the messages and responses of a shard, and addresses them.
 //!
 //! Invariant: every request is answered at most once, and to its sender.
 

@@ -2,10 +2,10 @@
 
 use crate::causality::DotSet;
 
-/// Bytes of a dot, generously.
+/// A generous estimate of the bytes of a dot.
 pub(in crate::shard) const DOT_BYTES: u64 = 32;
 
-/// How many bytes a set of dots takes, generously.
+/// A generous estimate of the bytes of a dot set.
 pub(in crate::shard) fn set_bytes(set: &DotSet) -> u64 {
     let runs: usize = set.by_actor().map(|(_, runs)| 1 + runs.run_count()).sum();
     DOT_BYTES * runs as u64
