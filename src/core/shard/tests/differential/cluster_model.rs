@@ -297,7 +297,7 @@ impl ClusterModel {
         let clocks =
             model.now.slots.iter().map(|(slot, copy)| (*slot, copy.clock.clone())).collect();
         let mut turn = Turn {
-            model: model,
+            model,
             at,
             now,
             effects,

@@ -95,7 +95,7 @@ impl<'a> Records<'a> {
         let short = if self.is_short() {
             ShortRecord::read(&mut self.reader, self.source).ok()
         } else {
-            self.fields().ok().and_then(|(kind, fields)| fields.as_short(kind))
+            self.fields().ok().and_then(|(kind, fields)| fields.into_short(kind))
         };
         let short = short.filter(|(_, pointer)| pointer.segment == self.source.segment);
         if short.is_none() {
@@ -191,7 +191,7 @@ struct Fields<'a> {
 impl<'a> Fields<'a> {
     /// Reads a long-form record that a short form could express. Large values and the logs of
     /// earlier releases have such records.
-    fn as_short(mut self, kind: u8) -> Option<(ShortRecord<'a>, ValuePointer)> {
+    fn into_short(mut self, kind: u8) -> Option<(ShortRecord<'a>, ValuePointer)> {
         if kind != ENTRY {
             return None;
         }
