@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{List, Listed};
 use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
-use crate::key::{KEY_BYTES_MAX, Key};
+use crate::key::Key;
 use crate::ring::{MemberNumber, Slot};
 
 /// A message from one member to another.
@@ -323,12 +323,10 @@ pub struct Counted {
     pub recovering: u64,
     /// The unreachable members that it needs in order to catch up.
     pub missed: Vec<MemberNumber>,
-    /// Keys with siblings and how many each has, in key order, up to the limit of the request. If
-    /// the limit is 0: keys with unreadable values, as [`UnreadableKey::to_list`] writes them.
-    /// Earlier releases neither send nor read those.
+    /// Keys with siblings and how many each has, in key order, up to the limit of the request. With
+    /// a limit of 0 this field and the next carry [`Counted::problems`] instead.
     pub siblings: Vec<(Key, u16)>,
-    /// Whether the list was cut at the limit. If the limit is 0: whether the keys fill their memory
-    /// in this shard. Earlier releases neither send nor read that.
+    /// Whether the list was cut at the limit.
     pub more: bool,
     /// Slots in which the member knows that it missed writes, and has not pulled them yet. Since
     /// protocol 5.
@@ -344,34 +342,14 @@ pub struct UnreadableKey {
     pub context: Bytes,
 }
 
-impl UnreadableKey {
-    /// The bucket of the list items that carry a context.
-    const CONTEXT: &str = "context";
-
-    /// Encodes keys as a [`Counted::siblings`], which every release can decode: each key with the
-    /// number of items that follow it, then those items, whose keys are the pieces of its context.
-    pub fn to_list(keys: &[UnreadableKey]) -> Vec<(Key, u16)> {
-        let mut list = Vec::new();
-        for UnreadableKey { key, context } in keys {
-            let pieces =
-                context.chunks(KEY_BYTES_MAX).flat_map(|piece| Key::new(Self::CONTEXT, piece));
-            let pieces: Vec<(Key, u16)> = pieces.map(|piece| (piece, 0)).collect();
-            list.push((key.clone(), pieces.len() as u16));
-            list.extend(pieces);
-        }
-        list
-    }
-
-    /// Reads what [`UnreadableKey::to_list`] wrote.
-    pub fn from_list(list: &[(Key, u16)]) -> Vec<UnreadableKey> {
-        let (mut items, mut keys) = (list.iter(), Vec::new());
-        while let Some((key, pieces)) = items.next() {
-            let pieces = items.by_ref().take(usize::from(*pieces));
-            let context = pieces.flat_map(|(piece, _)| piece.key()).copied().collect();
-            keys.push(UnreadableKey { key: key.clone(), context });
-        }
-        keys
-    }
+/// The problems that a shard reports for `status` and `doctor`, beside its totals.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShardProblems {
+    /// Keys with values that the shard cannot read, and that no other replica has.
+    pub unreadable: Vec<UnreadableKey>,
+    /// Whether the keys fill their memory, so that the shard takes no new ones.
+    pub is_key_memory_full: bool,
 }
 
 /// What the shards of a member lack: data that they are catching up on, or memory for keys.

@@ -17,7 +17,7 @@ use crate::shard::in_flight::continuations::{AfterRead, PendingInspection, Viewe
 use crate::shard::in_flight::loads::Values;
 use crate::shard::replies::Head;
 use crate::storage::{Disk, ValuePointer};
-use crate::wire::{Count, Counted, Inspect, Inspected, PeerMessage, UnreadableKey, ValuePreview};
+use crate::wire::{Count, Counted, Inspect, Inspected, PeerMessage, ShardProblems, ValuePreview};
 
 /// Answers a member's request for everything that this node has of a key.
 pub(in crate::shard) fn on_inspect<D: Disk>(
@@ -101,8 +101,10 @@ pub(in crate::shard) fn local_counts<D: Disk>(
         (counted.siblings, counted.more) = list_siblings(core, count);
     } else {
         // A status wants no siblings, so these two fields carry other news in its answer.
-        counted.more = core.is_key_memory_full();
-        counted.siblings = UnreadableKey::to_list(&core.unreadable_keys(class, classes));
+        counted.set_problems(&ShardProblems {
+            unreadable: core.unreadable_keys(class, classes),
+            is_key_memory_full: core.is_key_memory_full(),
+        });
     }
     counted
 }

@@ -20,7 +20,7 @@ use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
     Answer, Count, Counted, Explanation, FailureReason, Inspect, Inspected, PeerMessage, Question,
-    RecoveryState, Response, SiblingInfo, SiblingList, UnreadableKey,
+    RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
 };
 
 use inspect::{inspect_locally, local_counts};
@@ -203,15 +203,15 @@ impl Gathers {
                     gathered.bytes += counted.bytes;
                     gathered.conflicts += counted.conflicts;
                     gathered.hints += counted.hints;
-                    let unreadable = UnreadableKey::from_list(&counted.siblings);
+                    let ShardProblems { unreadable, is_key_memory_full } = counted.problems();
                     let lags = counted.recovering > 0 || counted.behind > 0;
-                    if lags || counted.more || !unreadable.is_empty() {
-                        let Counted { recovering: slots, missed, behind, more: full, .. } = counted;
+                    if lags || is_key_memory_full || !unreadable.is_empty() {
+                        let Counted { recovering: slots, missed, behind, .. } = counted;
                         let missed = missed.into_iter().collect();
                         let own = from == core.me();
                         // The answer does not carry a member's limit, so only this node's is known.
                         let limit = if own { core.config.key_memory_max } else { 0 };
-                        let full_key_memory = full.then_some(limit);
+                        let full_key_memory = is_key_memory_full.then_some(limit);
                         let more =
                             RecoveryState { slots, missed, behind, full_key_memory, unreadable };
                         gathered.recovering.entry(from).or_default().add(more);

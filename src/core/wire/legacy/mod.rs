@@ -3,6 +3,7 @@
 //! Invariant: a message is translated where it enters or leaves a node, so no code outside this
 //! module knows an old encoding.
 
+mod counted;
 mod failure;
 mod peers;
 mod renewal;
