@@ -41,9 +41,9 @@ pub use data::standalone::ran_alone;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "fuzzing")]
 pub(crate) use metrics::cgroup::memory_limit as cgroup_memory_limit;
+pub use metrics::counters::Metrics;
 #[cfg(feature = "cli")]
 pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;
-pub use metrics::metrics::Metrics;
 pub use network::fronts::Fronts;
 pub use network::links::Links;
 pub use node::Node;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::server::metrics::metrics::Counters;
+use crate::server::metrics::counters::Counters;
 use crate::storage::{Batch, SyncHandle, SyncJob};
 
 /// When written data is made durable with fsync.

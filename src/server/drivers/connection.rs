@@ -15,7 +15,7 @@ use crate::ring::MemberNumber;
 use crate::security::{DetachedStream, Received, SecretId, Tls, receive, send};
 use crate::server::auth::access::Access;
 use crate::server::auth::secrets::NodeSecrets;
-use crate::server::metrics::metrics::Counters;
+use crate::server::metrics::counters::Counters;
 use crate::server::queues::inbox::{LaneGuard, NewClient, NewLane};
 use crate::wire::{self, Content, Frame, WireError};
 

@@ -17,8 +17,8 @@ use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Se
 use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::auth::access::Access;
+use crate::server::metrics::counters::Counters;
 use crate::server::metrics::memory;
-use crate::server::metrics::metrics::Counters;
 use crate::server::queues::inbox::NewClient;
 use crate::server::requests::validation::validate;
 use crate::server::state::driver_context::DriverContext;

@@ -17,7 +17,7 @@ use mio::{Interest, Poll, Token};
 use super::connection::Connection;
 use super::in_flight::Pressure;
 use super::slab::Slab;
-use crate::server::metrics::metrics::Counters;
+use crate::server::metrics::counters::Counters;
 
 /// How long the other end of a closing connection has to read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,9 +1,9 @@
 //! What a node measures about itself: counters, latencies, memory and file descriptors.
 
 pub(super) mod cgroup;
+pub(super) mod counters;
 pub(super) mod descriptors;
 #[cfg(feature = "http")]
 pub(super) mod gauges;
 pub(super) mod memory;
-pub(super) mod metrics;
 pub(super) mod timings;

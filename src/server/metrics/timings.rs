@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::metrics::Counter;
+use super::counters::Counter;
 use crate::wire::{MetricLabel, RequestOutcome};
 
 /// The upper bounds of the histogram buckets, in seconds. One more bucket holds all slower

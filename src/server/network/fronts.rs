@@ -1,5 +1,6 @@
 //! Protocol detection: clients speak all protocols on one port, and a connection's first bytes tell
 //! them apart.
+//!
 //! - A length of at most 64 KiB, so the third and fourth bytes are 0: native, because a greeting
 //!   begins with its length.
 //! - `GET `, after any empty lines: HTTP if the line names an HTTP version, and otherwise Redis.
@@ -8,7 +9,6 @@
 //! - Other text: Redis.
 //! - A TLS record, which begins with 22, 3 and a number from 1 to 4: TLS, and inside it one of the
 //!   above.
-//! | a TLS record: 22, 3 and a number from 1 to 4 | TLS, and within it one of these |
 //!
 //! Invariant: the bytes stay unread. An HTTP request line never reaches the Redis front, whatever
 //! follows it, so no web page can send Redis commands. Not here: what the fronts do.

@@ -34,7 +34,7 @@ use super::data::data_directory::{DataDirectory, StartParameters};
 use super::data::growth::LogGrowth;
 use super::data::options::NodeOptions;
 use super::listener::accept;
-use super::metrics::metrics::{Counters, Metrics};
+use super::metrics::counters::{Counters, Metrics};
 use super::network::listen::listen;
 use super::network::task_connections::TaskConnections;
 use super::notices::Notices;

@@ -18,8 +18,8 @@ use crate::server::data::data_directory::{DataDirectory, LastState};
 use crate::server::data::options::NodeOptions;
 use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
+use crate::server::metrics::counters::Counters;
 use crate::server::metrics::descriptors::{log_files, raise_limit};
-use crate::server::metrics::metrics::Counters;
 use crate::server::queues::inbox::{Inbox, Mailbox, inbox};
 use crate::storage::{DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError};
 

@@ -23,9 +23,9 @@ use crate::causality::Actor;
 use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::security::{DetachedStream, Stream};
 use crate::server::auth::access::Access;
+use crate::server::metrics::counters::Counters;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
-use crate::server::metrics::metrics::Counters;
 use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
 use crate::shard::event::{Gathered, Origin};

@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime};
 
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
-use crate::server::metrics::metrics::Counters;
+use crate::server::metrics::counters::Counters;
 use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::server::queues::inbox::Mailbox;

@@ -14,7 +14,6 @@ use ringdove::wire::{self, Frame, Greeting, Header, Kind, Request, WireError};
 
 /// Anything that a frame can carry.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "there are never many of them")]
 pub enum Spoken {
     /// A message after the handshake.
     Message(Frame),
