@@ -88,7 +88,7 @@ impl Compactor {
             }
         };
         // Requests and disk reads in flight may still point into the emptied segments.
-        let free = |going| core.loads.len() == 0 && !needed(going) || !holds(Rule::ReadsFirst);
+        let free = |victims| core.loads.len() == 0 && !needed(victims) || !holds(Rule::ReadsFirst);
         if core.store.emptied().is_some_and(free) {
             core.store.release();
         }

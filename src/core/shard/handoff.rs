@@ -81,12 +81,12 @@ impl OutgoingSlots {
         core: &Core<D>,
         view: &View,
     ) -> BTreeSet<MemberNumber> {
-        let peers = self.strays(core, view).flat_map(|(slot, going)| {
+        let peers = self.strays(core, view).flat_map(|(slot, outgoing)| {
             view.ring
                 .replica_set(slot)
                 .iter()
                 .copied()
-                .filter(|peer| !going.confirmed_by.contains(peer))
+                .filter(|peer| !outgoing.confirmed_by.contains(peer))
         });
         peers.filter(|peer| view.is_up(*peer)).collect()
     }
@@ -98,8 +98,8 @@ impl OutgoingSlots {
         core: &'a Core<D>,
         view: &'a View,
     ) -> impl Iterator<Item = (Slot, &'a OutgoingSlot)> {
-        let going = self.slots.iter().map(|(slot, going)| (*slot, going));
-        going.filter(|(slot, _)| {
+        let slots = self.slots.iter().map(|(slot, outgoing)| (*slot, outgoing));
+        slots.filter(|(slot, _)| {
             let former = view.ring.partition(*slot).former.contains(&view.me);
             !former && !core.store.clock(*slot).is_empty()
         })
@@ -108,7 +108,8 @@ impl OutgoingSlots {
     /// The actors that the stray copies name.
     pub(super) fn stray_actors<D: Disk>(&self, core: &Core<D>) -> BTreeSet<Actor> {
         let strays = core.view.iter().flat_map(|view| self.strays(core, view));
-        let named = strays.map(|(slot, going)| going.actors.get_or_init(|| core.actors_in(slot)));
+        let named =
+            strays.map(|(slot, outgoing)| outgoing.actors.get_or_init(|| core.actors_in(slot)));
         named.flatten().copied().collect()
     }
 
@@ -127,12 +128,13 @@ impl OutgoingSlots {
         view: &View,
     ) -> BTreeSet<MemberNumber> {
         let mut peers = core.pending_sources(view);
-        for (slot, going) in &self.slots {
+        for (slot, outgoing) in &self.slots {
             let partition = view.ring.partition(*slot);
             let waits = partition.former.contains(&view.me) && partition.settling().is_none();
             if waits && !core.store.clock(*slot).is_empty() {
-                peers
-                    .extend(partition.row.iter().filter(|peer| !going.confirmed_by.contains(peer)));
+                peers.extend(
+                    partition.row.iter().filter(|peer| !outgoing.confirmed_by.contains(peer)),
+                );
             }
         }
         peers.retain(|peer| *peer != view.me && view.is_up(*peer));
@@ -162,9 +164,9 @@ impl OutgoingSlots {
         let classes = classes(core.config.shards, view, peer);
         for class in core.own_classes(classes) {
             let from = self.asked.get(&(peer, class)).map_or(leading_slot(0), |(_, at)| *at);
-            let wanted = |(slot, going): &(&Slot, &OutgoingSlot)| {
+            let wanted = |(slot, outgoing): &(&Slot, &OutgoingSlot)| {
                 slot.shard(classes) == class
-                    && !going.confirmed_by.contains(&peer)
+                    && !outgoing.confirmed_by.contains(&peer)
                     && view.ring.replica_set(**slot).contains(&peer)
                     // A settling replica may still need this copy as a source.
                     && view.ring.partition(**slot).settling().is_none()
@@ -233,11 +235,12 @@ impl OutgoingSlots {
         });
         for slot in lost.chain(strays) {
             self.add(view, slot);
-            let going = self.slots.get_mut(&slot).zip(known.remove(&slot));
+            let outgoing = self.slots.get_mut(&slot).zip(known.remove(&slot));
             // Confirmations carry over only while the replica set stays the same.
-            if let Some((going, known)) = going.filter(|(going, known)| going.since == known.since)
+            if let Some((outgoing, known)) =
+                outgoing.filter(|(outgoing, known)| outgoing.since == known.since)
             {
-                *going = known;
+                *outgoing = known;
             }
         }
         self.slots.keys().copied().collect()
@@ -251,8 +254,8 @@ impl OutgoingSlots {
 
     /// The outgoing slots whose data all replicas have, but which have not been dropped yet.
     pub(super) fn covered_slots<D: Disk>(&self, core: &Core<D>, view: &View) -> Vec<Slot> {
-        let covered = self.slots.iter().filter(|(slot, going)| {
-            going.is_covered(view, view.ring.replica_set(**slot))
+        let covered = self.slots.iter().filter(|(slot, outgoing)| {
+            outgoing.is_covered(view, view.ring.replica_set(**slot))
                 && !core.store.clock(**slot).is_empty()
         });
         covered.map(|(slot, _)| *slot).collect()
@@ -277,10 +280,11 @@ impl OutgoingSlots {
         // that are not durable yet.
         for (slot, clock) in clocks.clocks.iter().filter(|_| head.epoch == view.ring.epoch) {
             let has_all = core.store.clock(*slot).is_within(clock) || !holds(Rule::DropCovered);
-            if let Some(going) = self.slots.get_mut(slot).filter(|_| has_all) {
-                going.confirmed_by.insert(from);
-                covered
-                    .extend(going.is_covered(view, view.ring.replica_set(*slot)).then_some(*slot));
+            if let Some(outgoing) = self.slots.get_mut(slot).filter(|_| has_all) {
+                outgoing.confirmed_by.insert(from);
+                covered.extend(
+                    outgoing.is_covered(view, view.ring.replica_set(*slot)).then_some(*slot),
+                );
             }
         }
         Some(covered)

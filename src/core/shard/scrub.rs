@@ -74,7 +74,8 @@ impl Scrub {
         let (mut bytes, mut some) = (0, Vec::new());
         'walk: for slot in core.store.occupied_from(first) {
             for (at, entry) in core.store.walk(slot, after.as_ref().filter(|_| slot == first)) {
-                bytes += entry.values().iter().map(|(_, place)| u64::from(place.len)).sum::<u64>();
+                bytes +=
+                    entry.values().iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();
                 some.push((slot, at.1.clone(), entry));
                 if bytes >= core.config.scrub_bytes {
                     self.at = Some((slot, at));
@@ -103,8 +104,8 @@ impl Scrub {
     ) {
         // While the disk is busy the key is skipped. A later scan or read comes back to it.
         if core.loads.len() < core.config.loads_max && self.busy.insert(key.clone()) {
-            let places = entry.values().to_vec();
-            core.load(places.clone(), AfterRead::Scrub(slot, key, places));
+            let pointers = entry.values().to_vec();
+            core.load(pointers.clone(), AfterRead::Scrub(slot, key, pointers));
         }
     }
 
@@ -114,33 +115,36 @@ impl Scrub {
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        mut heal: ValueRepair,
+        mut repair: ValueRepair,
     ) {
-        while let Some(replica) = heal.candidates.pop_front() {
+        while let Some(replica) = repair.candidates.pop_front() {
             if core.is_up(replica) {
-                let token = Token::of(&heal.key);
-                let entry = core.local_entry(heal.slot, &heal.key);
+                let token = Token::of(&repair.key);
+                let entry = core.local_entry(repair.slot, &repair.key);
                 // A replica sends bytes only for the dots that are not named here.
-                let have = entry.dots().filter(|dot| !heal.corrupt.contains_key(dot)).collect();
+                let have = entry.dots().filter(|dot| !repair.corrupt.contains_key(dot)).collect();
                 // A former replica acts on a delete in the answer, so that delete must be durable.
-                let synced = !core.view.as_ref().is_some_and(|view| view.is_replica(heal.slot));
-                let fetch = Fetch { key: heal.key.clone(), have, synced };
+                let synced = !core.view.as_ref().is_some_and(|view| view.is_replica(repair.slot));
+                let fetch = Fetch { key: repair.key.clone(), have, synced };
                 core.send(replica, Head::key(token, id), PeerMessage::Fetch(fetch));
-                heal.asked = replica;
+                repair.asked = replica;
                 self.repairs.rearm(id, core.now.elapsed + core.config.ask_timeout);
-                return self.repairs.restore(id, heal);
+                return self.repairs.restore(id, repair);
             }
         }
         self.repairs.remove(id);
-        self.busy.remove(&heal.key);
-        let dots: Vec<String> = heal.corrupt.keys().map(Dot::to_string).collect();
-        let fact =
-            format!("values {} of key {} cannot be read from this disk", dots.join(" "), heal.key);
+        self.busy.remove(&repair.key);
+        let dots: Vec<String> = repair.corrupt.keys().map(Dot::to_string).collect();
+        let fact = format!(
+            "values {} of key {} cannot be read from this disk",
+            dots.join(" "),
+            repair.key
+        );
         // The operator is advised to give a value up only once every replica has said that it
         // cannot supply it.
-        if !heal.unanswered.is_empty() {
+        if !repair.unanswered.is_empty() {
             log::error!("{fact}, and not all other replicas answer; the node will ask again later");
-        } else if core.note_unreadable(&heal.key, heal.corrupt.into_keys().collect()) {
+        } else if core.note_unreadable(&repair.key, repair.corrupt.into_keys().collect()) {
             log::error!(
                 "{fact}, and no other replica has them. Other replicas cannot catch up with this one until they \
                  are given up; `ringdove doctor` prints the command for that"
@@ -156,9 +160,9 @@ impl Scrub {
         id: u64,
         from: MemberNumber,
     ) -> bool {
-        let Some(mut heal) = self.repairs.take(id) else { return false };
-        heal.unanswered.remove(&from);
-        self.on_peer_lost(core, id, heal, from);
+        let Some(mut repair) = self.repairs.take(id) else { return false };
+        repair.unanswered.remove(&from);
+        self.on_peer_lost(core, id, repair, from);
         true
     }
 
@@ -167,13 +171,13 @@ impl Scrub {
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        heal: ValueRepair,
+        repair: ValueRepair,
         from: MemberNumber,
     ) {
-        if heal.asked == from {
-            self.ask_next_replica(core, id, heal);
+        if repair.asked == from {
+            self.ask_next_replica(core, id, repair);
         } else {
-            self.repairs.restore(id, heal);
+            self.repairs.restore(id, repair);
         }
     }
 
@@ -182,55 +186,55 @@ impl Scrub {
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        mut heal: ValueRepair,
+        mut repair: ValueRepair,
         from: MemberNumber,
         fetched: Fetched,
     ) {
-        if heal.asked != from {
-            return self.repairs.restore(id, heal);
+        if repair.asked != from {
+            return self.repairs.restore(id, repair);
         }
-        heal.unanswered.remove(&from);
-        drop_deleted(core, &heal, &fetched);
+        repair.unanswered.remove(&from);
+        drop_deleted(core, &repair, &fetched);
         let mut brought: BTreeMap<Dot, Value> = BTreeMap::new();
         fetched.entry.map(|dot, value| brought.extend(value.map(|value| (dot, value))));
-        let corrupt = heal.corrupt.len();
+        let corrupt = repair.corrupt.len();
         // Overwriting in place also repairs the segment, which recovery and compaction read.
-        heal.corrupt.retain(|dot, place| {
-            !brought.get(dot).is_some_and(|value| core.store.repair_value(*place, value))
+        repair.corrupt.retain(|dot, pointer| {
+            !brought.get(dot).is_some_and(|value| core.store.repair_value(*pointer, value))
         });
-        let mut healed = (corrupt - heal.corrupt.len()) as u64;
-        let before = core.local_entry(heal.slot, &heal.key);
+        let mut repaired = (corrupt - repair.corrupt.len()) as u64;
+        let before = core.local_entry(repair.slot, &repair.key);
         let count = before.values().len();
         // A value that cannot be overwritten in place is appended anew, and can at least be read.
-        let entry = before.map(|dot, place| {
-            let same = heal.corrupt.get(&dot) == Some(&place);
+        let entry = before.map(|dot, pointer| {
+            let same = repair.corrupt.get(&dot) == Some(&pointer);
             match brought.remove(&dot).filter(|_| same) {
                 Some(value) => {
-                    healed += 1;
+                    repaired += 1;
                     Body::New(value)
                 }
-                None => Body::Kept(place),
+                None => Body::Kept(pointer),
             }
         });
         // The entry is staged even if it is unchanged, so that the next fsync covers the repaired
         // bytes.
-        if healed > 0 && count > 0 && core.can_accept_pages() {
-            core.put_entry(heal.slot, &heal.key, count, &[], &[], entry);
-            core.metrics.healed += healed;
+        if repaired > 0 && count > 0 && core.can_accept_pages() {
+            core.put_entry(repair.slot, &repair.key, count, &[], &[], entry);
+            core.metrics.healed += repaired;
             log::warn!(
-                "{healed} damaged values of key {} were repaired from other replicas",
-                heal.key
+                "{repaired} damaged values of key {} were repaired from other replicas",
+                repair.key
             );
         }
         // Values that were replaced meanwhile need no repair.
-        let now = core.local_entry(heal.slot, &heal.key);
-        heal.corrupt.retain(|dot, place| now.value(*dot) == Some(place));
-        if heal.corrupt.is_empty() {
+        let now = core.local_entry(repair.slot, &repair.key);
+        repair.corrupt.retain(|dot, pointer| now.value(*dot) == Some(pointer));
+        if repair.corrupt.is_empty() {
             self.repairs.remove(id);
-            self.busy.remove(&heal.key);
-            core.unreadable.remove(&heal.key);
+            self.busy.remove(&repair.key);
+            core.unreadable.remove(&repair.key);
         } else {
-            self.ask_next_replica(core, id, heal);
+            self.ask_next_replica(core, id, repair);
         }
     }
 
@@ -253,19 +257,20 @@ impl Scrub {
         let others =
             view.ring.replica_set(slot).iter().copied().filter(|replica| *replica != view.me);
         // A member whose data was given up will never answer, and is not waited for.
-        let unheard = others.clone().filter(|replica| !view.ring.lost.contains(replica)).collect();
-        let heal = ValueRepair {
+        let unanswered =
+            others.clone().filter(|replica| !view.ring.lost.contains(replica)).collect();
+        let repair = ValueRepair {
             slot,
             key,
             corrupt,
             asked: view.me,
             candidates: others.collect(),
-            unanswered: unheard,
+            unanswered,
         };
         let id = core.ids.draw();
         let wake = core.now.elapsed + core.config.ask_timeout;
         self.repairs.begin(id, wake, 0);
-        self.ask_next_replica(core, id, heal);
+        self.ask_next_replica(core, id, repair);
     }
 }
 
@@ -276,8 +281,8 @@ fn is_former(view: &View, slot: Slot) -> bool {
 }
 
 /// On a former replica, drops the unreadable values that a replica has seen deleted or replaced.
-fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &ValueRepair, fetched: &Fetched) {
-    if !core.view.as_ref().is_some_and(|view| is_former(view, heal.slot))
+fn drop_deleted<D: Disk>(core: &mut Core<D>, repair: &ValueRepair, fetched: &Fetched) {
+    if !core.view.as_ref().is_some_and(|view| is_former(view, repair.slot))
         || !core.can_accept_pages()
     {
         return;
@@ -286,10 +291,10 @@ fn drop_deleted<D: Disk>(core: &mut Core<D>, heal: &ValueRepair, fetched: &Fetch
     // A replica that knows a dot and lacks its value has seen the value go.
     let is_deleted = |dot: Dot| covered.contains(dot) && fetched.entry.value(dot).is_none();
     let mut context = DotSet::EMPTY;
-    heal.corrupt.keys().filter(|dot| is_deleted(**dot)).for_each(|dot| context.insert(*dot));
+    repair.corrupt.keys().filter(|dot| is_deleted(**dot)).for_each(|dot| context.insert(*dot));
     if !context.is_empty() {
         // The delta needs no dot of its own, because the replicas spread the original delete.
         let delta = Delta { context, ..Delta::renew(Renewals::NONE) };
-        core.apply(heal.slot, &heal.key, delta);
+        core.apply(repair.slot, &repair.key, delta);
     }
 }

@@ -51,12 +51,12 @@ pub(super) struct Replay {
 fn values_of<D: Disk>(
     core: &Core<D>,
     slot: Slot,
-    dead: &[Actor],
-    lies: impl Fn(ValuePointer) -> bool,
+    retired: &[Actor],
+    wanted: impl Fn(ValuePointer) -> bool,
 ) -> Vec<KeyValues> {
     let of_key = |((_, key), entry): ((Token, Key), Entry<ValuePointer>)| {
         let mut values = entry.values().to_vec();
-        values.retain(|(dot, place)| lies(*place) && !dead.contains(&dot.actor));
+        values.retain(|(dot, pointer)| wanted(*pointer) && !retired.contains(&dot.actor));
         (!values.is_empty()).then_some((slot, key, values))
     };
     core.store.walk(slot, None).filter_map(of_key).collect()
@@ -64,9 +64,9 @@ fn values_of<D: Disk>(
 
 /// The renewals of a slot as deltas, except those in which the renewal or its value belongs to a
 /// retired actor.
-fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, dead: &[Actor]) -> Vec<(Key, Delta<Value>)> {
+fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, retired: &[Actor]) -> Vec<(Key, Delta<Value>)> {
     let is_left = |(dot, renewal): &&(Dot, Renewal)| {
-        !dead.contains(&dot.actor) && !dead.contains(&renewal.value.actor)
+        !retired.contains(&dot.actor) && !retired.contains(&renewal.value.actor)
     };
     let of_key = |(key, entry): (Key, Entry<ValuePointer>)| {
         let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
@@ -89,14 +89,14 @@ impl<D: Disk> Shard<D> {
     pub(super) fn reset_stale_slots(&mut self, listed: &[Actor]) -> Replay {
         // Every shard fenced these actors before they were listed. A log without that record was
         // restored from an older backup.
-        let never: Vec<Actor> =
+        let never_fenced: Vec<Actor> =
             listed.iter().copied().filter(|actor| !self.core.store.refuses(*actor)).collect();
-        if never.is_empty() || !holds(Rule::StartOver) {
+        if never_fenced.is_empty() || !holds(Rule::StartOver) {
             return Replay::default();
         }
         let holds_some = |slot: &Slot| {
             let clock = self.core.store.clock(*slot);
-            never.iter().any(|actor| clock.highest(*actor) > 0)
+            never_fenced.iter().any(|actor| clock.highest(*actor) > 0)
         };
         let slots: BTreeSet<Slot> = self.core.store.slots().filter(holds_some).collect();
         if slots.is_empty() {
@@ -120,7 +120,7 @@ impl<D: Disk> Shard<D> {
         // deltas.
         written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, listed)));
         // Perhaps no other replica has the values that arrived since this process began.
-        let new = |place| self.core.store.is_new(place);
+        let new = |pointer| self.core.store.is_new(pointer);
         let values =
             slots.iter().flat_map(|slot| values_of(&self.core, *slot, listed, new)).collect();
         for slot in slots {
@@ -131,11 +131,11 @@ impl<D: Disk> Shard<D> {
 
     /// Applies writes again after a reset: remembered deltas at once, and values as they are read
     /// from the log.
-    pub(super) fn replay(&mut self, again: Replay) {
-        for (key, delta) in again.written {
+    pub(super) fn replay(&mut self, replay: Replay) {
+        for (key, delta) in replay.written {
             reapply(&mut self.core, Token::of(&key).slot(), &key, delta);
         }
-        for (slot, key, values) in again.values {
+        for (slot, key, values) in replay.values {
             self.core.load(values, AfterRead::Reapply(slot, key));
             // Each key is finished at once, or the values of all keys would be in memory together.
             self.run_ready();
@@ -171,14 +171,15 @@ impl<D: Disk> Shard<D> {
     /// Runs when the node gets its first ring, and blocks, because no request is served yet and
     /// there may be much to do.
     pub(super) fn rebuild_inherited_slots(&mut self, view: &View) {
-        let nobodys = |slot: &Slot| {
+        let is_inherited = |slot: &Slot| {
             let partition = view.ring.partition(*slot);
             !partition.row.contains(&view.me) && !partition.former.contains(&view.me)
         };
-        let dead = |slot: &Slot| {
+        let names_retired = |slot: &Slot| {
             self.core.actors_in(*slot).into_iter().any(|actor| view.ring.dead.contains(actor))
         };
-        let slots = self.core.store.occupied().filter(|slot| nobodys(slot) && dead(slot));
+        let slots =
+            self.core.store.occupied().filter(|slot| is_inherited(slot) && names_retired(slot));
         let mut staged = 0;
         for slot in slots.collect::<Vec<_>>() {
             staged += self.rebuild(slot, view);
@@ -197,8 +198,8 @@ impl<D: Disk> Shard<D> {
     /// bytes of the values that are read again.
     pub(super) fn rebuild(&mut self, slot: Slot, view: &View) -> u64 {
         let values = values_of(&self.core, slot, view.ring.dead.actors(), |_| true);
-        let places = values.iter().flat_map(|(_, _, values)| values);
-        let bytes = places.map(|(_, place)| u64::from(place.len)).sum();
+        let pointers = values.iter().flat_map(|(_, _, values)| values);
+        let bytes = pointers.map(|(_, pointer)| u64::from(pointer.len)).sum();
         let written = renewals_of(&self.core, slot, view.ring.dead.actors());
         self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         self.replay(Replay { written, values });

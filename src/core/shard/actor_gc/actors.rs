@@ -57,9 +57,10 @@ impl<D: Disk> Core<D> {
             // Anti-entropy always passes, because the replicas must converge before they fold.
             StoreReason::Sync => (false, false),
         };
-        let dead = self.store.retired();
-        let over =
-            |actor: Actor| refused && self.store.refuses(actor) || listed && dead.contains(actor);
+        let retired = self.store.retired();
+        let fenced = |actor: Actor| {
+            refused && self.store.refuses(actor) || listed && retired.contains(actor)
+        };
         let clock = self.store.clock(slot);
         let joined = |dot: Dot| {
             // A dot that only `closed` covers may be one that no replica ever had. The values that
@@ -67,8 +68,8 @@ impl<D: Disk> Core<D> {
             let named = clock.contains(dot) && !clock.covers_all_of(dot.actor);
             named || self.local_entry(slot, key).value(dot).is_some()
         };
-        let stray = |dot: Dot| over(dot.actor) && !joined(dot);
-        delta.dots().any(stray) && holds(Rule::LifeFence)
+        let is_new_and_fenced = |dot: Dot| fenced(dot.actor) && !joined(dot);
+        delta.dots().any(is_new_and_fenced) && holds(Rule::LifeFence)
     }
 
     /// Whether a delta has a dot of a fenced or listed actor, whether or not it was applied here.
@@ -87,7 +88,7 @@ impl<D: Disk> Core<D> {
     /// is in use.
     pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
-        let over = self.store.refuses(own) || self.store.retired().contains(own);
+        let fenced = self.store.refuses(own) || self.store.retired().contains(own);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
         // In a slot of which this node is not a replica, it normally lacks its own dots, because
@@ -99,10 +100,10 @@ impl<D: Disk> Core<D> {
         // A replica applies its own writes at once, so a gap in its own dots means a loss.
         let lost = lost_here || lost_elsewhere || gaps.iter().any(|slot| view.is_replica(*slot));
         let lost = lost && holds(Rule::Retire);
-        if !over && !lost {
+        if !fenced && !lost {
             return;
         }
-        if lost_here && !over && self.store.poisoned().is_none() {
+        if lost_here && !fenced && self.store.poisoned().is_none() {
             // The next process may resume this actor ID, and nothing else in the log would tell it
             // of the loss.
             self.store.stage_refused(own);
@@ -148,12 +149,10 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn actors_in(&self, slot: Slot) -> BTreeSet<Actor> {
         let residues = self.entry_counts.residues_of(slot);
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));
-        let replica_sets =
-            |set: &DotSet| set.by_actor().map(|(actor, _)| actor).collect::<Vec<_>>();
-        let mut actors: BTreeSet<Actor> =
-            replica_sets(self.store.clock(slot)).into_iter().collect();
+        let actors_of = |set: &DotSet| set.by_actor().map(|(actor, _)| actor).collect::<Vec<_>>();
+        let mut actors: BTreeSet<Actor> = actors_of(self.store.clock(slot)).into_iter().collect();
         for entry in entries {
-            actors.extend(replica_sets(entry.residual()));
+            actors.extend(actors_of(entry.residual()));
             actors.extend(entry.awaited().map(|dot| dot.actor));
         }
         actors

@@ -231,8 +231,8 @@ impl Folding {
             if !core.is_in_shard(slot) || !view.share(slot, from) {
                 continue;
             }
-            let dead = core.store.retired();
-            let report = core.store.clock(slot).about(|actor| dead.contains(actor));
+            let retired = core.store.retired();
+            let report = core.store.clock(slot).about(|actor| retired.contains(actor));
             let bytes = set_bytes(&report);
             if bytes > room && !reports.is_empty() {
                 break;
@@ -315,8 +315,8 @@ impl Folding {
         // A peer that has folded more cannot report those dots any more. Anti-entropy brings its
         // values, and then its folded clock.
         let first = reports.values().all(|theirs| theirs.closed() <= own.closed());
-        let (dead, closed) = (core.store.retired(), own.closed());
-        let open = &dead.actors()[closed as usize..];
+        let (retired, closed) = (core.store.retired(), own.closed());
+        let open = &retired.actors()[closed as usize..];
         let folded = if !holds(Rule::CloseCovered) {
             open.len()
         } else if all && first {
@@ -327,7 +327,7 @@ impl Folding {
             0
         };
         if folded > 0 {
-            let fold = DotSet::of_retired(closed + folded as u32, dead);
+            let fold = DotSet::of_retired(closed + folded as u32, retired);
             self.fold(core, slot, &fold);
         }
     }

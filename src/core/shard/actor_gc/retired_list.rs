@@ -28,10 +28,10 @@ impl<D: Disk> Shard<D> {
             let more = more.to_vec();
             // This comes first, because listing an actor removes the record of its fence, which
             // tells a current slot from a stale one.
-            let again = self.reset_stale_slots(&more);
+            let replay = self.reset_stale_slots(&more);
             self.core.store.stage_retired(&more);
             self.core.staged();
-            self.replay(again);
+            self.replay(replay);
             // Pages that a peer read before it fenced these actors may still be in flight.
             self.anti_entropy.end_exchanges(&mut self.core, |_| true);
             self.hints.drop_retired(&mut self.core, &more);

@@ -103,11 +103,13 @@ impl ActorVotes {
             return false;
         }
         self.next = Some(now + core.config.actor_gc_interval);
-        let (Some(own), dead) = (core.actor(), core.store.retired().clone()) else { return false };
+        let (Some(own), retired) = (core.actor(), core.store.retired().clone()) else {
+            return false;
+        };
         let from = self.at.take().unwrap_or(leading_slot(0));
         let others = |set: &DotSet| -> Vec<Actor> {
             let actors = set.by_actor().map(|(actor, _)| actor);
-            actors.filter(|actor| *actor != own && !dead.contains(*actor)).collect()
+            actors.filter(|actor| *actor != own && !retired.contains(*actor)).collect()
         };
         let mut looked = 0;
         for slot in core.store.slots().skip_while(|slot| *slot < from) {

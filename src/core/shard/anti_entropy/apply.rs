@@ -118,14 +118,14 @@ fn apply_entry<D: Disk>(
         Some(value) => Some((*dot, Body::New(value.clone()))),
         // The bytes were omitted because this copy had them, unless it has replaced the value
         // since.
-        None => before.value(*dot).map(|place| (*dot, Body::Kept(*place))),
+        None => before.value(*dot).map(|pointer| (*dot, Body::Kept(*pointer))),
     });
     let delta =
         Delta { values: values.collect(), context, ..Delta::renew(theirs.renewals().clone()) };
     let count = before.values().len();
     // This works on a copy of the clock. The store adds the dots when the entry is staged.
     let mut clock = core.store.clock(slot).clone();
-    let mut entry = before.clone().map(|_, place| Body::Kept(place));
+    let mut entry = before.clone().map(|_, pointer| Body::Kept(pointer));
     let applied = entry.apply(&mut clock, delta);
     // New deletes go into the delete log here too, so that this replica can pass them on.
     let deletes: Vec<Dot> = deletes.iter().copied().filter(|dot| !clock.contains(*dot)).collect();

@@ -110,10 +110,10 @@ impl AntiEntropy {
     ) {
         let Some(view) = core.view.clone() else { return };
         let SlotHashes { slots, partitions, class, classes, equal, recovering } = hashes;
-        let answers_for = core.holds_class(class, classes);
+        let holds_class = core.holds_class(class, classes);
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
         // An answer to an earlier round is dropped.
-        if !answers_for || round.request != head.request {
+        if !holds_class || round.request != head.request {
             return;
         }
         round.peer_recovering = recovering.into_iter().collect();
@@ -178,7 +178,7 @@ impl AntiEntropy {
     pub(in crate::shard) fn on_clocks_wanted<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        old: &mut OutgoingSlots,
+        outgoing: &mut OutgoingSlots,
         from: MemberNumber,
         head: Head,
         wanted: ClocksWanted,
@@ -207,7 +207,7 @@ impl AntiEntropy {
             clocks.push((slot, clock));
         }
         if durable {
-            old.send_clocks_after_fsync(core, from, head, Clocks { clocks });
+            outgoing.send_clocks_after_fsync(core, from, head, Clocks { clocks });
         } else {
             core.send(from, head, PeerMessage::Clocks(Clocks { clocks }));
         }
@@ -226,7 +226,7 @@ impl AntiEntropy {
         let class = head.slot.number();
         let round = self.rounds.get_mut(&(from, class));
         let Some(round) = round.filter(|round| round.request == head.request) else { return };
-        let (left_out, is_first) = (std::mem::take(&mut round.deferred), !round.is_repeat);
+        let (deferred, is_first) = (std::mem::take(&mut round.deferred), !round.is_repeat);
         let (compared, mut behind, mut missed) = (clocks.clocks.len(), Vec::new(), 0);
         for (slot, clock) in clocks.clocks {
             if !core.is_in_shard(slot) {
@@ -248,23 +248,23 @@ impl AntiEntropy {
             // This copy has caught up if it has all that the peer has now, or had a round ago.
             // Under steady writes only the latter may ever hold.
             let then = before.filter(|_| !had_more).map(|(epoch, _)| *epoch);
-            let level = if has_more { then } else { Some(head.epoch) };
+            let caught_up_at = if has_more { then } else { Some(head.epoch) };
             if must_copy && !self.in_flight.contains(&slot) {
                 self.pull_from(slot, from);
             } else if has_more {
                 // The next round shows whether these dots were only in flight.
                 round.clocks_now.insert(slot, (head.epoch, clock));
             }
-            if let Some(epoch) = level {
+            if let Some(epoch) = caught_up_at {
                 self.note_caught_up(core, slot, from, epoch);
             }
         }
         let are_many =
-            |some: usize| !left_out.is_empty() && some * FAR_BEHIND_DIVISOR >= compared.max(1);
+            |some: usize| !deferred.is_empty() && some * FAR_BEHIND_DIVISOR >= compared.max(1);
         if are_many(missed) {
             // This is typical after an outage. Comparing the other slots first would cost more than
             // a few needless pages.
-            behind.into_iter().chain(left_out).for_each(|slot| self.pull_from(slot, from));
+            behind.into_iter().chain(deferred).for_each(|slot| self.pull_from(slot, from));
         } else if are_many(behind.len()) {
             self.schedule_soon(core);
         }

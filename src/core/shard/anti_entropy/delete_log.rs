@@ -36,9 +36,9 @@ impl AntiEntropy {
         clock: &DotSet,
     ) {
         if core.store.has_deletes(slot) {
-            let heard = self.peer_clocks.by_slot.entry(slot).or_default();
-            heard.retain(|(member, _)| *member != from);
-            heard.push((from, clock.clone()));
+            let clocks = self.peer_clocks.by_slot.entry(slot).or_default();
+            clocks.retain(|(member, _)| *member != from);
+            clocks.push((from, clock.clone()));
         }
     }
 
@@ -97,9 +97,9 @@ impl AntiEntropy {
     fn low_water_mark<D: Disk>(&self, core: &Core<D>, slot: Slot) -> DotSet {
         let mut low = core.store.clock(slot).clone();
         let Some(view) = &core.view else { return DotSet::EMPTY };
-        let heard = self.peer_clocks.by_slot.get(&slot).map_or(&[][..], Vec::as_slice);
+        let clocks = self.peer_clocks.by_slot.get(&slot).map_or(&[][..], Vec::as_slice);
         for replica in view.ring.replica_set(slot).iter().filter(|replica| **replica != view.me) {
-            match heard.iter().find(|(member, _)| member == replica) {
+            match clocks.iter().find(|(member, _)| member == replica) {
                 Some((_, theirs)) => low = low.meet(theirs),
                 // Nothing is known of this replica, so it may lack any delete.
                 None => return DotSet::EMPTY,

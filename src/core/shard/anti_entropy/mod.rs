@@ -185,14 +185,14 @@ impl AntiEntropy {
     pub(super) fn take_due_round<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        old: &OutgoingSlots,
+        outgoing: &OutgoingSlots,
     ) -> bool {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
             let frames = core.request_frames();
             self.recent_frames = frames - std::mem::replace(&mut self.frames, frames);
             self.next_round = None;
-            self.schedule(core, old);
+            self.schedule(core, outgoing);
         }
         due
     }
@@ -248,19 +248,21 @@ fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Opt
 }
 
 impl AntiEntropy {
-    pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
+    pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, outgoing: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
         self.update_shared(&view);
         // A replica set change should not wait for the next ordinary round.
-        if self.next_round.is_none() || !old.transition_peers(core, &view).is_empty() {
-            self.schedule(core, old);
+        if self.next_round.is_none() || !outgoing.transition_peers(core, &view).is_empty() {
+            self.schedule(core, outgoing);
         }
     }
 
     /// Schedules the next round, unless one is scheduled sooner.
-    fn schedule<D: Disk>(&mut self, core: &mut Core<D>, old: &OutgoingSlots) {
-        let waits =
-            core.view.as_ref().is_some_and(|view| !old.transition_peers(core, view).is_empty());
+    fn schedule<D: Disk>(&mut self, core: &mut Core<D>, outgoing: &OutgoingSlots) {
+        let waits = core
+            .view
+            .as_ref()
+            .is_some_and(|view| !outgoing.transition_peers(core, view).is_empty());
         let interval = match (waits, self.recent_frames >= SLOW_TRANSITION_FRAMES) {
             (true, false) => core.config.transition_interval,
             (true, true) => core.config.transition_interval * TRANSITION_SLOWDOWN,

@@ -94,21 +94,21 @@ impl AntiEntropy {
         // learn of it from the key's absence in a full list.
         let full = !mark.is_within(&theirs) && holds(Rule::Mark);
         let mark = full.then(|| mark.clone());
-        let stretch = plan_page(core, slot, after.as_ref(), &theirs, full);
+        let plan = plan_page(core, slot, after.as_ref(), &theirs, full);
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         // The entries before an oversized one go first, as a page. It is pushed when it is the next
         // one.
-        if let (true, Some((key, values))) = (stretch.entries.is_empty(), stretch.too_large) {
+        if let (true, Some((key, values))) = (plan.entries.is_empty(), plan.too_large) {
             return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
         }
-        let last = stretch.entries.last().map(|(key, _)| key.clone());
-        let upto = if stretch.more { last } else { None };
-        let (entries, deletes) = (Vec::new(), stretch.deletes);
+        let last = plan.entries.last().map(|(key, _)| key.clone());
+        let upto = if plan.more { last } else { None };
+        let (entries, deletes) = (Vec::new(), plan.deletes);
         let page = AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark };
         // The page describes this moment, but its values may be read under a newer ring.
         let epoch = core.epoch();
-        let drafted = PendingPage { to: from, head, epoch, page, entries: stretch.entries };
-        core.load(stretch.wanted, AfterRead::Page(drafted));
+        let pending = PendingPage { to: from, head, epoch, page, entries: plan.entries };
+        core.load(plan.wanted, AfterRead::Page(pending));
     }
 
     /// Applies a page, and requests the next one or ends the exchange.
@@ -125,13 +125,13 @@ impl AntiEntropy {
         if asked.is_none() && holds(Rule::AnswerNonce) {
             return;
         }
-        let fit = is_valid_page(core, head.slot, &page);
+        let is_valid = is_valid_page(core, head.slot, &page);
         let bytes = page_size(&page);
         // An invalid page used the network as well, so it counts for pacing.
         core.pacer.record_pulled(core.now.elapsed, bytes);
         self.note_page_size(bytes);
         core.metrics.bytes_copied += bytes;
-        if fit {
+        if is_valid {
             apply_page(core, head.slot, &page);
             core.metrics.pages += 1;
         }
@@ -140,14 +140,14 @@ impl AntiEntropy {
         // came after a fence.
         let epoch = *exchange.epoch.get_or_insert(head.epoch);
         match page.upto {
-            Some(upto) if fit => {
+            Some(upto) if is_valid => {
                 exchange.after = Some(upto);
                 exchange.began = Some(page.began);
                 self.request_next_page(core, head.request, exchange);
             }
             Some(_) | None => {
-                core.metrics.slots_synced += u64::from(fit);
-                if fit {
+                core.metrics.slots_synced += u64::from(is_valid);
+                if is_valid {
                     self.note_caught_up(core, exchange.slot, exchange.peer, epoch);
                 }
                 self.end_exchange(core, head.request, &exchange);
@@ -164,8 +164,8 @@ impl AntiEntropy {
     ) -> Option<Exchange> {
         let exchange = self.exchanges.take(head.request)?;
         let began = exchange.began.as_ref().is_none_or(|began| *began == page.began);
-        // The nonce rejects pages for an earlier process, whose request IDs may recur. `after`
-        // rejects a duplicate of an earlier page.
+        // The nonce rejects a page for another exchange or an earlier process. `after` rejects a
+        // duplicate of an earlier page.
         if (exchange.peer, exchange.slot) == (from, head.slot)
             && exchange.nonce == page.nonce
             && exchange.after == page.after
@@ -199,7 +199,7 @@ fn plan_page<D: Disk>(
         if !full && is_known && entry.residual().is_empty() {
             continue;
         }
-        let bytes: u64 = lacking.iter().map(|(_, place)| u64::from(place.len)).sum();
+        let bytes: u64 = lacking.iter().map(|(_, pointer)| u64::from(pointer.len)).sum();
         // A single value always fits into a frame.
         if bytes > core.config.frame_values_max && lacking.len() > 1 {
             (more, too_large) = (true, Some((key, core.limit_to_one_request(lacking))));
@@ -256,11 +256,11 @@ fn entries_and_deletes<'a, D: Disk>(
 /// Sends a page whose values were read. `whole` is false if some of them could not be read.
 pub(in crate::shard) fn send_page<D: Disk>(
     core: &mut Core<D>,
-    drafted: PendingPage,
+    pending: PendingPage,
     mut values: Values,
     whole: bool,
 ) {
-    let PendingPage { to, head, epoch, mut page, entries } = drafted;
+    let PendingPage { to, head, epoch, mut page, entries } = pending;
     if epoch != core.epoch() {
         // The frame would name the new ring, but the page is from before this node knew it. A new
         // replica would count it as pulled after the fence.
@@ -287,10 +287,10 @@ pub(in crate::shard) fn send_page<D: Disk>(
 /// Sends values that no page can carry, one by one, as their original deltas.
 pub(in crate::shard) fn push_values<D: Disk>(
     core: &mut Core<D>,
-    pushed: PendingPush,
+    pending: PendingPush,
     values: Values,
 ) {
-    let PendingPush { to, slot, key } = pushed;
+    let PendingPush { to, slot, key } = pending;
     let token = Token::of(&key);
     assert_eq!(token.slot(), slot, "a walk gives keys of its slot");
     for (dot, value) in values {

@@ -85,7 +85,7 @@ impl AntiEntropy {
     /// Adds a page to the moving average of page sizes.
     pub(super) fn note_page_size(&mut self, bytes: u64) {
         self.average_page_bytes =
-            Some(self.average_page_bytes.map_or(bytes, |fast| (fast * 7 + bytes) / 8));
+            Some(self.average_page_bytes.map_or(bytes, |average| (average * 7 + bytes) / 8));
     }
 
     /// Begins exchanges for queued slots, as far as the limits on concurrency and pace allow.
@@ -97,8 +97,9 @@ impl AntiEntropy {
         self.bursts.refill(core.now.elapsed);
         while self.in_flight.len() < at_once && !self.queue.is_empty() {
             // Pages are charged when they arrive, so those in flight are estimated.
-            let coming = self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0);
-            if !core.pacer.may_pull(core.now.elapsed, coming) {
+            let bytes_in_flight =
+                self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0);
+            if !core.pacer.may_pull(core.now.elapsed, bytes_in_flight) {
                 return;
             }
             let page = self.average_page_bytes.unwrap_or(core.config.page_bytes);
@@ -184,10 +185,10 @@ mod tests {
 
     #[test]
     fn slots_that_bring_little_are_copied_side_by_side() {
-        let mut sync = AntiEntropy::default();
+        let mut anti_entropy = AntiEntropy::default();
         let mut at_once = |page| {
-            (0..99).for_each(|_| sync.note_page_size(page));
-            sync.concurrency(8, 1 << 20)
+            (0..99).for_each(|_| anti_entropy.note_page_size(page));
+            anti_entropy.concurrency(8, 1 << 20)
         };
         assert_eq!([2 << 20, 300, 1 << 18].map(&mut at_once), [8, 128, 32]);
         assert_eq!(AntiEntropy::default().concurrency(8, 1 << 20), 8, "nothing is known yet");

@@ -49,9 +49,9 @@ fn load_key_details<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, 
     let kept = hints.iter().flat_map(|hint| hint.delta.values.iter().copied());
     let all: BTreeMap<Dot, ValuePointer> = entry.values().iter().copied().chain(kept).collect();
     let mut room = core.config.inspect_bytes_max;
-    let wanted = all.into_iter().filter(|(_, place)| {
-        let fits = u64::from(place.len) <= room;
-        room = if fits { room - u64::from(place.len) } else { room };
+    let wanted = all.into_iter().filter(|(_, pointer)| {
+        let fits = u64::from(pointer.len) <= room;
+        room = if fits { room - u64::from(pointer.len) } else { room };
         fits
     });
     let wanted = wanted.collect();
@@ -62,14 +62,14 @@ fn load_key_details<D: Disk>(core: &mut Core<D>, hints: &Hints, viewer: Viewer, 
 pub(in crate::shard) fn on_count<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
-    sync: &AntiEntropy,
+    anti_entropy: &AntiEntropy,
     from: MemberNumber,
     head: Head,
     count: Count,
 ) {
     let Some(view) = core.view.clone() else { return };
     if core.holds_class(count.class, count.classes) {
-        let counted = local_counts(core, hints, sync, &view, &count);
+        let counted = local_counts(core, hints, anti_entropy, &view, &count);
         core.send(from, head, PeerMessage::Counted(counted));
     }
 }
@@ -78,7 +78,7 @@ pub(in crate::shard) fn on_count<D: Disk>(
 pub(in crate::shard) fn local_counts<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
-    sync: &AntiEntropy,
+    anti_entropy: &AntiEntropy,
     view: &View,
     count: &Count,
 ) -> Counted {
@@ -86,7 +86,7 @@ pub(in crate::shard) fn local_counts<D: Disk>(
     let hints = hints.count_class(class, classes);
     let recovering = core.recovery.count_class(class, classes);
     let missed = core.recovery.waits_for(view, class, classes).into_iter().collect();
-    let behind = sync.slots_behind(class, classes);
+    let behind = anti_entropy.slots_behind(class, classes);
     let mut counted = Counted { hints, recovering, missed, behind, ..Counted::default() };
     for slot in core.store.occupied().filter(|slot| slot.shard(classes) == class) {
         // Only the first live replica counts a slot, so that the sum has each key once.
@@ -144,20 +144,20 @@ impl Gathers {
     pub(in crate::shard) fn on_values_loaded<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        looked: PendingInspection,
+        pending: PendingInspection,
         values: Values,
     ) {
-        let PendingInspection { viewer, clock, entry, hints } = looked;
-        let glimpse = |dot: Dot, place: ValuePointer| match values.get(&dot) {
+        let PendingInspection { viewer, clock, entry, hints } = pending;
+        let preview = |dot: Dot, pointer: ValuePointer| match values.get(&dot) {
             Some(value) => ValuePreview::of(value),
             None => {
                 let (meta, head) = (Meta::default(), bytes::Bytes::new());
-                ValuePreview { meta, head, len: place.len.into() }
+                ValuePreview { meta, head, len: pointer.len.into() }
             }
         };
-        let entry = entry.map(glimpse);
+        let entry = entry.map(preview);
         let hints =
-            hints.into_iter().map(|hint| (MemberNumber(hint.owed_to), hint.delta.map(&glimpse)));
+            hints.into_iter().map(|hint| (MemberNumber(hint.owed_to), hint.delta.map(&preview)));
         let inspected = Inspected { clock, entry, hints: hints.collect() };
         match viewer {
             Viewer::Own(id) => {

@@ -57,7 +57,7 @@ impl Gathers {
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,
-        sync: &AntiEntropy,
+        anti_entropy: &AntiEntropy,
         origin: Origin,
         head: Head,
         question: Question,
@@ -78,14 +78,14 @@ impl Gathers {
                 let limit = limit.clamp(1, limit_max);
                 let (keys, more) = (BTreeMap::new(), false);
                 let asked = Gathering::Siblings { limit: limit as usize, keys, more };
-                self.ask_counts(core, hints, sync, origin, asked, (bucket, limit));
+                self.ask_counts(core, hints, anti_entropy, origin, asked, (bucket, limit));
             }
             // Of the problems that `doctor` reports, shards know only which data members lack.
             Question::Status | Question::Doctor => {
                 self.ask_counts(
                     core,
                     hints,
-                    sync,
+                    anti_entropy,
                     origin,
                     Gathering::Status(Gathered::default()),
                     (None, 0),
@@ -107,7 +107,7 @@ impl Gathers {
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,
-        sync: &AntiEntropy,
+        anti_entropy: &AntiEntropy,
         origin: Origin,
         asked: Gathering,
         (bucket, limit): (Option<String>, u32),
@@ -128,7 +128,13 @@ impl Gathers {
             }
         }
         let (class, classes) = (core.config.shard, core.config.shards);
-        let own = local_counts(core, hints, sync, &view, &Count { class, classes, bucket, limit });
+        let own = local_counts(
+            core,
+            hints,
+            anti_entropy,
+            &view,
+            &Count { class, classes, bucket, limit },
+        );
         gather.waiting.insert((view.me, class));
         self.insert(core, id, gather);
         self.on_counted(core, id, view.me, class, own);

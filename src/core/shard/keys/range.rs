@@ -31,8 +31,8 @@ pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageReque
 
 /// The number of slots of which a member is a replica.
 fn own_slots(ring: &Ring, me: MemberNumber) -> u128 {
-    let replica_sets = ring.partitions.iter().enumerate();
-    let own = replica_sets.filter(|(_, partition)| partition.row.contains(&me));
+    let partitions = ring.partitions.iter().enumerate();
+    let own = partitions.filter(|(_, partition)| partition.row.contains(&me));
     own.map(|(index, _)| ring.slots_of(index).count() as u128).sum()
 }
 
