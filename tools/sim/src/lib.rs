@@ -13,7 +13,6 @@
 //! Not here: real sockets, disks and clocks. Tests with real processes must find what the model of
 //! the simulation hides.
 
-mod actor_gc;
 pub mod batch;
 pub mod canaries;
 mod checkers;

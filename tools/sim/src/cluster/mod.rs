@@ -65,28 +65,6 @@ impl Cluster {
         self.violations.extend(found);
     }
 
-    /// Counts the slots that a shard has folded or reset in its last step. A reset is a violation
-    /// unless the node's disk was rolled back.
-    pub(crate) fn note_closing(&mut self, node: usize, shard: usize) {
-        let restored = self.nodes[node].ever_restored;
-        let Some(process) = &mut self.nodes[node].process else { return };
-        let running = &mut process.shards[shard];
-        let metrics = running.shard.metrics();
-        let (folded, over) = (metrics.slots_folded, metrics.slots_started_over);
-        self.counts.folds += folded - running.folded;
-        self.counts.retired += metrics.retired - running.retired;
-        (running.folded, running.retired) = (folded, metrics.retired);
-        if over > running.started_over {
-            self.counts.start_overs += over - running.started_over;
-            running.started_over = over;
-            running.excuse_due = true;
-            if !restored {
-                let what = format!("n{} starts over, and its disk never went back", node + 1);
-                self.violate("start over", what);
-            }
-        }
-    }
-
     /// Records the range of the nodes' clock skews.
     pub(crate) fn note_clocks(&mut self) {
         for skew in self.nodes.iter().map(|node| node.wall_skew_ms) {

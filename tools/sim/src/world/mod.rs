@@ -10,6 +10,7 @@
 //! thread, and no map with a random order.
 
 mod accidents;
+mod actor_gc;
 mod export;
 pub(crate) mod phases;
 mod processes;
@@ -23,7 +24,6 @@ use ringdove::shard::{Effect, Event};
 use ringdove::wire::{Frame, Payload, Response};
 
 use crate::Options;
-use crate::actor_gc::RetirementPlan;
 use crate::checkers::Violation;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
@@ -41,6 +41,7 @@ use crate::network::Network;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
 use crate::watch::Watch;
+use crate::world::actor_gc::RetirementPlan;
 
 /// A run does not take more steps than this: a cluster that never comes to rest is a violation.
 const STEPS_MAX: u64 = 300_000;

@@ -14,7 +14,6 @@ use std::time::Duration;
 use ringdove::storage::{DiskCall, MemoryDisk};
 
 use crate::Options;
-use crate::actor_gc::unclosed;
 use crate::checkers::{Violation, difference, unequal};
 use crate::counts::Counts;
 use crate::happening::Happening;
@@ -22,6 +21,7 @@ use crate::history::{OpId, Outcome};
 use crate::idle::{Idle, residue};
 use crate::mix::Weather;
 use crate::world::World;
+use crate::world::actor_gc::unclosed;
 
 /// How long the cluster may take to become quiet once everything is healed.
 const QUIET_WITHIN: Duration = Duration::from_secs(180);
@@ -219,22 +219,6 @@ impl World {
                 None | Some(_) => {}
             }
         }
-    }
-
-    /// Whether a clock contains an actor ID in use that its member was not asked about yet. Asking
-    /// happens once for each ID and causes a write, so the cluster is not idle before it. An ID may
-    /// first be used to delete the last value that expires.
-    fn will_ask_about_an_actor(&self) -> bool {
-        if self.cluster.mix.closing.is_none() {
-            return false;
-        }
-        let dumps = self.cluster.dumps();
-        let clocks = || dumps.iter().flat_map(|dump| dump.clocks.values());
-        let mut live = self.cluster.nodes.iter().flat_map(|node| node.actors());
-        live.any(|actor| {
-            !self.closing.spared.contains(&actor)
-                && clocks().any(|clock| clock.by_actor().any(|(named, _)| named == actor))
-        })
     }
 
     /// Observes an idle cluster's traffic for long enough for a round with every peer.

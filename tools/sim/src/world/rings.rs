@@ -9,9 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::causality::Actor;
 use ringdove::ring::{Epoch, Member, Partition, Ring, Slot};
-use ringdove::shard::Event;
 
 use crate::cluster::Cluster;
 use crate::cluster::members::line;
@@ -19,8 +17,6 @@ use crate::happening::Happening;
 use crate::moves::Round;
 use crate::world::World;
 
-/// The probability that a node is asked in a round of retirement.
-const ASKED: f64 = 0.8;
 /// The probability that a node learns of a ring late.
 const LATE: f64 = 0.2;
 
@@ -63,7 +59,8 @@ impl World {
         whole.into_iter().for_each(|slot| self.cluster.check_whole(slot, false));
     }
 
-    fn announce(&mut self, ring: Ring) {
+    /// Makes `ring` the newest ring, and schedules when each node learns of it.
+    pub(crate) fn announce(&mut self, ring: Ring) {
         self.cluster.ring = Arc::new(ring);
         (0..self.cluster.nodes.len()).for_each(|node| self.plan_learning(node));
     }
@@ -96,42 +93,6 @@ impl World {
         if !named && self.cluster.nodes[node].joined && self.cluster.mix.led {
             self.is_let_go(node);
         }
-    }
-
-    /// Runs a round of retirement: asks about actor IDs, and lists those that all have confirmed.
-    pub(crate) fn close(&mut self) {
-        self.closing.plan_next_closing(&mut self.cluster);
-        for actor in self.closing.candidates(&self.cluster.ring, self.cluster.healed) {
-            for node in self.closing.to_ask(&self.cluster.ring, &self.cluster.nodes, actor) {
-                if self.cluster.nodes[node].answers()
-                    && (self.cluster.healed || self.closing.dice.chance(ASKED))
-                {
-                    self.cluster
-                        .trace
-                        .line(self.cluster.now, || format!("n{} is to refuse {actor}", node + 1));
-                    self.step_all(node, |_| Event::Refuse(vec![actor]));
-                }
-            }
-        }
-        let done = self.closing.take_confirmed(&self.cluster.ring, &self.cluster.nodes);
-        if !done.is_empty() {
-            self.cluster.counts.listed += done.len() as u64;
-            let dead =
-                self.cluster.ring.dead.and(done).expect("those listed are not asked about again");
-            let (epoch, previous) =
-                (Epoch(self.cluster.ring.epoch.0 + 1), self.cluster.ring.hash());
-            self.cluster
-                .trace
-                .line(self.cluster.now, || format!("ring {epoch} lists {:?}", dead.actors()));
-            self.announce(Ring { epoch, previous, dead, ..(*self.cluster.ring).clone() });
-        }
-    }
-
-    /// Tells a shard that another shard has stopped using their actor ID, which may then be
-    /// proposed for retirement again.
-    pub(crate) fn hear_retired(&mut self, node: usize, shard: usize, (old, new): (Actor, Actor)) {
-        self.step(node, shard, Event::Retire(old, new));
-        self.closing.spared.remove(&old);
     }
 
     /// Runs one round of the leader, which decides the next ring if there is something to change.

@@ -18,7 +18,8 @@ use std::time::Duration;
 
 use ringdove::causality::{Actor, DotSet};
 use ringdove::ring::steps::Verdict;
-use ringdove::ring::{MemberNumber, Ring, Slot};
+use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
+use ringdove::shard::Event;
 
 use crate::checkers::Dump;
 use crate::cluster::Cluster;
@@ -27,6 +28,7 @@ use crate::happening::Happening;
 use crate::history::History;
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::world::World;
 
 /// The mean time between rounds once everything is healed.
 const HEALED_EVERY: Duration = Duration::from_millis(100);
@@ -36,6 +38,8 @@ const BETWEEN_SHARDS: Duration = Duration::from_millis(1);
 const ASKED_AGAIN: f64 = 0.02;
 /// The most actor IDs that one round asks about, until everything is healed.
 const AT_A_TIME: usize = 3;
+/// The probability that a node is asked in a round of retirement.
+const ASKED: f64 = 0.8;
 
 /// The state of the retirement of actor IDs.
 #[derive(Debug)]
@@ -44,7 +48,7 @@ pub(crate) struct RetirementPlan {
     /// The actor IDs that each shard of each node reported.
     seen: BTreeMap<(usize, usize), Vec<Actor>>,
     /// Actor IDs that their own member reported as in use.
-    pub(crate) spared: BTreeSet<Actor>,
+    spared: BTreeSet<Actor>,
     /// Whether everything was healed in the last round.
     healed: bool,
     /// The shards that confirmed each actor ID.
@@ -210,6 +214,84 @@ impl RetirementPlan {
         for other in (0..cluster.nodes[node].disks.len()).filter(|other| *other != shard) {
             let wait = self.dice.around(BETWEEN_SHARDS);
             cluster.plan_in(wait, Happening::Retire { node, start, shard: other, old, new });
+        }
+    }
+}
+
+impl World {
+    /// Runs a round of retirement: asks about actor IDs, and lists those that all have confirmed.
+    pub(crate) fn close(&mut self) {
+        self.closing.plan_next_closing(&mut self.cluster);
+        for actor in self.closing.candidates(&self.cluster.ring, self.cluster.healed) {
+            for node in self.closing.to_ask(&self.cluster.ring, &self.cluster.nodes, actor) {
+                if self.cluster.nodes[node].answers()
+                    && (self.cluster.healed || self.closing.dice.chance(ASKED))
+                {
+                    self.cluster
+                        .trace
+                        .line(self.cluster.now, || format!("n{} is to refuse {actor}", node + 1));
+                    self.step_all(node, |_| Event::Refuse(vec![actor]));
+                }
+            }
+        }
+        let done = self.closing.take_confirmed(&self.cluster.ring, &self.cluster.nodes);
+        if !done.is_empty() {
+            self.cluster.counts.listed += done.len() as u64;
+            let dead =
+                self.cluster.ring.dead.and(done).expect("those listed are not asked about again");
+            let (epoch, previous) =
+                (Epoch(self.cluster.ring.epoch.0 + 1), self.cluster.ring.hash());
+            self.cluster
+                .trace
+                .line(self.cluster.now, || format!("ring {epoch} lists {:?}", dead.actors()));
+            self.announce(Ring { epoch, previous, dead, ..(*self.cluster.ring).clone() });
+        }
+    }
+
+    /// Tells a shard that another shard has stopped using their actor ID, which may then be
+    /// proposed for retirement again.
+    pub(crate) fn hear_retired(&mut self, node: usize, shard: usize, (old, new): (Actor, Actor)) {
+        self.step(node, shard, Event::Retire(old, new));
+        self.closing.spared.remove(&old);
+    }
+
+    /// Whether a clock contains an actor ID in use that its member was not asked about yet. Asking
+    /// happens once for each ID and causes a write, so the cluster is not idle before it. An ID may
+    /// first be used to delete the last value that expires.
+    pub(crate) fn will_ask_about_an_actor(&self) -> bool {
+        if self.cluster.mix.closing.is_none() {
+            return false;
+        }
+        let dumps = self.cluster.dumps();
+        let clocks = || dumps.iter().flat_map(|dump| dump.clocks.values());
+        let mut live = self.cluster.nodes.iter().flat_map(|node| node.actors());
+        live.any(|actor| {
+            !self.closing.spared.contains(&actor)
+                && clocks().any(|clock| clock.by_actor().any(|(named, _)| named == actor))
+        })
+    }
+}
+
+impl Cluster {
+    /// Counts the slots that a shard has folded or reset in its last step. A reset is a violation
+    /// unless the node's disk was rolled back.
+    pub(crate) fn note_closing(&mut self, node: usize, shard: usize) {
+        let restored = self.nodes[node].ever_restored;
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let running = &mut process.shards[shard];
+        let metrics = running.shard.metrics();
+        let (folded, over) = (metrics.slots_folded, metrics.slots_started_over);
+        self.counts.folds += folded - running.folded;
+        self.counts.retired += metrics.retired - running.retired;
+        (running.folded, running.retired) = (folded, metrics.retired);
+        if over > running.started_over {
+            self.counts.start_overs += over - running.started_over;
+            running.started_over = over;
+            running.excuse_due = true;
+            if !restored {
+                let what = format!("n{} starts over, and its disk never went back", node + 1);
+                self.violate("start over", what);
+            }
         }
     }
 }
