@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# What a request costs in two builds of Ringdove: three nodes of each, measured in turns with 64 connections.
+# Compares the cost of a request in two builds of Ringdove: three nodes of each, measured in turns
+# with 64 connections.
 #
 #   tools/builds.sh FIRST_BINARY SECOND_BINARY [ROUNDS] [SECONDS]      9 2
 #

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# What encryption costs: three nodes without a secret and three with one, measured in turns with 64 connections.
+# Measures the cost of encryption: three nodes without a secret and three with one, measured in
+# turns with 64 connections.
 #
 #   tools/encrypted.sh [ROUNDS] [SECONDS]      3 4
 #

@@ -1,7 +1,7 @@
 # Starts and stops peers on this machine, for the scripts beside it. Sourced, not run.
 #
 # RINGDOVE   the binary (built when unset)
-# PORTS      three free ports on loopback (7411 7412 7413, so that the nodes of the pages may run beside)
+# PORTS      three free ports on loopback (7411 7412 7413, which the docs do not use)
 # Everything started here is ended here, by process id, and its data directory goes with it.
 # shellcheck shell=bash
 

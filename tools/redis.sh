@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Redis with two replicas beside three nodes of Ringdove, measured in turns by redis-benchmark, which treats both alike.
+# Redis with two replicas beside three nodes of Ringdove, measured in turns by redis-benchmark,
+# which treats both alike.
 #
 #   tools/redis.sh [REQUESTS] [ROUNDS]             200000 3
 #   tools/redis.sh pipeline [REQUESTS] [ROUNDS]    only Ringdove: other commands beside SET, pipelined on one connection
 #
-# Needs the package redis-server. RINGDOVE names the binary; an optimised one is built when it is unset.
+# Needs the package redis-server. RINGDOVE names the binary; an optimised one is built when it is
+# unset.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 MODE=beside
@@ -25,7 +27,8 @@ trap 'end_peers; end_redis; rm -f "$RESULTS"' EXIT
 REDIS_PORTS=(7421 7422 7423)
 REDIS_PIDS=()
 
-# start_redis SYNCED: a leader that syncs its log before it answers (yes) or each second (no), and two replicas.
+# start_redis SYNCED: a leader that fsyncs its log before it answers (yes) or each second (no), and
+# two replicas.
 start_redis() {
     local port fsync=everysec
     [ "$1" = no ] || fsync=always

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Two sides of one key: a node is stopped (SIGSTOP) while others write, and continued. Then the
+# Demonstrates siblings: a node is stopped (SIGSTOP) while others write, and continued. Then the
 # conflict is listed, shown, explained and resolved.
 set -euo pipefail
 source "$(dirname "$0")/peers.sh"

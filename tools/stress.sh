@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# How long requests take while nodes stop, are slow, come back and join, and when there are too many requests.
+# How long requests take while nodes stop, are slow, come back and join, and when there are too many
+# requests.
 #
 #   tools/stress.sh [SECONDS] [ROUNDS]      5 3
 #
-# Three nodes, and a fourth that joins. Each round first measures how many requests the nodes can take, and then has an
-# open loop with half as many. For the overload the client gets a processor of its own, because it would take more and more
-# time from the nodes. Each line of the tables is the median of all rounds.
+# Three nodes, and a fourth that joins. Each round first measures how many requests the nodes can
+# take, and then has an open loop with half as many. For the overload the client gets a processor of
+# its own, because it would take more and more time from the nodes. Each line of the tables is the
+# median of all rounds.
 #
 # RINGDOVE   the binary of the nodes; an optimised one is built when it is unset
 # CLIENT     the binary that measures (the same)
@@ -29,18 +31,20 @@ MEASURED=$(mktemp)
 SPINNING=""
 trap '[ -z "$SPINNING" ] || kill "$SPINNING"; end_peers; rm -f "$RESULTS" "$MEASURED"' EXIT
 
-# field NAME [reads|writes]: a number of the last measurement.
+# field NAME [reads|writes]: prints a field of the last measurement.
 field() {
     sed "s/.*\"${2:-seconds}\"://" "$MEASURED" | grep -o "\"$1\":[0-9.]*" | sed -n '1s/.*://p'
 }
 
-# bench FLAGS ...: measures. Some requests may fail while a node stops, so only a missing result is an error.
+# bench FLAGS ...: measures. Some requests may fail while a node stops, so only a missing result is
+# an error.
 bench() {
     taskset -c "${CLIENT_ON:-$PROCESSORS}" "$CLIENT" --endpoint "$SEEDS" bench --keys 100000 --seconds "$LENGTH" -o json "$@" >"$MEASURED" \
         2>"$HOME_DIR/bench.log" || [ -s "$MEASURED" ] || { cat "$HOME_DIR/bench.log" >&2; exit 1; }
 }
 
-# under CASE: half of the capacity. Remembers the percentiles in microseconds, and how many requests of a million failed.
+# under CASE: measures at half of the capacity. Records the percentiles in microseconds, and how
+# many requests of a million failed.
 under() {
     bench --connections 16 --rate $((CAPACITY / 2))
     echo "$1 $(field p50_us reads) $(field p99_us reads) $(field p50_us writes) $(field p99_us writes)" \
@@ -52,7 +56,8 @@ nodes_on() {
     for peer in 0 1 2; do taskset -apc "$1" "${PIDS[$peer]}" >/dev/null; done
 }
 
-# over TIMES: 1 is a closed loop with as many requests under way as are of any use, and others are so many times its rate.
+# over TIMES: 1 is a closed loop with as many requests in flight as are useful. Other values are
+# multiples of its rate.
 over() {
     local CLIENT_ON=${PROCESSORS##*,}
     if [ "$1" = 1 ]; then
@@ -78,7 +83,8 @@ slow_down() {
     while kill -STOP "$1" 2>/dev/null && sleep 0.05 && kill -CONT "$1" && sleep 0.05; do :; done
 }
 
-# caught_up PEER: waits until it has copied nothing for three seconds, so that the next case is measured alone.
+# caught_up PEER: waits until it has copied nothing for three seconds, so that the next case is
+# measured alone.
 caught_up() {
     local copied before="" same=0
     for _ in $(seq 60); do
@@ -95,7 +101,8 @@ has_copied() { grep '"node_copied":[1-9]' <(at "$1" status -o json); }
 
 nothing_moves() { grep -q '"moves":\[\]' <(at 0 status -o json); }
 
-# New nodes with all keys. Each round has its own: after a node has left, the others are busy with its actor ID for a minute.
+# New nodes with all keys. Each round has its own: after a node has left, the others are busy with
+# its actor ID for a minute.
 begin() {
     for peer in 0 1 2; do start_peer $peer; done
     all_see_each_other
@@ -109,7 +116,8 @@ end() {
     done
 }
 
-# A fourth node joins. The measurement is repeated until rebalancing ends, so that it has each step of the ring.
+# A fourth node joins. The measurement is repeated until rebalancing ends, so that it covers each
+# step of the ring.
 join() {
     start_peer 3
     eventually "the fourth node copies" has_copied 3
@@ -146,7 +154,8 @@ round() {
     all_see_each_other
 
     nodes_on "${PROCESSORS%,*}"
-    # The client's processor is equally busy in all three cases: processors share caches, and virtual ones a quota.
+    # The client's processor is equally busy in all three cases: processors share caches, and
+    # virtual ones a quota.
     timeout $((LENGTH * 3 + 60)) chrt --idle 0 taskset -c "${PROCESSORS##*,}" sh -c 'while :; do :; done' &
     SPINNING=$!
     for times in 1 2 4; do over $times; done

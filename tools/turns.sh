@@ -7,10 +7,11 @@ home=$(mktemp -d)
 nodes=()
 # For each cluster, the `bench` command that reaches it.
 benches=()
-# Only the processes started here, by their IDs.
+# Ends only the processes started here, by their IDs.
 trap 'kill "${nodes[@]}" 2>/dev/null || true; wait; rm -rf "$home"' EXIT
 
-# start_cluster BINARY CLIENT [FLAG]...: the nodes run BINARY, and the load comes from CLIENT. Both get the flags.
+# start_cluster BINARY CLIENT [FLAG]...: the nodes run BINARY, and the load comes from CLIENT. Both
+# get the flags.
 start_cluster() {
     local binary=$1 client=$2 first=$((${PORT:-7411} + ${#nodes[@]})) seeds port
     shift 2
@@ -24,13 +25,13 @@ start_cluster() {
     benches+=("$(printf '%q ' "$client" bench --endpoint "127.0.0.1:$first" "$@")")
 }
 
-# cpu_time CLUSTER: what its nodes have used so far, in hundredths of a second.
+# cpu_time CLUSTER: the CPU time of its nodes so far, in hundredths of a second.
 cpu_time() {
     local node
     for node in "${nodes[@]:$1 * 3:3}"; do cat "/proc/$node/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'
 }
 
-# measure CLUSTER READ_SHARE IN_FLIGHT SECONDS: prints requests a second, and microseconds of the nodes for each.
+# measure CLUSTER READ_SHARE IN_FLIGHT SECONDS: prints requests/s, and CPU µs per request.
 measure() {
     local before operations
     before=$(cpu_time "$1")
@@ -39,7 +40,8 @@ measure() {
     awk -v n="$operations" -v used="$(($(cpu_time "$1") - before))" -v s="$4" 'BEGIN { printf "%d %.2f", n / s, used * 10000 / n }'
 }
 
-# compare FIRST SECOND ROUNDS SECONDS: a table with these names for the clusters. Each line is the round with the median ratio.
+# compare FIRST SECOND ROUNDS SECONDS: a table with these names for the clusters. Each line is the
+# round with the median ratio.
 compare() {
     local rounds=$3 seconds=$4 round kind op share pipe cluster results
     measure 0 0 16 "$seconds" >/dev/null
@@ -49,7 +51,8 @@ compare() {
     for round in $(seq "$rounds"); do
         for kind in "put 0 1" "put 0 16" "get 1 1" "get 1 16"; do
             read -r op share pipe <<<"$kind"
-            # Each goes first in half of the rounds, because a cluster still compacts its log after its turn.
+            # Each goes first in half of the rounds, because a cluster still compacts its log after
+            # its turn.
             for cluster in $((round % 2)) $((1 - round % 2)); do
                 results[cluster]=$(measure $cluster "$share" "$pipe" "$seconds")
             done

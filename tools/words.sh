@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Many words through a crash: three peers from seeds, a hundred thousand words written through one,
-# another killed half way and started again, every word read back at `all` from the third.
+# Demonstrates durability across a crash: three peers from seeds, a hundred thousand words written
+# through one, another killed half way and started again, every word read back at `all` from the
+# third.
 set -euo pipefail
 source "$(dirname "$0")/peers.sh"
 
@@ -24,7 +25,7 @@ at 0 members
 
 say "$COUNT words through ${NAMES[0]}; ${NAMES[1]} is killed half way"
 HALF=$((COUNT / 2))
-# The second half is fed only after the kill, while the first may still be on its way.
+# The second half is fed only after the kill, while the first may still be in flight.
 feed() {
     head -n "$HALF" "$TABLE"
     until [ -e "$HOME_DIR/killed" ]; do sleep 0.02; done

@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
-# Installs the two archives that tools/package/build made in DIR, outside the checkout, and runs each: tests/soak/archives.sh DIR
+# Installs the two archives that tools/package/build made in DIR, outside the checkout, and runs
+# each:
+#
+#   tests/soak/archives.sh DIR
 set -euo pipefail
 smoke=$(realpath "$(dirname "$0")/smoke.sh")
 packages=$(realpath "$1")

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs, runs, upgrades and purges the Debian package: tests/soak/debian.sh FILE
 #
-# Needs root. It runs in namespaces of its own, with overlays on the system's directories, so the machine is not changed.
+# Needs root. It runs in namespaces of its own, with overlays on the system's directories, so the
+# machine is not changed.
 set -euo pipefail
 if [ $# = 1 ]; then
     scratch=$(mktemp -d)

@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
-# Starts one node of an installed binary in an empty directory, writes a key and reads it: tests/soak/smoke.sh BINARY
+# Starts one node of an installed binary in an empty directory, writes a key and reads it:
+#
+#   tests/soak/smoke.sh BINARY
 set -euo pipefail
 export RINGDOVE=$1
 # shellcheck source=tools/peers.sh

@@ -1,8 +1,11 @@
 #!/usr/bin/env bash
-# Upgrades three nodes one at a time while a client writes: tests/soak/upgrade.sh OLD_BINARY NEW_BINARY
+# Upgrades three nodes one at a time while a client writes:
 #
-# What the old release stored or handed out (values, siblings, TTLs, deletes, a context, a token, a backup, an export) must hold in
-# every mix of releases, for the commands of both. A node can go back until the protocol is switched, and not afterwards.
+#   tests/soak/upgrade.sh OLD_BINARY NEW_BINARY
+#
+# What the old release stored or handed out (values, siblings, TTLs, deletes, a context, a token, a
+# backup, an export) must hold in every mix of releases, for the commands of both. A node can go
+# back until the protocol is switched, and not afterwards.
 set -euo pipefail
 OLD=$(realpath "$1")
 NEW=$(realpath "$2")
@@ -24,7 +27,8 @@ siblings() { at "$1" get "$2" --all -r all | sort | xargs; }
 # reads_back PEER FILE: every key of a table has its value on all replicas.
 reads_back() { cut -f 1 "$2" | at "$1" get --lines - -r all | cmp - "$2"; }
 
-# Lists each acknowledged write. One node is down at a time, so most are; a write in flight at that node may have no answer.
+# Lists each acknowledged write. One node is down at a time, so most are; a write in flight at that
+# node may have no answer.
 keep_writing() {
     local number
     for number in $(seq 100000); do
@@ -51,10 +55,10 @@ check() {
         done
     done
 }
-# says PEER TEXT: the new release's doctor prints this.
+# says PEER TEXT: checks that the new release's doctor prints this.
 says() { "$NEW" --endpoint "127.0.0.1:${PORT[$1]}" doctor -o json | grep -- "$2"; }
 is_switched() { ! says "$1" 'older-release\|protocol-held\|switch-waits' && sees_up "$1" 3; }
-# refuses COMMAND ...: the old release fails on what the new one has switched.
+# refuses COMMAND ...: checks that the old release fails after the protocol was switched.
 refuses() {
     if timeout 20 "$OLD" "$@" >refused.log 2>&1 || ! grep -q "use a later release\|of another version" refused.log; then
         echo "the old release did not refuse: $*" >&2
@@ -95,7 +99,7 @@ at 0 export >export.jsonl
 
 touch acknowledged.tsv
 keep_writing &
-# With the peers, so that it is ended with them.
+# The writer is listed with the peers, so that it is ended with them.
 PIDS[3]=$!
 for peer in 0 1 2; do
     say "${NAMES[peer]} is upgraded"

@@ -1,6 +1,7 @@
 //! Checks that each part of the crate uses only the parts that the architecture allows.
 //!
-//! Invariant: a part names only parts to its left in the table of `architecture.md`; only one file names the runtime.
+//! Invariant: a part names only parts to its left in the table of `architecture.md`; only one file
+//! names the runtime.
 
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
@@ -39,7 +40,7 @@ pub(super) fn source() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
-/// Where a part is: in the crate of the rules, or in the one around it.
+/// The path of a part, in the core crate or in the main crate.
 fn place(part: &str) -> PathBuf {
     let places = [source().join("core"), source()].into_iter();
     let mut places = places.flat_map(|root| [root.join(part), root.join(format!("{part}.rs"))]);
@@ -119,7 +120,7 @@ fn siblings_named(file: &Path, folder: &Path, path: &str, all: &[String]) -> Vec
     named
 }
 
-/// The modules of a folder that use each other in a circle.
+/// The modules of a folder that are part of a dependency cycle.
 fn circle(folder: &Path, path: &str) -> Vec<String> {
     let entries = folder.read_dir().expect("a folder of sources");
     let entries: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
@@ -137,7 +138,7 @@ fn circle(folder: &Path, path: &str) -> Vec<String> {
             .collect::<Vec<_>>();
         uses.push((module.clone(), named.into_iter().filter(|other| *other != module).collect()));
     }
-    // A module that uses no other one that is left, or that none of them uses, is in no circle.
+    // A module that uses no remaining module, or that none of them uses, is in no cycle.
     let is_out = |uses: &[(String, Vec<String>)], at: usize| {
         let (module, named) = &uses[at];
         named.is_empty() || !uses.iter().any(|(_, named)| named.contains(module))

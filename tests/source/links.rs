@@ -1,4 +1,4 @@
-//! Keeps the links of the pages whole when files move. `cargo doc` checks only those into the crate's documentation.
+//! Checks that the documentation's links and paths resolve. `cargo doc` checks only links to items.
 
 use std::path::{Path, PathBuf};
 

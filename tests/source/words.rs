@@ -1,6 +1,7 @@
-//! Keeps phrases that readers had to guess out of what users see.
+//! Keeps obscure phrases out of the text that users see.
 //!
-//! Invariant: user-visible text (string literals, help, docs, golden texts) uses the words of the field.
+//! Invariant: user-visible text (string literals, help, docs, golden texts) uses the words of the
+//! field.
 
 use std::path::{Path, PathBuf};
 
@@ -74,8 +75,8 @@ pub fn files(path: &Path) -> Vec<PathBuf> {
     entries.flat_map(|entry| files(&entry.expect("an entry").path())).collect()
 }
 
-/// The text of a file that users see, in one line and lower case: no tests, and no comments but those that clap shows
-/// as help.
+/// The text of a file that users see, in one line and lower case: no tests, and no comments but
+/// those that clap shows as help.
 fn seen(file: &Path) -> String {
     let bytes = std::fs::read(file).unwrap_or_else(|why| panic!("{}: {why}", file.display()));
     let text = String::from_utf8_lossy(&bytes);

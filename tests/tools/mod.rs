@@ -1,4 +1,4 @@
-//! What the tests with real processes share: free ports, and other people's programs.
+//! Helpers for the tests with real processes: free ports, and third-party programs.
 //!
 //! `.ci/programs` installs those programs; no test does.
 
@@ -14,10 +14,12 @@ use std::sync::Mutex;
 pub fn free_addr() -> SocketAddr {
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     loop {
-        // Below the ephemeral ports: an outgoing connection could take one of those before the node binds it, or while it restarts.
+        // Below the ephemeral ports: an outgoing connection could take one of those before the node
+        // binds it, or while it restarts.
         let port = rand::random_range(10_000..30_000);
         let addr = SocketAddr::from(([127, 0, 0, 1], port));
-        // Claimed before it is probed, because a probe would get in the way of the node that has the port.
+        // Claimed before it is probed, because a probe would get in the way of the node that has
+        // the port.
         let is_new = TAKEN.lock().expect("no holder panics").insert(port);
         if is_new && TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok() {
             return addr;

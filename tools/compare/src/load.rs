@@ -1,4 +1,5 @@
-//! The load: one thread keeps all connections busy. Each writes `pipe` requests at once, awaits all replies, and writes the next.
+//! The load generator: a closed loop in which one thread keeps all connections busy. Each
+//! connection sends `pipe` requests at once, awaits all replies, and sends the next batch.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -10,13 +11,13 @@ use crate::process::{Process, check_interrupted};
 use crate::socket::{Room, Socket, room};
 use crate::window::{Cell, Data, Run, Window};
 
-/// Longer than the stores wait for their own nodes, because their errors say more.
+/// How long to wait for a reply. This exceeds the stores' own timeouts, whose errors say more.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// What the requests of a batch do.
 pub struct Work<'a> {
     pub write: bool,
-    /// Written, or as long as what is read.
+    /// The value to write. A read expects a value of this length.
     pub value: &'a [u8],
 }
 
@@ -30,7 +31,7 @@ pub trait Protocol {
     /// Appends a request for each key. Returns how many replies will come.
     fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Done<usize>;
 
-    /// The length of the first reply once it is complete. A reply that tells no success is an error.
+    /// The length of the first reply, once it is complete. A reply other than success is an error.
     fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Done<Option<usize>>;
 }
 
@@ -39,12 +40,12 @@ pub trait Client {
     /// Writes each key once.
     fn fill(&mut self, data: &Data) -> Done<()>;
 
-    /// Reads each key once, so that a store on a JVM has compiled what reads use. Others can do without it.
+    /// Reads each key once, so that a JVM has compiled the read path. Other stores may skip this.
     fn read_all(&mut self, _data: &Data) -> Done<()> {
         Ok(())
     }
 
-    /// Keeps the store busy and counts.
+    /// Runs one measurement against the store.
     fn measure(&mut self, cell: Cell, data: &Data, seconds: f64, servers: &[Process]) -> Done<Run>;
 }
 
@@ -124,7 +125,8 @@ impl<'a, P: Protocol> Crowd<'a, P> {
         Ok(Crowd { protocol, work, poll, connections, room: room(), keys: Vec::new() })
     }
 
-    /// Sends batches of keys from `source` until it has none or `answered` returns true, and awaits the last replies.
+    /// Sends batches of keys from `source` until it has none or `answered` returns true, and awaits
+    /// the last replies.
     fn drive(
         &mut self,
         pipe: usize,

@@ -43,7 +43,7 @@ fn main() -> ExitCode {
 
 fn compare(options: &Options) -> Done<()> {
     let files = [&options.json, &options.svg];
-    // Before minutes of measurements, not after.
+    // Fail now, and not after minutes of measurements.
     files.into_iter().flatten().try_for_each(|file| check_writable(file))?;
     process::catch_signals()?;
     let rows = turns::run(options)?;
@@ -57,7 +57,7 @@ fn compare(options: &Options) -> Done<()> {
     Ok(())
 }
 
-/// Opens the file and leaves what is in it.
+/// Checks that a file can be written, without truncating it.
 fn check_writable(file: &Path) -> Done<()> {
     match OpenOptions::new().append(true).create(true).open(file) {
         Ok(_) => Ok(()),

@@ -1,8 +1,10 @@
-//! A node of the null store: one thread that passes messages on like a node of a replicated store, and keeps nothing.
+//! A node of the null store: one thread that passes messages on like a node of a replicated store,
+//! and keeps nothing.
 //!
-//! Of three nodes one coordinates: it sends a write to both others and answers when the first of them has, because it is
-//! the second replica itself. For a read it asks one other. In each round it reads all ready sockets, and then writes
-//! once to each socket: first to the replicas, then to its log, then to all that await an answer.
+//! Of three nodes one coordinates: it sends a write to both others and answers when the first of
+//! them has, because it is the second replica itself. For a read it asks one other. In each round
+//! it reads all ready sockets, and then writes once to each socket: first to the replicas, then to
+//! its log, then to all that await an answer.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -17,11 +19,11 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use crate::Done;
 use crate::socket::{Room, Socket, room};
 
-/// The length of the rest, a kind and a number that the answer repeats.
+/// The size of a frame's header: the length of the rest, a kind, and a request number.
 const HEAD_BYTES: usize = 9;
 const LISTENER: Token = Token(usize::MAX);
 
-/// What a frame is. The values are those on the wire.
+/// The kind of a frame. The discriminants are the values on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// From the client: a key and its value.
@@ -134,11 +136,11 @@ struct Waiting {
 }
 
 struct Node {
-    /// Those to the replicas come first.
+    /// All sockets, beginning with those to the replicas.
     sockets: Vec<Option<Socket>>,
     replicas: usize,
     waiting: Vec<Waiting>,
-    /// Places in `waiting` that can be used again.
+    /// Indexes in `waiting` that can be reused.
     free: Vec<u32>,
     log: Log,
     room: Room,
@@ -170,7 +172,7 @@ impl Node {
         }
     }
 
-    /// Sends what waits. A client that has gone is forgotten.
+    /// Sends the buffered bytes of these sockets, and drops clients that have disconnected.
     fn flush(&mut self, sockets: std::ops::Range<usize>) {
         for socket in &mut self.sockets[sockets] {
             if let Some(open) = socket
@@ -184,7 +186,7 @@ impl Node {
 
     fn receive(&mut self, event: &Event) -> Done<()> {
         let at = event.token().0;
-        // Taken out, because its frames go to other sockets.
+        // The socket is taken out, because handling its frames borrows the other sockets.
         let Some(mut socket) = self.sockets[at].take() else { return Ok(()) };
         if event.is_readable() && !socket.fill(event, &mut self.room).unwrap_or(false) {
             return if at < self.replicas { Err("a replica has gone".into()) } else { Ok(()) };

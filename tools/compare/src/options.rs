@@ -63,7 +63,7 @@ pub struct Options {
 
 const ALL: &str = "ringdove,redis,etcd,cassandra,null";
 
-/// The parts of this tool that it starts itself.
+/// Hidden subcommands, which the tool runs as child processes.
 #[derive(Debug, Subcommand)]
 pub enum Hidden {
     /// A node of the null store

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 
 use crate::Done;
 
-/// Each running tool uses the ports of one block, because a store may listen only minutes after it was given its port.
+/// Each running tool uses the ports of one block, because a store may listen only minutes after it
+/// was given its port.
 const BLOCKS: [u16; 3] = [17500, 17533, 17566];
 const BLOCK: u16 = 33;
 

@@ -1,4 +1,5 @@
-//! Processes of stores: each ends when its handle is dropped, so also when the tool fails or is interrupted.
+//! Processes of stores: each ends when its handle is dropped, so also when the tool fails or is
+//! interrupted.
 
 use std::fs::{File, create_dir_all, read_to_string};
 use std::io::ErrorKind;
@@ -16,7 +17,7 @@ use crate::Done;
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// From now on Ctrl-C and SIGTERM make `check_interrupted` fail, so that everything is dropped in its order.
+/// Makes Ctrl-C and SIGTERM fail [`check_interrupted`], so that all processes are dropped in order.
 pub fn catch_signals() -> Done<()> {
     let mut signals = Signals::new([Signal::Int, Signal::Term])?;
     std::thread::spawn(move || {
@@ -30,7 +31,7 @@ pub fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Called in everything that lasts.
+/// Fails after a signal. Every long loop must call this.
 pub fn check_interrupted() -> Done<()> {
     if is_interrupted() { Err("interrupted".into()) } else { Ok(()) }
 }
@@ -79,10 +80,10 @@ impl Process {
         format!("a process ended early. Its last output:\n{}", self.last_output())
     }
 
-    /// A few lines, because the whole output goes with the data.
+    /// The last lines of the process's output, whose file is deleted with the store's data.
     pub fn last_output(&self) -> String {
         let output = read_to_string(&self.log).unwrap_or_default();
-        // A trace of Java would leave no room for its message.
+        // The frames of a Java stack trace would crowd out its message.
         let lines = Vec::from_iter(output.lines().filter(|line| !line.starts_with("\tat ")));
         lines[lines.len().saturating_sub(12)..].join("\n")
     }
@@ -94,8 +95,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The group has also what the process forked, such as a Redis that sends a snapshot. Its data goes with it, so
-        // nothing is lost by a kill.
+        // The group includes forked children, such as a Redis that sends a snapshot. The store's
+        // data is deleted anyway, so a kill loses nothing.
         if let Ok(id) = i32::try_from(self.child.id())
             && let Some(group) = Pid::from_raw(id)
         {
@@ -105,7 +106,8 @@ impl Drop for Process {
     }
 }
 
-/// User and system time of `/proc/PID/stat`: fields 14 and 15, after the name in parentheses, which may have spaces.
+/// User and system time of `/proc/PID/stat`: fields 14 and 15, after the name in parentheses, which
+/// may have spaces.
 fn ticks(stat: &str) -> Done<u64> {
     let (_, fields) = stat.rsplit_once(')').ok_or("/proc has no processor time")?;
     let mut fields = fields.split_whitespace().skip(11);
@@ -113,7 +115,7 @@ fn ticks(stat: &str) -> Done<u64> {
     Ok(next()?.parse::<u64>()? + next()?.parse::<u64>()?)
 }
 
-/// Processor time that processes have used together: user and system.
+/// The total user and system CPU time of these processes.
 pub fn total_time(ids: &[u32]) -> Done<Duration> {
     let ticks = |id: &u32| ticks(&read_to_string(format!("/proc/{id}/stat"))?);
     let ticks = ids.iter().map(ticks).sum::<Done<u64>>()?;

@@ -9,7 +9,7 @@ use mio::{Interest, Registry, Token};
 
 use crate::Done;
 
-/// Room for one read. A read that leaves some of it free has emptied the socket.
+/// The buffer for one read. A read that does not fill it has emptied the socket.
 pub type Room = Vec<u8>;
 
 pub fn room() -> Room {
@@ -34,7 +34,7 @@ impl Socket {
         Ok(Socket { stream, unsent: Vec::new(), sent: 0, unread: BytesMut::new() })
     }
 
-    /// Sends as much as the system takes.
+    /// Sends as many of the unsent bytes as the kernel accepts.
     pub fn flush(&mut self) -> Done<()> {
         while self.sent < self.unsent.len() {
             match self.stream.write(&self.unsent[self.sent..]) {
@@ -49,14 +49,15 @@ impl Socket {
         Ok(())
     }
 
-    /// Reads all that waits. Returns false when the other side has closed the connection.
+    /// Reads all available bytes. Returns false if the peer has closed the connection.
     pub fn fill(&mut self, event: &Event, room: &mut Room) -> Done<bool> {
         loop {
             match self.stream.read(room) {
                 Ok(0) => return Ok(false),
                 Ok(read) => {
                     self.unread.extend_from_slice(&room[..read]);
-                    // Saves the call that would only say that nothing is left. The end is told once, so it is looked for.
+                    // A short read saves the call that would return `WouldBlock`. A close is
+                    // signalled only once, though, so then reading goes on to the end.
                     if read < room.len() && !event.is_read_closed() {
                         return Ok(true);
                     }

@@ -12,14 +12,14 @@ use crate::window::{Cell, Data, Run};
 /// A measurement of a store, repeated in each round.
 pub struct Row {
     pub store: Store,
-    /// Whether writes are on the disk before their answer. Reads wait for no sync.
+    /// Whether writes are fsynced before they are acknowledged. `None` for reads.
     pub synced: Option<bool>,
     pub cell: Cell,
     pub runs: Vec<Run>,
 }
 
 impl Row {
-    /// Whether both measure the same, of two stores.
+    /// Whether the two rows are the same measurement of two stores.
     pub fn is_beside(&self, other: &Row) -> bool {
         (self.synced, self.cell) == (other.synced, other.cell)
     }
@@ -56,7 +56,8 @@ fn sync_words(synced: bool) -> &'static str {
     if synced { "writes synced before the answer" } else { "writes synced later" }
 }
 
-/// The chosen stores. One whose program is missing is an error, or left out if the user wants it so.
+/// The chosen stores. One whose program is missing is an error, or left out if the user wants it
+/// so.
 fn installed(options: &Options, site: &Site<'_>) -> Done<Vec<Store>> {
     let mut installed = Vec::new();
     for store in distinct(&options.stores) {
@@ -100,7 +101,7 @@ fn measure_size(
             let (client, servers) = (&mut cluster.client, &cluster.servers);
             let run = client.measure(row.cell, &data, options.seconds, servers);
             row.runs.push(run.map_err(|error| failed(cluster, &*error))?);
-            // What the store still does for its last requests is not the next one's.
+            // The store's work on its last requests must not disturb the next store's measurement.
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -118,13 +119,13 @@ fn failed(cluster: &Cluster, error: &dyn std::error::Error) -> String {
     failed
 }
 
-/// Reads wait for no sync, so one cluster of each store is enough: the last.
+/// The clusters that serve the reads. Reads wait for no fsync, so each store's last one suffices.
 fn readers(clusters: &[Cluster], stores: &[Store]) -> Vec<usize> {
     let last = |store| clusters.iter().rposition(|cluster| cluster.store == store);
     stores.iter().filter_map(|store| last(*store)).collect()
 }
 
-/// All rows of one size, each with the place of its cluster.
+/// All rows of one value size, each with the index of its cluster.
 fn plan(
     options: &Options,
     clusters: &[Cluster],

@@ -23,7 +23,7 @@ pub struct Run {
     pub seconds: f64,
     pub p50_us: f64,
     pub p99_us: f64,
-    /// Processor time of all processes of the store, for each operation.
+    /// The CPU time of all the store's processes per operation, in microseconds.
     pub server_us: f64,
 }
 
@@ -50,7 +50,7 @@ impl Data {
     }
 }
 
-/// A measurement that goes on.
+/// A measurement in progress.
 pub struct Window {
     /// The process IDs of the store.
     servers: Vec<u32>,
@@ -59,7 +59,7 @@ pub struct Window {
     opened: Option<(Instant, Duration)>,
     closed: Option<(Instant, Duration)>,
     operations: u64,
-    /// In nanoseconds.
+    /// The latencies, in nanoseconds.
     latency: Histogram<u64>,
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Measurements that run at once would take time from each other.
+/// Serializes the tests, because concurrent measurements would take CPU time from each other.
 fn in_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
@@ -24,7 +24,7 @@ fn tool(data: &Path) -> Command {
     command
 }
 
-/// Processes that work in a directory. Each store does in its own, also when that was removed.
+/// The processes whose working directory is below `directory`, even if that was removed.
 fn processes_in(directory: &Path) -> Vec<String> {
     let directory = directory.canonicalize().unwrap();
     let processes = read_dir("/proc").unwrap().map(|entry| entry.unwrap().path());

@@ -1,6 +1,8 @@
-//! A contestant: one node of a membership protocol, without clock, sockets or randomness of its own.
+//! A contestant: one node of a membership protocol, without clock, sockets or randomness of its
+//! own.
 //!
-//! Invariant: all contestants see the same network, faults and seeds, and are asked the same questions.
+//! Invariant: all contestants see the same network, faults and seeds, and are asked the same
+//! questions.
 
 use std::time::Duration;
 
@@ -21,13 +23,13 @@ pub const NOTHING: (Seen, u64) = (Seen::Down, 0);
 /// A message between two nodes.
 #[derive(Debug, Clone)]
 pub enum Parcel {
-    /// May be lost.
+    /// A datagram, which may be lost.
     Datagram(Vec<u8>),
     /// An event on a connection, which the opener numbered.
     Stream {
-        /// The node that opened it.
+        /// The node that opened the connection.
         opener: usize,
-        /// Its number at the opener.
+        /// The number that the opener gave the connection.
         conn: u64,
         /// The event.
         what: Stream,
@@ -39,14 +41,14 @@ pub enum Parcel {
 pub enum Stream {
     /// Whole frames, with their lengths.
     Frames(Vec<u8>),
-    /// The other side closed it.
+    /// The other side closed the connection.
     Close,
-    /// It broke, or could not be opened.
+    /// The connection broke, or could not be opened.
     Failed,
 }
 
 impl Parcel {
-    /// Its payload in bytes, without the headers of UDP, TCP and below.
+    /// The size of the payload in bytes, without the headers of UDP, TCP and lower layers.
     pub fn bytes(&self) -> u64 {
         match self {
             Parcel::Datagram(bytes) | Parcel::Stream { what: Stream::Frames(bytes), .. } => {
@@ -59,19 +61,21 @@ impl Parcel {
 
 /// One node.
 pub trait Contestant {
-    /// Starts node `place` of `count` for the `life`-th time (1, 2, …). It knows all other nodes and their addresses.
+    /// Starts node `place` of `count`. `run_id` counts its starts from 1. The node knows all other
+    /// nodes and their addresses.
     fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self;
-    /// Something arrived.
+    /// Handles a packet from another node.
     fn deliver(&mut self, now: Duration, from: usize, parcel: Parcel);
-    /// Time has passed.
+    /// Handles the timers that are due.
     fn tick(&mut self, now: Duration);
     /// When [`Contestant::tick`] is due.
     fn due(&self) -> Duration;
     /// Moves the messages to send into `out`.
     fn drain(&mut self, out: &mut Vec<(usize, Parcel)>);
-    /// Its opinion of each node, itself included, and the latest `life` that it knows of each: 0 if none.
+    /// Fills in the node's opinion of each node, itself included, and the latest `run_id` that it
+    /// knows of each, or 0.
     fn survey(&self, all: &mut [(Seen, u64)]);
-    /// The same for one node.
+    /// Like [`Contestant::survey`], for one node.
     fn look(&self, other: usize, count: usize) -> (Seen, u64) {
         let mut all = vec![NOTHING; count];
         self.survey(&mut all);

@@ -1,4 +1,5 @@
-//! kinship as a contestant: SWIM with Lifeguard and streams, with its settings for a local network, without encryption.
+//! kinship as a contestant: SWIM with Lifeguard and streams, with its settings for a local network,
+//! without encryption.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,7 @@ pub struct Lifeguard {
     out: Vec<(usize, Parcel)>,
     /// The peer of each connection that this node opened.
     opened: BTreeMap<u64, usize>,
-    /// Connections that others opened, by opener and its number there, and back.
+    /// The connections that other nodes opened, indexed in both directions.
     accepted: BTreeMap<(usize, u64), u64>,
     openers: BTreeMap<u64, (usize, u64)>,
 }

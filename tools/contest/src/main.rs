@@ -1,9 +1,10 @@
-//! Compares Ringdove's membership with others in one simulated network: cost, speed, and how often each is wrong.
+//! Compares Ringdove's membership with others in one simulated network: cost, speed, and how often
+//! each is wrong.
 //!
-//! `cargo run --release -p ringdove-contest -- idle --sizes 10,100` prints a table; `README.md` shows and explains them
-//! all.
-//! Contestants: Ringdove's control machine, `foca` 2 (plain SWIM) and `kinship-core` 0.4 (SWIM with Lifeguard, with
-//! memberlist's constants), each with its own settings for a local network. Everything follows from `--seed`.
+//! `cargo run --release -p ringdove-contest -- idle --sizes 10,100` prints a table; `README.md`
+//! shows and explains them all. Contestants: Ringdove's control machine, `foca` 2 (plain SWIM) and
+//! `kinship-core` 0.4 (SWIM with Lifeguard, with memberlist's constants), each with its own
+//! settings for a local network. Everything follows from `--seed`.
 
 mod contestant;
 mod lifeguard;
@@ -27,22 +28,23 @@ use swim::Swim;
 struct Args {
     /// What to measure.
     ask: Question,
-    /// How many nodes, each.
+    /// The cluster sizes to measure.
     #[arg(long, value_delimiter = ',', default_values_t = [10, 100])]
     sizes: Vec<usize>,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many seeds: runs, of what takes a time; also of `mistakes` and `slow`.
+    /// The number of runs, each with its own seed, for timings and for `mistakes` and `slow`.
     #[arg(long, default_value_t = 5)]
     seeds: u64,
-    /// Parts in a hundred of all datagrams that are lost, where that is varied.
+    /// The percentages of datagrams that are lost, in measurements that vary the loss.
     #[arg(long, value_delimiter = ',', default_values_t = [0, 10, 30])]
     loss: Vec<u32>,
-    /// How many seconds: of each run of `mistakes` and `slow`, of a pause, of a split, of a mass restart.
+    /// How many seconds: of each run of `mistakes` and `slow`, of a pause, of a split, of a mass
+    /// restart.
     #[arg(long, default_value_t = 60.0)]
     seconds: f64,
-    /// Who takes part.
+    /// The protocols to measure.
     #[arg(long, value_delimiter = ',', default_values_t = ["ringdove", "foca", "kinship"].map(str::to_owned))]
     only: Vec<String>,
 }
@@ -52,23 +54,23 @@ struct Args {
 enum Question {
     /// Bytes while nothing happens.
     Idle,
-    /// Bytes while one in a hundred is restarted each minute.
+    /// Bytes while 1 % of the nodes restart each minute.
     Churn,
     /// Time until a restart is known.
     Change,
     /// Time until a crash is known.
     Crash,
-    /// Healthy nodes held for down, while datagrams are lost.
+    /// Healthy nodes that are considered down, while datagrams are lost.
     Mistakes,
-    /// The same while some nodes are slow.
+    /// Healthy nodes that are considered down, while some nodes are slow.
     Slow,
-    /// One node is held up.
+    /// One node is paused.
     Pause,
     /// Two halves do not reach each other for a while.
     Split,
-    /// All are restarted, one after the other.
+    /// All nodes are restarted, one after the other.
     Restart,
-    /// All but what slow nodes do in one cluster, one after the other: for a thousand nodes.
+    /// Idle cost, mistakes, a restart and a crash in one cluster: for a thousand nodes.
     Brief,
 }
 

@@ -1,7 +1,8 @@
 //! The measurements, the same for all contestants.
 //!
-//! All nodes know each other when they start; cost and detection times are measured after [`WARM`]. A contestant is
-//! observed only through [`Contestant::survey`]: after every event at a node, or every 50 ms where that takes too long.
+//! All nodes know each other when they start; cost and detection times are measured after [`WARM`].
+//! A contestant is observed only through [`Contestant::survey`]: after every event at a node, or
+//! every 50 ms where that takes too long.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +23,8 @@ const GLANCE: f64 = 0.05;
 /// Seconds until something was true; `None` if not within [`PATIENCE`].
 pub type Moment = Option<f64>;
 
-/// A settled cluster in which all nodes know each other. From then on the fraction `loss` of all datagrams is lost.
+/// A settled cluster in which all nodes know each other. From then on the fraction `loss` of all
+/// datagrams is lost.
 pub fn warm<C: Contestant>(count: usize, seed: u64, loss: f64) -> Network<C> {
     let mut network = Network::new(count, seed);
     network.run(WARM);
@@ -65,7 +67,8 @@ pub fn idle<C: Contestant>(network: &mut Network<C>, seconds: usize) -> Rate {
     rate(network, seconds, |_, _| {})
 }
 
-/// The cost while 1 % of the nodes, at least one, crash each minute and start again three seconds later.
+/// The cost while 1 % of the nodes, at least one, crash each minute and start again three seconds
+/// later.
 pub fn churn<C: Contestant>(network: &mut Network<C>) -> Rate {
     let count = network.count();
     let every = 60 / (count / 100).max(1);
@@ -140,8 +143,8 @@ pub fn change<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
     reach.reached
 }
 
-/// The time from a crash until one node and all others at least suspect it, and until half of them and all consider it
-/// down.
+/// The time from a crash until one node and all others at least suspect it, and until half of them
+/// and all consider it down.
 pub fn crash<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
     let count = network.count();
     let dead = network.any();
@@ -157,8 +160,9 @@ pub fn crash<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
     suspected.reached.into_iter().chain(down.reached).collect()
 }
 
-/// All in one cluster with this loss, for sizes that take long to start: idle cost, mistakes in `seconds` seconds, and
-/// the times until a restart and a crash are known. The crashed node is back at the end.
+/// Takes several measurements in one cluster, for sizes that take long to start: the idle cost, the
+/// mistakes in `seconds` seconds, and the times until a restart and a crash are known. The crashed
+/// node is back at the end.
 pub fn brief<C: Contestant>(
     network: &mut Network<C>,
     loss: f64,
@@ -178,7 +182,7 @@ pub fn brief<C: Contestant>(
     (idle, wrong, change, crash)
 }
 
-/// Mistakes while no node crashed.
+/// The false positives of a failure detector while no node crashed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct False {
     /// How often a healthy node came to be considered down by any other.
@@ -210,7 +214,8 @@ impl Held {
     }
 }
 
-/// Runs for `seconds` seconds while the first `slow` nodes are stalled for `block` of every `2 * block` seconds.
+/// Runs for `seconds` seconds while the first `slow` nodes are stalled for `block` of every `2 *
+/// block` seconds.
 pub fn mistakes<C: Contestant>(
     network: &mut Network<C>,
     (slow, block): (usize, f64),
@@ -235,7 +240,7 @@ pub fn mistakes<C: Contestant>(
             }
         }
         if step == 0 {
-            // Opinions from before are no new mistakes.
+            // Opinions that predate the measurement are not new mistakes.
             (down.times, suspect.times) = (0, 0);
         }
         network.run(GLANCE);
@@ -244,8 +249,8 @@ pub fn mistakes<C: Contestant>(
     False { downs: down.times, suspects: suspect.times, hours }
 }
 
-/// The effects of stalling a node for `seconds` seconds: how many others it considers down in the minute after, and
-/// when all others consider it alive again.
+/// The effects of stalling a node for `seconds` seconds: how many others it considers down in the
+/// minute after, and when all others consider it alive again.
 pub fn pause<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (usize, Moment) {
     let mut network = warm::<C>(count, seed, 0.0);
     let paused = network.any();
@@ -294,8 +299,8 @@ fn until_one_view<C: Contestant>(network: &mut Network<C>, patience: f64) -> Mom
     Some((network.now - start).as_secs_f64())
 }
 
-/// Two halves cannot reach each other for `seconds` seconds: the time until all nodes agree again, and the cost 30
-/// seconds after that.
+/// Two halves cannot reach each other for `seconds` seconds: the time until all nodes agree again,
+/// and the cost 30 seconds after that.
 pub fn split<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (Moment, Rate) {
     let mut network = warm::<C>(count, seed, 0.0);
     network.split = Some(count / 2);
@@ -306,7 +311,8 @@ pub fn split<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (Moment, R
     (healed, rate(&mut network, 10, |_, _| {}))
 }
 
-/// Restarts all nodes within `seconds` seconds, one by one, in any order: the time until all agree after the last.
+/// Restarts all nodes within `seconds` seconds, one by one, in any order: the time until all agree
+/// after the last.
 pub fn restart<C: Contestant>(count: usize, seed: u64, seconds: f64) -> Moment {
     let mut network = warm::<C>(count, seed, 0.0);
     let mut order: Vec<usize> = (0..count).collect();

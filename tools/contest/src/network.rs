@@ -1,9 +1,10 @@
-//! One network for all contestants: time, delays, losses, and nodes that are slow or gone, from one seed.
+//! One network for all contestants: time, delays, losses, and nodes that are slow or gone, from one
+//! seed.
 //!
-//! A datagram takes 0.1 to 1 ms, or is lost. Connections keep the order and lose nothing: a packet that would be lost
-//! takes 200 ms longer. A stopped node refuses connections; across a split they fail after ten seconds. Bytes are
-//! counted as the protocol hands them to UDP and TCP, without their headers and the packets that open and close a
-//! connection.
+//! A datagram takes 0.1 to 1 ms, or is lost. Connections keep the order and lose nothing: a packet
+//! that would be lost takes 200 ms longer. A stopped node refuses connections; across a split they
+//! fail after ten seconds. Bytes are counted as the protocol hands them to UDP and TCP, without
+//! their headers and the packets that open and close a connection.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -193,8 +194,8 @@ impl<C: Contestant> Network<C> {
         self.watch(seconds, |_, _, _| false);
     }
 
-    /// Runs for `seconds` seconds, or until `seen` returns true. `seen` is called with a node after each event there.
-    /// Returns whether it returned true.
+    /// Runs for `seconds` seconds, or until `seen` returns true. `seen` is called with a node after
+    /// each event there. Returns whether it returned true.
     pub fn watch(
         &mut self,
         seconds: f64,

@@ -29,7 +29,7 @@ pub fn addr(place: usize) -> SocketAddr {
     ([10, 0, (place >> 8) as u8, place as u8], 7400).into()
 }
 
-/// The node that listens there.
+/// The index of the node that listens at this address.
 pub fn place(addr: SocketAddr) -> usize {
     match addr {
         SocketAddr::V4(addr) => {
@@ -134,7 +134,7 @@ impl Contestant for Ringdove {
             return (Seen::Alive, self.run_id);
         }
         match self.control.claim(MemberNumber(other as u16 + 1)) {
-            // Nothing heard of it since this start.
+            // No message from that node has arrived since this start.
             None => (Seen::Alive, 0),
             Some(claim) => {
                 let seen = match claim.state {

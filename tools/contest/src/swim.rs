@@ -79,7 +79,8 @@ impl Contestant for Swim {
         let foca = Foca::new(me, Config::new_lan(size), random, PostcardCodec);
         let (runtime, timers) = (AccumulatingRuntime::new(), BTreeMap::new());
         let mut node = Swim { foca, runtime, timers, order: 0, out: Vec::new() };
-        // All others as they were when the cluster began; a restarted node announces itself to three of them.
+        // All others as they were when the cluster began; a restarted node announces itself to
+        // three of them.
         let others = (0..count).filter(|other| *other != place);
         let members = others.map(|other| Member::alive(Id::new(other, 1)));
         // Errors that foca reports do not stop the simulation.
@@ -125,7 +126,7 @@ impl Contestant for Swim {
         all[me.place()] = (Seen::Alive, u64::from(me.run_id));
         for member in self.foca.iter_membership_state() {
             let (place, run_id) = (member.id().place(), u64::from(member.id().run_id));
-            // One place may be listed with several `life` numbers: the latest counts.
+            // A node may be listed with several run IDs, of which the latest counts.
             if place < all.len() && place != me.place() && run_id >= all[place].1 {
                 let seen = match member.state() {
                     State::Alive => Seen::Alive,

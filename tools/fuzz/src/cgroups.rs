@@ -1,4 +1,5 @@
-//! The kernel's files about cgroups: `/proc/self/cgroup`, `mountinfo` and the content of all others, between zero bytes.
+//! The kernel's cgroup files. The input is `/proc/self/cgroup`, `mountinfo` and the content of all
+//! other files, separated by zero bytes.
 
 use ringdove::fuzzing::cgroup_memory_limit;
 

@@ -1,4 +1,5 @@
-//! Context tokens, and the sets and values inside them and inside frames. The input is a set, or a value.
+//! Causal contexts, and the dot sets and values inside contexts and frames. The input is an encoded
+//! dot set or value.
 
 use ringdove::causality::{DotSet, RetiredActors, Secret, Value, open_context, seal_context};
 use ringdove::fields::{Malformed, Reader};

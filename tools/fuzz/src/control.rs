@@ -8,14 +8,14 @@ use crate::{frames, memory};
 
 const STATE_HEADER_BYTES: usize = 12;
 
-/// The input is the body of a frame.
+/// Checks the input as the body of a control frame.
 pub(crate) fn check_message(body: &[u8]) {
     let body = body.to_vec().into();
     let header = Header::new(Kind::Control);
     frames::comes_back(header, &body, ControlMessage::decode, ControlMessage::encode);
 }
 
-/// The input is the file.
+/// Checks the input as the file with the control state.
 pub(crate) fn check_state(bytes: &[u8]) {
     let _ = ControlState::decode(bytes);
     let Some(sealed) = sealed(bytes) else { return };
@@ -23,7 +23,7 @@ pub(crate) fn check_state(bytes: &[u8]) {
     assert_eq!(ControlState::decode(&state.encode()).as_ref(), Ok(&state));
 }
 
-/// The bytes with the checksum that datagrams and the state have in the same place.
+/// The input with a correct checksum, which datagrams and the state file have at the same offset.
 pub(crate) fn sealed(bytes: &[u8]) -> Option<Vec<u8>> {
     let (header, body) = bytes.split_at_checked(STATE_HEADER_BYTES)?;
     let checksum = crc32c::crc32c(body).to_le_bytes();

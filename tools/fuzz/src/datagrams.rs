@@ -12,7 +12,8 @@ pub(crate) fn check(bytes: &[u8]) {
     let read = memory::packed(bytes.len(), || Datagram::decode(&sealed));
     let Ok(datagram) = read else { return };
     assert!(sealed.len() <= MAX_DATAGRAM);
-    // Names of fields may be left out on arrival, and a node always writes them. So the encoding may be too long.
+    // A received datagram may omit field names, but a node always writes them. The re-encoded
+    // datagram may therefore be too long.
     let packed = rmp_serde::to_vec_named(&datagram).expect("plain data");
     if HEADER_BYTES + packed.len() <= MAX_DATAGRAM {
         assert_eq!(Datagram::decode(&datagram.encode()).as_ref(), Ok(&datagram));

@@ -1,11 +1,11 @@
-//! Paths and parameters of HTTP requests, as they stand behind the method.
+//! The targets of HTTP requests: path and query string.
 
 use ringdove::fuzzing::{key_of_path, parameters, percent_encoded};
 
 use crate::memory;
 
 pub(crate) fn check(input: &[u8]) {
-    // hyper passes on nothing else.
+    // hyper passes on only valid UTF-8.
     let Ok(target) = std::str::from_utf8(input) else { return };
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     if let Some(key) = memory::fixed(path.len(), || key_of_path(path)) {

@@ -1,7 +1,9 @@
-//! Checks of Ringdove's own parsers for any input.
+//! Fuzz targets for Ringdove's own parsers.
 //!
-//! Invariant: a check panics only if a parser breaks a promise. Inputs carry checksums that random bytes do not have, so the
-//! checks set them right. Not here: libFuzzer (`main`).
+//! Invariant: a check panics only if a parser breaks a promise. Random bytes hardly ever have a
+//! valid checksum, so the checks correct the checksums first.
+//!
+//! Not here: libFuzzer (`main`).
 
 mod cgroups;
 mod contexts;
@@ -26,7 +28,7 @@ use std::path::Path;
 /// A parser to fuzz.
 #[derive(Debug)]
 pub struct Target {
-    /// Its name on the command line.
+    /// The target's name on the command line.
     pub name: &'static str,
     /// Panics if the parser breaks a promise on this input.
     pub check: fn(&[u8]),
@@ -34,7 +36,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: [Target; 14] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
@@ -84,7 +86,8 @@ mod tests {
                 (target.check)(&seed);
             }
         }
-        // The most commands, and the most words, that fit into an input of libFuzzer's default size.
+        // The most commands, and the most words, that fit into an input of libFuzzer's default
+        // size.
         for repeated in ["\n", "a\n", "a "] {
             redis::check((repeated.repeat(4096 / repeated.len()) + "\n").as_bytes());
         }

@@ -1,7 +1,8 @@
 //! A limit on the memory that a parser takes.
 //!
-//! Invariant: all that is allocated counts, also what is freed again soon. Not here: a limit for the process, which
-//! libFuzzer has.
+//! Invariant: every allocation counts, even if it is freed soon.
+//!
+//! Not here: a limit for the whole process, which libFuzzer enforces.
 
 use std::alloc::System;
 
@@ -10,7 +11,7 @@ use cap::Cap;
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
-/// Memory that is not in proportion to the input: errors, the first items of a list.
+/// The allowance that does not depend on the input's size: for errors and the first items of lists.
 const ROOM: usize = 16 << 10;
 /// The most bytes in memory for each byte of input.
 const FACTOR: usize = 64;

@@ -1,4 +1,5 @@
-//! Commands of the Redis protocol. The first byte of the input says where the rest is cut.
+//! Commands of the Redis protocol. The first byte of the input sets the size of the pieces in which
+//! the rest arrives.
 
 use bytes::Bytes;
 use ringdove::resp::{Parsed, Parser, ProtocolError};
@@ -7,13 +8,15 @@ use crate::memory;
 
 /// The name and the arguments of a command.
 type Arguments = Vec<Bytes>;
-/// The commands in the bytes, and how they end: the number of bytes that must be there, or an error.
+/// The commands in the bytes, and how they end: the number of bytes that must be there, or an
+/// error.
 type Read = (Vec<Arguments>, Result<usize, ProtocolError>);
 
 pub(crate) fn check(input: &[u8]) {
     let Some((&piece, bytes)) = input.split_first() else { return };
     let [whole, pieces] = [bytes.len(), usize::from(piece)].map(|piece| {
-        // Allocated first, because this list is not the parser's memory. A command has at least one byte.
+        // Allocated first, because this list is not the parser's memory. A command has at least one
+        // byte.
         let commands = Vec::with_capacity(bytes.len());
         memory::fixed(bytes.len(), || read(bytes, piece.max(1), commands))
     });

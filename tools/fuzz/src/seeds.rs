@@ -1,4 +1,4 @@
-//! Valid inputs: the frozen bytes in `tests`, and messages made of them.
+//! The seed corpus: the golden vectors and fixtures in `tests`, and messages built from them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -117,7 +117,7 @@ pub(crate) fn contexts() -> Vec<Vec<u8>> {
     vec![set]
 }
 
-/// Each begins with the length of the pieces.
+/// Redis commands. The first byte of each input is the size of its pieces.
 pub(crate) fn redis() -> Vec<Vec<u8>> {
     let commands: [&[u8]; 4] = [
         b"\x01*2\r\n$3\r\nGET\r\n$1\r\nk\r\n",

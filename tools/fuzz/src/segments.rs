@@ -1,4 +1,5 @@
-//! Files of the storage engine, as `dump` reads them. Lengths and checksums in the input do not matter.
+//! Files of the storage engine, as `dump` reads them. Lengths and checksums in the input do not
+//! matter.
 
 use ringdove::storage::dump;
 
@@ -54,7 +55,8 @@ fn sealed_note(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(note)
 }
 
-/// The segment with the right checksums in each batch. A batch that is longer than the rest ends there.
+/// The segment with the right checksums in each batch. A batch that is longer than the rest ends
+/// there.
 fn sealed_segment(bytes: &[u8]) -> Vec<u8> {
     let mut segment = bytes.to_vec();
     let mut at = 0;

@@ -1,5 +1,5 @@
-//! Text files in any encoding, their lines, and the times in exports. The first byte is the length of the pieces in
-//! which the file arrives.
+//! Text files in any encoding, their lines, and the times in exports. The first byte is the length
+//! of the pieces in which the file arrives.
 
 use ringdove::fuzzing::{decoded_text, expiry_time, lines_of_text};
 
@@ -7,7 +7,8 @@ pub(crate) fn check(input: &[u8]) {
     let Some((length, file)) = input.split_first() else { return };
     let (piece_bytes, all_bytes) = (usize::from(*length) + 1, input.len());
     let in_pieces = decoded_text(file, piece_bytes);
-    // In pieces, a signature behind the first line end may be missed, so only a whole file's refusal is final.
+    // In pieces, a signature behind the first line end may be missed, so only a whole file's
+    // refusal is final.
     let Some(text) = decoded_text(file, all_bytes) else { return };
     assert_eq!(in_pieces.as_ref(), Some(&text));
     let lines = lines_of_text(&text, all_bytes);

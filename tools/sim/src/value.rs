@@ -1,7 +1,7 @@
 //! Values that name their own origin: `key|session|seq|length|crc`, padded.
 //!
-//! Invariant: no two operations of a run write the same bytes, and bytes that were mixed up, cut or changed on the way
-//! do not parse. So a phantom is detected without an oracle.
+//! Invariant: no two operations of a run write the same bytes, and bytes that were mixed up, cut or
+//! changed on the way do not parse. So a phantom is detected without an oracle.
 
 use bytes::Bytes;
 

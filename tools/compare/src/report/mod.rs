@@ -16,7 +16,7 @@ fn cells(rows: &[Row]) -> impl Iterator<Item = &[Row]> {
     rows.chunk_by(Row::is_beside)
 }
 
-/// The one in the middle, or the mean of the two there.
+/// The median. Of an even number of values, it is the mean of the middle two.
 fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values = Vec::from_iter(values);
     values.sort_by(f64::total_cmp);
@@ -41,7 +41,7 @@ impl Row {
     }
 }
 
-/// A whole number with a comma after each thousand.
+/// Formats a whole number with thousands separators.
 fn grouped(number: f64) -> String {
     let digits = format!("{number:.0}");
     let mut grouped = String::new();

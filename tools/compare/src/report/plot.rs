@@ -10,14 +10,14 @@ use crate::window::Run;
 const PANEL: f64 = 440.0;
 const MARGIN: f64 = 16.0;
 const BAR: f64 = 20.0;
-/// Where bars begin, after the names of the stores.
+/// The width of the column with the stores' names.
 const NAMES: f64 = 76.0;
-/// Beside the longest bar, for its number.
+/// The width that is reserved beside the longest bar for its number.
 const NUMBERS: f64 = 76.0;
-/// Above the bars of a panel.
+/// The height of a panel's title.
 const TITLE: f64 = 24.0;
 
-/// Colours of its own, background included, so that it is readable on a page of any colour.
+/// The style sheet. It sets the background too, so that the plot is readable on any page.
 const STYLE: &str = "\
 <style>
 .page { fill: #ffffff } text { fill: #24292f } .title { font-weight: bold }
@@ -79,7 +79,7 @@ fn panel(out: &mut String, rows: &[Row], left: f64, top: f64) {
     }
 }
 
-/// Such as "put, synced, 100 bytes, 64 connections, pipe 16".
+/// A panel's title, such as "put, synced, 100 bytes, 64 connections, pipe 16".
 fn title(row: &Row) -> String {
     let operation = match row.synced {
         Some(true) => "put, synced",

@@ -35,7 +35,7 @@ fn line(row: &Row, first: &Row) -> String {
     format!("| {} |\n", fields.join(" | "))
 }
 
-/// A ratio with two or three digits that count.
+/// Formats a ratio with two or three significant digits.
 fn short(ratio: f64) -> String {
     let decimals = match ratio {
         100.0.. => 0,

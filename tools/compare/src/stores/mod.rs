@@ -1,4 +1,4 @@
-//! The stores: how each is started, and how it is spoken to.
+//! The measured stores: how each is started, and the client for its protocol.
 
 mod cassandra;
 mod etcd;
@@ -15,10 +15,10 @@ use crate::options::Store;
 use crate::ports::Ports;
 use crate::process::Process;
 
-/// Where stores run.
+/// The ports, directories and programs that the stores run with.
 pub struct Site<'a> {
     pub ports: Ports,
-    /// All data is below it.
+    /// The directory that holds the data of all stores.
     pub home: &'a Path,
     pub ringdove: &'a Path,
     /// Where the files of Cassandra are kept.
@@ -57,7 +57,7 @@ impl Store {
         }
     }
 
-    /// Whether it can answer writes before they are synced.
+    /// Whether the store can acknowledge writes before they are fsynced.
     pub fn can_sync_later(self) -> bool {
         self != Store::Etcd
     }

@@ -28,7 +28,7 @@ pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
         command.args(["--appendonly", "yes", "--appendfsync"]);
         command.arg(if synced { "always" } else { "everysec" });
-        // A rewrite of the file in the middle of a measurement would be a matter of luck.
+        // A rewrite of the append-only file would disturb whichever measurement it fell into.
         command.args(["--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0"]);
         if port != ports[0] {
             command.args(["--replicaof", "127.0.0.1", &ports[0].to_string()]);
@@ -82,7 +82,7 @@ enum Reply {
     Nothing,
 }
 
-/// The first reply and its length, once it is complete. What Redis reports as an error is one.
+/// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
 fn reply(unread: &[u8]) -> Done<Option<(usize, Reply)>> {
     let Some(end) = unread.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
     let line = std::str::from_utf8(&unread[..end])?;

@@ -29,7 +29,7 @@ pub fn missing(site: &Site<'_>) -> Done<Option<Missing>> {
 pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
     let ports = [site.ports.take()?, site.ports.take()?, site.ports.take()?];
     let seeds = ports.map(|port| loopback(port).to_string()).join(",");
-    // A path from here would lead nowhere in the directory of a process.
+    // A relative path would not resolve from the working directory of the node.
     let program = if site.ringdove.components().count() > 1 {
         site.ringdove.canonicalize()?
     } else {
@@ -115,7 +115,7 @@ impl Protocol for Ringdove {
         }
         match header.kind {
             Kind::PutReply if work.write => Ok(Some(bytes)),
-            // A shorter one has no value.
+            // A reply that is not longer than the value cannot contain it.
             Kind::GetReply if !work.write && bytes > work.value.len() => Ok(Some(bytes)),
             _ => {
                 let body = Bytes::copy_from_slice(&unread[wire::HEADER_BYTES..bytes]);

@@ -17,7 +17,7 @@ use protocol::{Cassandra, Session};
 /// Nodes cannot share an address, because all use the same port among themselves.
 const HOSTS: [Ipv4Addr; 3] =
     [Ipv4Addr::new(127, 0, 0, 1), Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
-/// Parts of Java that Cassandra uses although they are not public.
+/// Internal Java packages that must be opened for Cassandra.
 const OPENED: [&str; 22] = [
     "java.base/java.io",
     "java.base/java.lang",
@@ -46,7 +46,7 @@ const SYSTEM: [&str; 8] = [
     "-Xms1g",
     "-Xmx1g",
     "-Djdk.attach.allowAttachSelf=true",
-    // All files go with the directory of the process.
+    // Temporary files are then deleted with the process's directory.
     "-Djava.io.tmpdir=.",
     "-Dcassandra.storagedir=.",
     "-Dcassandra.config=file:cassandra.yaml",
@@ -55,7 +55,7 @@ const SYSTEM: [&str; 8] = [
     "-Dcassandra.ring_delay_ms=1000",
 ];
 
-/// Where the libraries are, once all of them are there.
+/// The directory of Cassandra's libraries, which exists once all are downloaded.
 fn libraries(site: &Site<'_>) -> PathBuf {
     site.cassandra.join("5.0.9")
 }
@@ -102,7 +102,7 @@ pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
     Ok(Cluster { store: Store::Cassandra, synced, servers, client: Box::new(client) })
 }
 
-/// The settings of a node. Requests may take longer than usual, because all nodes share a disk.
+/// The settings of a node. Timeouts are longer than the defaults, because all nodes share a disk.
 fn settings(host: Ipv4Addr, nodes: u16, clients: u16, synced: bool) -> String {
     let seeds = HOSTS.map(|host| host.to_string()).join(",");
     // Nodes of two comparisons must not join each other.
@@ -141,7 +141,7 @@ fn fetch(site: &Site<'_>) -> Done<()> {
     }
     eprintln!("Fetching Cassandra to {}", libraries.display());
     create_dir_all(site.cassandra)?;
-    // Renamed when it is complete.
+    // The directory is renamed when the download is complete.
     let part = site.cassandra.canonicalize()?.join("part");
     if part.exists() {
         remove_dir_all(&part)?;

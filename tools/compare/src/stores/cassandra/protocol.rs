@@ -73,7 +73,7 @@ fn number(body: &mut &[u8], bytes: usize) -> Done<usize> {
     Ok(take(body, bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
 }
 
-/// The first reply and its length, once it is complete. What Cassandra reports as an error is one.
+/// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
 fn reply(unread: &[u8]) -> Done<Option<(usize, Reply<'_>)>> {
     if unread.len() < HEAD_BYTES {
         return Ok(None);
@@ -135,7 +135,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Each node stores all keys.
+    /// Creates the table, replicated on every node.
     pub fn create_table(&mut self) -> Done<()> {
         for statement in [
             "CREATE KEYSPACE compare WITH replication = \

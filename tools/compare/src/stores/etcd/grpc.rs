@@ -1,4 +1,4 @@
-//! Calls without streams over gRPC: one message there, and one back.
+//! A minimal client for unary gRPC calls.
 
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ pub struct Channel {
     member: SocketAddr,
 }
 
-/// An answer on its way.
+/// The response to a call in flight.
 pub struct Reply(ResponseFuture);
 
 impl Channel {
@@ -29,12 +29,12 @@ impl Channel {
         let mut builder = Builder::new();
         builder.initial_window_size(1 << 21).initial_connection_window_size(1 << 26);
         let (requests, connection) = builder.handshake(stream).await?;
-        // Its errors are those of the requests, too.
+        // An error of the connection also fails its requests, which report it.
         tokio::task::spawn_local(async { drop(connection.await) });
         Ok(Channel { requests, member })
     }
 
-    /// Calls a method of etcd's service of keys and values.
+    /// Calls a method of etcd's KV service.
     pub async fn send(&mut self, method: &str, message: &[u8]) -> Done<Reply> {
         let request = Request::post(format!("http://{}/etcdserverpb.KV/{method}", self.member))
             .header("content-type", "application/grpc")

@@ -2,7 +2,7 @@
 
 use crate::Done;
 
-/// Fields of bytes, the only ones that are written here.
+/// Appends a length-delimited field, the only wire type that is written here.
 fn append(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.push(field << 3 | 2);
     let mut length = bytes.len();

@@ -1,4 +1,5 @@
-//! etcd: three members. Writes and linearizable reads go through all of them, and etcd syncs each write.
+//! etcd: three members. Writes and linearizable reads go through all of them, and etcd fsyncs each
+//! write.
 
 mod grpc;
 mod message;
@@ -52,7 +53,7 @@ pub fn start(site: &mut Site<'_>) -> Done<Cluster> {
             command.args([option, &url(*clients)]);
         }
         command.args(["--initial-cluster", &members, "--initial-cluster-state", "new"]);
-        // It keeps old values, and must not run full.
+        // etcd keeps old revisions, and must not reach its quota.
         command.args(["--quota-backend-bytes", &(8_u64 << 30).to_string()]);
         servers.push(Process::start(&mut command, &site.home.join(format!("etcd-{peers}")))?);
     }
