@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use mio::{Events, Poll, Token};
 
-use crate::Done;
+use crate::Fallible;
 use crate::process::{Process, check_interrupted};
-use crate::socket::{Room, Socket, room};
+use crate::socket::{ReadBuffer, Socket, new_read_buffer};
 use crate::window::{Cell, Data, Run, Window};
 
 /// How long to wait for a reply. This exceeds the stores' own timeouts, whose errors say more.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What the requests of a batch do.
 pub struct Work<'a> {
@@ -24,29 +24,35 @@ pub struct Work<'a> {
 /// The wire protocol of a store, as far as the load needs it.
 pub trait Protocol {
     /// Makes a new connection ready for requests.
-    fn greet(&mut self, _stream: &mut TcpStream) -> Done<()> {
+    fn greet(&mut self, _stream: &mut TcpStream) -> Fallible<()> {
         Ok(())
     }
 
     /// Appends a request for each key. Returns how many replies will come.
-    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Done<usize>;
+    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize>;
 
     /// The length of the first reply, once it is complete. A reply other than success is an error.
-    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Done<Option<usize>>;
+    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>>;
 }
 
 /// What the tool asks of the client of a store.
 pub trait Client {
     /// Writes each key once.
-    fn fill(&mut self, data: &Data) -> Done<()>;
+    fn fill(&mut self, data: &Data) -> Fallible<()>;
 
     /// Reads each key once, so that a JVM has compiled the read path. Other stores may skip this.
-    fn read_all(&mut self, _data: &Data) -> Done<()> {
+    fn read_all(&mut self, _data: &Data) -> Fallible<()> {
         Ok(())
     }
 
     /// Runs one measurement against the store.
-    fn measure(&mut self, cell: Cell, data: &Data, seconds: f64, servers: &[Process]) -> Done<Run>;
+    fn measure(
+        &mut self,
+        cell: Cell,
+        data: &Data,
+        seconds: f64,
+        servers: &[Process],
+    ) -> Fallible<Run>;
 }
 
 /// The client of a store whose protocol is written by hand.
@@ -56,22 +62,28 @@ pub struct Polled<P> {
 }
 
 impl<P: Protocol> Client for Polled<P> {
-    fn fill(&mut self, data: &Data) -> Done<()> {
+    fn fill(&mut self, data: &Data) -> Fallible<()> {
         self.visit(data, true)
     }
 
-    fn read_all(&mut self, data: &Data) -> Done<()> {
+    fn read_all(&mut self, data: &Data) -> Fallible<()> {
         self.visit(data, false)
     }
 
-    fn measure(&mut self, cell: Cell, data: &Data, seconds: f64, servers: &[Process]) -> Done<Run> {
-        let source = |batch: &mut Vec<u32>, room: usize| {
-            batch.extend((0..room).map(|_| data.random_key()));
+    fn measure(
+        &mut self,
+        cell: Cell,
+        data: &Data,
+        seconds: f64,
+        servers: &[Process],
+    ) -> Fallible<Run> {
+        let source = |batch: &mut Vec<u32>, limit: usize| {
+            batch.extend((0..limit).map(|_| data.random_key()));
         };
         let work = Work { write: cell.write, value: &data.value };
-        let mut crowd = Crowd::dial(self, work, cell.connections)?;
+        let mut pool = ConnectionPool::dial(self, work, cell.connections)?;
         let mut window = Window::new(servers, seconds)?;
-        crowd.drive(cell.pipe.into(), source, |requests, sent_at| {
+        pool.drive(cell.pipe.into(), source, |requests, sent_at| {
             window.count(requests, sent_at)?;
             Ok(window.is_closed())
         })?;
@@ -81,16 +93,16 @@ impl<P: Protocol> Client for Polled<P> {
 
 impl<P: Protocol> Polled<P> {
     /// Writes or reads each key once.
-    fn visit(&mut self, data: &Data, write: bool) -> Done<()> {
+    fn visit(&mut self, data: &Data, write: bool) -> Fallible<()> {
         let (batch, mut next) = (if data.value.len() > 4096 { 1 } else { 16 }, 0);
-        let source = |batch: &mut Vec<u32>, room: usize| {
-            let end = data.keys.min(next + room as u32);
+        let source = |batch: &mut Vec<u32>, limit: usize| {
+            let end = data.keys.min(next + limit as u32);
             batch.extend(next..end);
             next = end;
         };
         let work = Work { write, value: &data.value };
-        let mut crowd = Crowd::dial(self, work, 16)?;
-        crowd.drive(batch, source, |_, _| Ok(false))
+        let mut pool = ConnectionPool::dial(self, work, 16)?;
+        pool.drive(batch, source, |_, _| Ok(false))
     }
 }
 
@@ -102,17 +114,17 @@ struct Connection {
 }
 
 /// All connections of a load.
-struct Crowd<'a, P> {
+struct ConnectionPool<'a, P> {
     protocol: &'a mut P,
     work: Work<'a>,
     poll: Poll,
     connections: Vec<Connection>,
-    room: Room,
+    buffer: ReadBuffer,
     keys: Vec<u32>,
 }
 
-impl<'a, P: Protocol> Crowd<'a, P> {
-    fn dial(polled: &'a mut Polled<P>, work: Work<'a>, connections: u16) -> Done<Self> {
+impl<'a, P: Protocol> ConnectionPool<'a, P> {
+    fn dial(polled: &'a mut Polled<P>, work: Work<'a>, connections: u16) -> Fallible<Self> {
         let (poll, protocol) = (Poll::new()?, &mut polled.protocol);
         let dial = |at| {
             let mut stream = TcpStream::connect(polled.addr)?;
@@ -121,8 +133,15 @@ impl<'a, P: Protocol> Crowd<'a, P> {
             let socket = Socket::new(stream, poll.registry(), Token(at))?;
             Ok(Connection { socket, requests: 0, awaited: 0, sent_at: Instant::now() })
         };
-        let connections = (0..connections.into()).map(dial).collect::<Done<_>>()?;
-        Ok(Crowd { protocol, work, poll, connections, room: room(), keys: Vec::new() })
+        let connections = (0..connections.into()).map(dial).collect::<Fallible<_>>()?;
+        Ok(ConnectionPool {
+            protocol,
+            work,
+            poll,
+            connections,
+            buffer: new_read_buffer(),
+            keys: Vec::new(),
+        })
     }
 
     /// Sends batches of keys from `source` until it has none or `answered` returns true, and awaits
@@ -131,14 +150,14 @@ impl<'a, P: Protocol> Crowd<'a, P> {
         &mut self,
         pipe: usize,
         mut source: impl FnMut(&mut Vec<u32>, usize),
-        mut answered: impl FnMut(u64, Instant) -> Done<bool>,
-    ) -> Done<()> {
+        mut answered: impl FnMut(u64, Instant) -> Fallible<bool>,
+    ) -> Fallible<()> {
         let mut busy = 0;
         for at in 0..self.connections.len() {
             busy += usize::from(self.send(at, pipe, &mut source)?);
         }
         let (mut events, mut is_over) = (Events::with_capacity(1024), false);
-        let mut heard_at = Instant::now();
+        let mut last_reply_at = Instant::now();
         while busy > 0 {
             check_interrupted()?;
             match self.poll.poll(&mut events, Some(Duration::from_millis(200))) {
@@ -146,8 +165,8 @@ impl<'a, P: Protocol> Crowd<'a, P> {
                 result => result?,
             }
             if !events.is_empty() {
-                heard_at = Instant::now();
-            } else if heard_at.elapsed() > PATIENCE {
+                last_reply_at = Instant::now();
+            } else if last_reply_at.elapsed() > REPLY_TIMEOUT {
                 return Err("no reply for 90 seconds".into());
             }
             for event in &events {
@@ -169,7 +188,7 @@ impl<'a, P: Protocol> Crowd<'a, P> {
         at: usize,
         pipe: usize,
         source: &mut impl FnMut(&mut Vec<u32>, usize),
-    ) -> Done<bool> {
+    ) -> Fallible<bool> {
         self.keys.clear();
         source(&mut self.keys, pipe);
         if self.keys.is_empty() {
@@ -185,7 +204,7 @@ impl<'a, P: Protocol> Crowd<'a, P> {
     }
 
     /// Returns true when the last awaited reply has come.
-    fn receive(&mut self, event: &mio::event::Event) -> Done<bool> {
+    fn receive(&mut self, event: &mio::event::Event) -> Fallible<bool> {
         let connection = &mut self.connections[event.token().0];
         if event.is_writable() {
             connection.socket.flush()?;
@@ -193,7 +212,7 @@ impl<'a, P: Protocol> Crowd<'a, P> {
         if !event.is_readable() {
             return Ok(false);
         }
-        if !connection.socket.fill(event, &mut self.room)? {
+        if !connection.socket.fill(event, &mut self.buffer)? {
             return Err("the store closed a connection".into());
         }
         let before = connection.awaited;

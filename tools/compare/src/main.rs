@@ -8,9 +8,9 @@ mod options;
 mod ports;
 mod process;
 mod report;
+mod rounds;
 mod socket;
 mod stores;
-mod turns;
 mod window;
 
 use std::error::Error;
@@ -22,7 +22,7 @@ use clap::Parser;
 
 use options::{Hidden, Options};
 
-type Done<T> = Result<T, Box<dyn Error>>;
+type Fallible<T> = Result<T, Box<dyn Error>>;
 
 fn main() -> ExitCode {
     let mut options = Options::parse();
@@ -41,12 +41,12 @@ fn main() -> ExitCode {
     }
 }
 
-fn compare(options: &Options) -> Done<()> {
+fn compare(options: &Options) -> Fallible<()> {
     let files = [&options.json, &options.svg];
     // Fail now, and not after minutes of measurements.
     files.into_iter().flatten().try_for_each(|file| check_writable(file))?;
     process::catch_signals()?;
-    let rows = turns::run(options)?;
+    let rows = rounds::run(options)?;
     print!("{}", report::table(&rows));
     if let Some(file) = &options.json {
         write(file, report::json(&rows))?;
@@ -58,7 +58,7 @@ fn compare(options: &Options) -> Done<()> {
 }
 
 /// Checks that a file can be written, without truncating it.
-fn check_writable(file: &Path) -> Done<()> {
+fn check_writable(file: &Path) -> Fallible<()> {
     match OpenOptions::new().append(true).create(true).open(file) {
         Ok(_) => Ok(()),
         Err(error) => Err(format!("cannot write to {}: {error}", file.display()).into()),

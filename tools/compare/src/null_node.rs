@@ -16,8 +16,8 @@ use mio::event::Event;
 use mio::{Events, Interest, Poll, Token};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-use crate::Done;
-use crate::socket::{Room, Socket, room};
+use crate::Fallible;
+use crate::socket::{ReadBuffer, Socket, new_read_buffer};
 
 /// The size of a frame's header: the length of the rest, a kind, and a request number.
 const HEAD_BYTES: usize = 9;
@@ -54,7 +54,7 @@ pub fn append(out: &mut Vec<u8>, kind: Kind, number: u32, parts: &[&[u8]]) {
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
-pub fn first(unread: &[u8]) -> Done<Option<Frame<'_>>> {
+pub fn first(unread: &[u8]) -> Fallible<Option<Frame<'_>>> {
     let Some((length, rest)) = unread.split_first_chunk() else { return Ok(None) };
     let length = u32::from_le_bytes(*length) as usize;
     if rest.len() < length {
@@ -85,7 +85,7 @@ pub struct NullNode {
 }
 
 impl NullNode {
-    pub fn run(self) -> Done<()> {
+    pub fn run(self) -> Fallible<()> {
         set_parent_process_death_signal(Some(Signal::KILL))?;
         let poll = Poll::new()?;
         let mut node = Node {
@@ -94,7 +94,7 @@ impl NullNode {
             waiting: Vec::new(),
             free: Vec::new(),
             log: Log { file: File::create(&self.log)?, sync: self.sync, unwritten: Vec::new() },
-            room: room(),
+            buffer: new_read_buffer(),
             value: Vec::new(),
         };
         for (at, addr) in self.replicas.iter().enumerate() {
@@ -116,7 +116,7 @@ struct Log {
 }
 
 impl Log {
-    fn commit(&mut self) -> Done<()> {
+    fn commit(&mut self) -> Fallible<()> {
         if !self.unwritten.is_empty() {
             self.file.write_all(&self.unwritten)?;
             self.unwritten.clear();
@@ -143,13 +143,13 @@ struct Node {
     /// Indexes in `waiting` that can be reused.
     free: Vec<u32>,
     log: Log,
-    room: Room,
+    buffer: ReadBuffer,
     /// Sent as the value of every key.
     value: Vec<u8>,
 }
 
 impl Node {
-    fn serve(&mut self, mut poll: Poll, listener: &TcpListener) -> Done<()> {
+    fn serve(&mut self, mut poll: Poll, listener: &TcpListener) -> Fallible<()> {
         let mut events = Events::with_capacity(1024);
         loop {
             match poll.poll(&mut events, None) {
@@ -184,11 +184,11 @@ impl Node {
         }
     }
 
-    fn receive(&mut self, event: &Event) -> Done<()> {
+    fn receive(&mut self, event: &Event) -> Fallible<()> {
         let at = event.token().0;
         // The socket is taken out, because handling its frames borrows the other sockets.
         let Some(mut socket) = self.sockets[at].take() else { return Ok(()) };
-        if event.is_readable() && !socket.fill(event, &mut self.room).unwrap_or(false) {
+        if event.is_readable() && !socket.fill(event, &mut self.buffer).unwrap_or(false) {
             return if at < self.replicas { Err("a replica has gone".into()) } else { Ok(()) };
         }
         while let Some(frame) = first(socket.unread())? {
@@ -203,7 +203,7 @@ impl Node {
     }
 
     /// Returns the answer that goes back at once: its kind and the length of its value.
-    fn handle(&mut self, from: usize, frame: &Frame<'_>) -> Done<Option<(Kind, usize)>> {
+    fn handle(&mut self, from: usize, frame: &Frame<'_>) -> Fallible<Option<(Kind, usize)>> {
         match frame.kind {
             Kind::Put => {
                 self.log.unwritten.extend_from_slice(frame.body);

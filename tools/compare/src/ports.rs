@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::RangeInclusive;
 
-use crate::Done;
+use crate::Fallible;
 
 /// Each running tool uses the ports of one block, because a store may listen only minutes after it
 /// was given its port.
@@ -18,7 +18,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    pub fn new() -> Done<Self> {
+    pub fn new() -> Fallible<Self> {
         for first in BLOCKS {
             if let Ok(lease) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) {
                 return Ok(Ports { rest: first + 1..=first + BLOCK - 1, _lease: lease });
@@ -29,12 +29,12 @@ impl Ports {
     }
 
     /// A port that is free on loopback.
-    pub fn take(&mut self) -> Done<u16> {
+    pub fn take(&mut self) -> Fallible<u16> {
         self.take_on(&[Ipv4Addr::LOCALHOST])
     }
 
     /// A port that is free on each of these addresses, for TCP and UDP.
-    pub fn take_on(&mut self, hosts: &[Ipv4Addr]) -> Done<u16> {
+    pub fn take_on(&mut self, hosts: &[Ipv4Addr]) -> Fallible<u16> {
         let is_free = |port: &u16| {
             hosts.iter().all(|host| {
                 let addr = SocketAddr::from((*host, *port));

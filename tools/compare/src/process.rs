@@ -13,12 +13,12 @@ use async_signal::{Signal, Signals};
 use futures_lite::StreamExt;
 use rustix::process::{Pid, Signal as Kill, kill_process_group};
 
-use crate::Done;
+use crate::Fallible;
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Makes Ctrl-C and SIGTERM fail [`check_interrupted`], so that all processes are dropped in order.
-pub fn catch_signals() -> Done<()> {
+pub fn catch_signals() -> Fallible<()> {
     let mut signals = Signals::new([Signal::Int, Signal::Term])?;
     std::thread::spawn(move || {
         futures_lite::future::block_on(signals.next());
@@ -32,7 +32,7 @@ pub fn is_interrupted() -> bool {
 }
 
 /// Fails after a signal. Every long loop must call this.
-pub fn check_interrupted() -> Done<()> {
+pub fn check_interrupted() -> Fallible<()> {
     if is_interrupted() { Err("interrupted".into()) } else { Ok(()) }
 }
 
@@ -44,7 +44,7 @@ pub struct Process {
 
 impl Process {
     /// Starts a program that works in `home`, which is created, and prints to a file there.
-    pub fn start(command: &mut Command, home: &Path) -> Done<Self> {
+    pub fn start(command: &mut Command, home: &Path) -> Fallible<Self> {
         create_dir_all(home)?;
         let log = home.join("output.log");
         let file = File::create(&log)?;
@@ -57,7 +57,7 @@ impl Process {
     }
 
     /// Waits until the process ends by itself.
-    pub fn finish(mut self) -> Done<()> {
+    pub fn finish(mut self) -> Fallible<()> {
         loop {
             check_interrupted()?;
             match self.child.try_wait()? {
@@ -69,7 +69,7 @@ impl Process {
     }
 
     /// Fails if the process has ended.
-    pub fn check(&mut self) -> Done<()> {
+    pub fn check(&mut self) -> Fallible<()> {
         match self.child.try_wait()? {
             Some(_) => Err(self.failure().into()),
             None => Ok(()),
@@ -108,7 +108,7 @@ impl Drop for Process {
 
 /// User and system time of `/proc/PID/stat`: fields 14 and 15, after the name in parentheses, which
 /// may have spaces.
-fn ticks(stat: &str) -> Done<u64> {
+fn ticks(stat: &str) -> Fallible<u64> {
     let (_, fields) = stat.rsplit_once(')').ok_or("/proc has no processor time")?;
     let mut fields = fields.split_whitespace().skip(11);
     let mut next = || fields.next().ok_or("/proc has no processor time");
@@ -116,9 +116,9 @@ fn ticks(stat: &str) -> Done<u64> {
 }
 
 /// The total user and system CPU time of these processes.
-pub fn total_time(ids: &[u32]) -> Done<Duration> {
+pub fn total_time(ids: &[u32]) -> Fallible<Duration> {
     let ticks = |id: &u32| ticks(&read_to_string(format!("/proc/{id}/stat"))?);
-    let ticks = ids.iter().map(ticks).sum::<Done<u64>>()?;
+    let ticks = ids.iter().map(ticks).sum::<Fallible<u64>>()?;
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
@@ -126,8 +126,8 @@ pub fn total_time(ids: &[u32]) -> Done<Duration> {
 pub fn wait_until(
     event: &str,
     processes: &mut [Process],
-    mut attempt: impl FnMut() -> Done<bool>,
-) -> Done<()> {
+    mut attempt: impl FnMut() -> Fallible<bool>,
+) -> Fallible<()> {
     let end = Instant::now() + Duration::from_secs(900);
     while !attempt()? {
         check_interrupted()?;
@@ -141,7 +141,7 @@ pub fn wait_until(
 }
 
 /// Whether a program answers when it is called with an argument that only prints.
-pub fn is_installed(program: &Path, argument: &str) -> Done<bool> {
+pub fn is_installed(program: &Path, argument: &str) -> Fallible<bool> {
     let mut command = Command::new(program);
     command.arg(argument).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     match command.status() {

@@ -7,12 +7,12 @@ use bytes::{Buf, BytesMut};
 use mio::event::Event;
 use mio::{Interest, Registry, Token};
 
-use crate::Done;
+use crate::Fallible;
 
 /// The buffer for one read. A read that does not fill it has emptied the socket.
-pub type Room = Vec<u8>;
+pub type ReadBuffer = Vec<u8>;
 
-pub fn room() -> Room {
+pub fn new_read_buffer() -> ReadBuffer {
     vec![0; 256 * 1024]
 }
 
@@ -26,7 +26,7 @@ pub struct Socket {
 
 impl Socket {
     /// Takes over a connection, and polls it from now on.
-    pub fn new(stream: TcpStream, registry: &Registry, token: Token) -> Done<Self> {
+    pub fn new(stream: TcpStream, registry: &Registry, token: Token) -> Fallible<Self> {
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
         let mut stream = mio::net::TcpStream::from_std(stream);
@@ -35,7 +35,7 @@ impl Socket {
     }
 
     /// Sends as many of the unsent bytes as the kernel accepts.
-    pub fn flush(&mut self) -> Done<()> {
+    pub fn flush(&mut self) -> Fallible<()> {
         while self.sent < self.unsent.len() {
             match self.stream.write(&self.unsent[self.sent..]) {
                 Ok(sent) => self.sent += sent,
@@ -50,15 +50,15 @@ impl Socket {
     }
 
     /// Reads all available bytes. Returns false if the peer has closed the connection.
-    pub fn fill(&mut self, event: &Event, room: &mut Room) -> Done<bool> {
+    pub fn fill(&mut self, event: &Event, buffer: &mut ReadBuffer) -> Fallible<bool> {
         loop {
-            match self.stream.read(room) {
+            match self.stream.read(buffer) {
                 Ok(0) => return Ok(false),
                 Ok(read) => {
-                    self.unread.extend_from_slice(&room[..read]);
+                    self.unread.extend_from_slice(&buffer[..read]);
                     // A short read saves the call that would return `WouldBlock`. A close is
                     // signalled only once, though, so then reading goes on to the end.
-                    if read < room.len() && !event.is_read_closed() {
+                    if read < buffer.len() && !event.is_read_closed() {
                         return Ok(true);
                     }
                 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use crate::Done;
+use crate::Fallible;
 use crate::process::{Process, total_time};
 
 /// The requests of a measurement: one operation on random keys.
@@ -64,7 +64,7 @@ pub struct Window {
 }
 
 impl Window {
-    pub fn new(servers: &[Process], seconds: f64) -> Done<Self> {
+    pub fn new(servers: &[Process], seconds: f64) -> Fallible<Self> {
         let length = Duration::from_secs_f64(seconds);
         Ok(Window {
             servers: servers.iter().map(Process::id).collect(),
@@ -78,7 +78,7 @@ impl Window {
     }
 
     /// Counts requests that were answered together.
-    pub fn count(&mut self, requests: u64, sent_at: Instant) -> Done<()> {
+    pub fn count(&mut self, requests: u64, sent_at: Instant) -> Fallible<()> {
         let now = Instant::now();
         match (self.opened, self.closed) {
             (None, _) if now >= self.opens => self.opened = Some((now, total_time(&self.servers)?)),
@@ -100,7 +100,7 @@ impl Window {
         self.closed.is_some()
     }
 
-    pub fn finish(self) -> Done<Run> {
+    pub fn finish(self) -> Fallible<Run> {
         let (Some(opened), Some(closed)) = (self.opened, self.closed) else {
             return Err("the measurement was cut short".into());
         };

@@ -22,7 +22,7 @@ pub const NOTHING: (Seen, u64) = (Seen::Down, 0);
 
 /// A message between two nodes.
 #[derive(Debug, Clone)]
-pub enum Parcel {
+pub enum Packet {
     /// A datagram, which may be lost.
     Datagram(Vec<u8>),
     /// An event on a connection, which the opener numbered.
@@ -47,14 +47,14 @@ pub enum Stream {
     Failed,
 }
 
-impl Parcel {
+impl Packet {
     /// The size of the payload in bytes, without the headers of UDP, TCP and lower layers.
     pub fn bytes(&self) -> u64 {
         match self {
-            Parcel::Datagram(bytes) | Parcel::Stream { what: Stream::Frames(bytes), .. } => {
+            Packet::Datagram(bytes) | Packet::Stream { what: Stream::Frames(bytes), .. } => {
                 bytes.len() as u64
             }
-            Parcel::Stream { what: Stream::Close | Stream::Failed, .. } => 0,
+            Packet::Stream { what: Stream::Close | Stream::Failed, .. } => 0,
         }
     }
 }
@@ -65,13 +65,13 @@ pub trait Contestant {
     /// nodes and their addresses.
     fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self;
     /// Handles a packet from another node.
-    fn deliver(&mut self, now: Duration, from: usize, parcel: Parcel);
+    fn deliver(&mut self, now: Duration, from: usize, packet: Packet);
     /// Handles the timers that are due.
     fn tick(&mut self, now: Duration);
     /// When [`Contestant::tick`] is due.
     fn due(&self) -> Duration;
     /// Moves the messages to send into `out`.
-    fn drain(&mut self, out: &mut Vec<(usize, Parcel)>);
+    fn drain(&mut self, out: &mut Vec<(usize, Packet)>);
     /// Fills in the node's opinion of each node, itself included, and the latest `run_id` that it
     /// knows of each, or 0.
     fn survey(&self, all: &mut [(Seen, u64)]);

@@ -10,14 +10,14 @@ use kinship_core::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::contestant::{Contestant, Parcel, Seen, Stream, calls};
+use crate::contestant::{Contestant, Packet, Seen, Stream, calls};
 use crate::ringdove::{addr, place as place_at};
 
 /// A kinship node and its connections.
 pub struct Lifeguard {
     node: Node,
     me: usize,
-    out: Vec<(usize, Parcel)>,
+    out: Vec<(usize, Packet)>,
     /// The peer of each connection that this node opened.
     opened: BTreeMap<u64, usize>,
     /// The connections that other nodes opened, indexed in both directions.
@@ -51,7 +51,7 @@ impl Lifeguard {
         while let Some(transmit) = self.node.poll_transmit() {
             match transmit {
                 Transmit::Datagram { to, payload } => {
-                    self.out.push((place_at(to), Parcel::Datagram(payload)));
+                    self.out.push((place_at(to), Packet::Datagram(payload)));
                 }
                 Transmit::Connect { conn, to } => {
                     self.opened.insert(conn.to_raw(), place_at(to));
@@ -66,10 +66,10 @@ impl Lifeguard {
         let raw = id.to_raw();
         if id.is_inbound() {
             if let Some((opener, conn)) = self.openers.get(&raw).copied() {
-                self.out.push((opener, Parcel::Stream { opener, conn, what }));
+                self.out.push((opener, Packet::Stream { opener, conn, what }));
             }
         } else if let Some(to) = self.opened.get(&raw).copied() {
-            self.out.push((to, Parcel::Stream { opener: self.me, conn: raw, what }));
+            self.out.push((to, Packet::Stream { opener: self.me, conn: raw, what }));
         }
     }
 }
@@ -95,12 +95,12 @@ impl Contestant for Lifeguard {
         it
     }
 
-    fn deliver(&mut self, now: Duration, from: usize, parcel: Parcel) {
-        match parcel {
-            Parcel::Datagram(bytes) => {
+    fn deliver(&mut self, now: Duration, from: usize, packet: Packet) {
+        match packet {
+            Packet::Datagram(bytes) => {
                 self.node.handle_datagram(instant(now), addr(from), &bytes);
             }
-            Parcel::Stream { opener, conn, what } => {
+            Packet::Stream { opener, conn, what } => {
                 let id = if opener == self.me {
                     StreamId::from_raw(conn)
                 } else {
@@ -139,7 +139,7 @@ impl Contestant for Lifeguard {
         due.map_or(Duration::MAX, |at| Duration::from_nanos(at.as_nanos()))
     }
 
-    fn drain(&mut self, out: &mut Vec<(usize, Parcel)>) {
+    fn drain(&mut self, out: &mut Vec<(usize, Packet)>) {
         out.append(&mut self.out);
     }
 

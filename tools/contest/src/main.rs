@@ -19,7 +19,7 @@ use clap::{Parser, ValueEnum};
 
 use contestant::Contestant;
 use lifeguard::Lifeguard;
-use measures::{False, Moment, Rate};
+use measures::{Elapsed, FalsePositives, Rate};
 use ringdove::Ringdove;
 use swim::Swim;
 
@@ -159,13 +159,13 @@ fn run<C: Contestant>(name: &str, tick: f64, count: usize, args: &Args) {
         }
         Question::Pause => {
             let runs = seeds().map(|seed| measures::pause::<C>(count, seed, args.seconds));
-            let (downs, back): (Vec<usize>, Vec<Moment>) = runs.unzip();
+            let (downs, back): (Vec<usize>, Vec<Elapsed>) = runs.unzip();
             let most = downs.iter().max().copied().unwrap_or_default();
             say(format!("{most} | {}", spread(back, 2, " s")));
         }
         Question::Split => {
             let runs = seeds().map(|seed| measures::split::<C>(count, seed, args.seconds));
-            let (healed, rates): (Vec<Moment>, Vec<Rate>) = runs.unzip();
+            let (healed, rates): (Vec<Elapsed>, Vec<Rate>) = runs.unzip();
             let rates = Vec::from_iter(rates.iter().map(|rate| Some(rate.mean)));
             say(format!("{} | {}", spread(healed, 1, " s"), spread(rates, 0, "")));
         }
@@ -191,7 +191,7 @@ fn bytes(rate: Rate) -> String {
 
 /// The mistakes of a contestant, over all runs.
 fn wrong<C: Contestant>(count: usize, loss: f64, slow: (usize, f64), args: &Args) -> String {
-    let mut all = False::default();
+    let mut all = FalsePositives::default();
     for seed in args.seed..args.seed + args.seeds {
         let mut network = measures::warm::<C>(count, seed, loss);
         let run = measures::mistakes(&mut network, slow, args.seconds);
@@ -202,7 +202,7 @@ fn wrong<C: Contestant>(count: usize, loss: f64, slow: (usize, f64), args: &Args
     often(all)
 }
 
-fn often(False { downs, suspects, hours }: False) -> String {
+fn often(FalsePositives { downs, suspects, hours }: FalsePositives) -> String {
     let rate = |many: usize| many as f64 / hours;
     // Without any event in `hours`, the rate is below 3 / `hours` with 95 % confidence.
     let often = if downs == 0 {
@@ -213,15 +213,15 @@ fn often(False { downs, suspects, hours }: False) -> String {
     format!("{hours:.0} | {downs} | {often} | {:.2}", rate(suspects))
 }
 
-fn columns(runs: &[Vec<Moment>]) -> String {
+fn columns(runs: &[Vec<Elapsed>]) -> String {
     let many = runs.first().map_or(0, Vec::len);
     let column = |at: usize| spread(runs.iter().map(|run| run[at]).collect(), 2, " s");
     Vec::from_iter((0..many).map(column)).join(" | ")
 }
 
 /// Median and maximum; for a single run, its value.
-fn spread(moments: Vec<Moment>, digits: usize, unit: &str) -> String {
-    let mut all = Vec::from_iter(moments.into_iter().map(|it| it.unwrap_or(f64::INFINITY)));
+fn spread(times: Vec<Elapsed>, digits: usize, unit: &str) -> String {
+    let mut all = Vec::from_iter(times.into_iter().map(|it| it.unwrap_or(f64::INFINITY)));
     all.sort_by(f64::total_cmp);
     let text = |it: f64| {
         if it.is_finite() { format!("{it:.digits$}{unit}") } else { "never".to_owned() }

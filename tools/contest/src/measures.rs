@@ -1,6 +1,6 @@
 //! The measurements, the same for all contestants.
 //!
-//! All nodes know each other when they start; cost and detection times are measured after [`WARM`].
+//! All nodes know each other when they start; cost and detection times are measured after [`WARM_UP`].
 //! A contestant is observed only through [`Contestant::survey`]: after every event at a node, or
 //! every 50 ms where that takes too long.
 
@@ -13,21 +13,21 @@ use crate::contestant::{Contestant, NOTHING, Seen};
 use crate::network::Network;
 
 /// Seconds until the cluster has settled.
-const WARM: f64 = 30.0;
+const WARM_UP: f64 = 30.0;
 /// How long to wait for something, in seconds.
-const PATIENCE: f64 = 120.0;
+const TIMEOUT: f64 = 120.0;
 
 /// The interval between checks for mistakes, in seconds: no refutation is faster.
-const GLANCE: f64 = 0.05;
+const POLL_INTERVAL: f64 = 0.05;
 
-/// Seconds until something was true; `None` if not within [`PATIENCE`].
-pub type Moment = Option<f64>;
+/// Seconds until something was true; `None` if not within [`TIMEOUT`].
+pub type Elapsed = Option<f64>;
 
 /// A settled cluster in which all nodes know each other. From then on the fraction `loss` of all
 /// datagrams is lost.
 pub fn warm<C: Contestant>(count: usize, seed: u64, loss: f64) -> Network<C> {
     let mut network = Network::new(count, seed);
-    network.run(WARM);
+    network.run(WARM_UP);
     network.loss = loss;
     network
 }
@@ -92,19 +92,19 @@ pub fn churn<C: Contestant>(network: &mut Network<C>) -> Rate {
 }
 
 /// Counts the nodes at which something is true, and notes when that count reached each threshold.
-struct Reach {
+struct Spread {
     start: Duration,
     holds: Vec<bool>,
     many: usize,
     thresholds: Vec<usize>,
-    reached: Vec<Moment>,
+    reached: Vec<Elapsed>,
 }
 
-impl Reach {
+impl Spread {
     fn new<C: Contestant>(network: &Network<C>, thresholds: &[usize]) -> Self {
         let (holds, thresholds) = (vec![false; network.count()], thresholds.to_vec());
         let reached = vec![None; thresholds.len()];
-        Reach { start: network.now, holds, many: 0, thresholds, reached }
+        Spread { start: network.now, holds, many: 0, thresholds, reached }
     }
 
     fn note(&mut self, now: Duration, place: usize, holds: bool) {
@@ -127,14 +127,14 @@ impl Reach {
 }
 
 /// The time from a restart until half of the others, and all of them, know of it.
-pub fn change<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
+pub fn change<C: Contestant>(network: &mut Network<C>) -> Vec<Elapsed> {
     let count = network.count();
     let changed = network.any();
     network.kill(changed);
-    let mut reach = Reach::new(network, &[(count - 1).div_ceil(2), count - 1]);
+    let mut reach = Spread::new(network, &[(count - 1).div_ceil(2), count - 1]);
     network.start(changed);
     let run_id = network.run_ids[changed];
-    network.watch(PATIENCE, |now, place, node| {
+    network.watch(TIMEOUT, |now, place, node| {
         if place != changed {
             reach.note(now, place, node.look(changed, count).1 >= run_id);
         }
@@ -145,13 +145,13 @@ pub fn change<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
 
 /// The time from a crash until one node and all others at least suspect it, and until half of them
 /// and all consider it down.
-pub fn crash<C: Contestant>(network: &mut Network<C>) -> Vec<Moment> {
+pub fn crash<C: Contestant>(network: &mut Network<C>) -> Vec<Elapsed> {
     let count = network.count();
     let dead = network.any();
     network.kill(dead);
-    let mut suspected = Reach::new(network, &[1, count - 1]);
-    let mut down = Reach::new(network, &[(count - 1).div_ceil(2), count - 1]);
-    network.watch(PATIENCE, |now, place, node| {
+    let mut suspected = Spread::new(network, &[1, count - 1]);
+    let mut down = Spread::new(network, &[(count - 1).div_ceil(2), count - 1]);
+    network.watch(TIMEOUT, |now, place, node| {
         let (seen, _) = node.look(dead, count);
         suspected.note(now, place, seen != Seen::Alive);
         down.note(now, place, seen == Seen::Down);
@@ -167,7 +167,7 @@ pub fn brief<C: Contestant>(
     network: &mut Network<C>,
     loss: f64,
     seconds: f64,
-) -> (Rate, False, Vec<Moment>, Vec<Moment>) {
+) -> (Rate, FalsePositives, Vec<Elapsed>, Vec<Elapsed>) {
     network.loss = loss;
     let idle = idle(network, 20);
     let wrong = mistakes(network, (0, 0.0), seconds);
@@ -178,13 +178,13 @@ pub fn brief<C: Contestant>(
             network.start(place);
         }
     }
-    network.run(WARM);
+    network.run(WARM_UP);
     (idle, wrong, change, crash)
 }
 
 /// The false positives of a failure detector while no node crashed.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct False {
+pub struct FalsePositives {
     /// How often a healthy node came to be considered down by any other.
     pub downs: usize,
     /// How often one came to be suspected.
@@ -194,14 +194,14 @@ pub struct False {
 }
 
 /// For each node, the nodes that currently consider it down, or suspect it.
-struct Held {
+struct Accusations {
     by: Vec<BTreeSet<usize>>,
     times: usize,
 }
 
-impl Held {
+impl Accusations {
     fn new(count: usize) -> Self {
-        Held { by: vec![BTreeSet::new(); count], times: 0 }
+        Accusations { by: vec![BTreeSet::new(); count], times: 0 }
     }
 
     fn note(&mut self, of: usize, by: usize, holds: bool) {
@@ -220,12 +220,12 @@ pub fn mistakes<C: Contestant>(
     network: &mut Network<C>,
     (slow, block): (usize, f64),
     seconds: f64,
-) -> False {
+) -> FalsePositives {
     let count = network.count();
-    let (mut down, mut suspect) = (Held::new(count), Held::new(count));
+    let (mut down, mut suspect) = (Accusations::new(count), Accusations::new(count));
     let mut all = vec![NOTHING; count];
-    let steps = (seconds / GLANCE) as usize;
-    let cycle = (block * 2.0 / GLANCE) as usize;
+    let steps = (seconds / POLL_INTERVAL) as usize;
+    let cycle = (block * 2.0 / POLL_INTERVAL) as usize;
     for step in 0..steps {
         if slow > 0 && step % cycle == 0 {
             (0..slow).for_each(|place| network.hold(place, block));
@@ -243,20 +243,20 @@ pub fn mistakes<C: Contestant>(
             // Opinions that predate the measurement are not new mistakes.
             (down.times, suspect.times) = (0, 0);
         }
-        network.run(GLANCE);
+        network.run(POLL_INTERVAL);
     }
     let hours = (count - slow) as f64 * seconds / 3600.0;
-    False { downs: down.times, suspects: suspect.times, hours }
+    FalsePositives { downs: down.times, suspects: suspect.times, hours }
 }
 
 /// The effects of stalling a node for `seconds` seconds: how many others it considers down in the
 /// minute after, and when all others consider it alive again.
-pub fn pause<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (usize, Moment) {
+pub fn pause<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (usize, Elapsed) {
     let mut network = warm::<C>(count, seed, 0.0);
     let paused = network.any();
     network.hold(paused, seconds);
     network.run(seconds - 0.001);
-    let (mut reach, mut down) = (Reach::new(&network, &[count - 1]), Held::new(count));
+    let (mut reach, mut down) = (Spread::new(&network, &[count - 1]), Accusations::new(count));
     for (place, node) in network.nodes.iter().enumerate().filter(|(at, _)| *at != paused) {
         let alive = node.as_ref().is_some_and(|node| node.look(paused, count).0 == Seen::Alive);
         reach.note(network.now, place, alive);
@@ -288,10 +288,10 @@ fn one_view<C: Contestant>(network: &Network<C>) -> bool {
     })
 }
 
-fn until_one_view<C: Contestant>(network: &mut Network<C>, patience: f64) -> Moment {
+fn until_one_view<C: Contestant>(network: &mut Network<C>, timeout: f64) -> Elapsed {
     let start = network.now;
     while !one_view(network) {
-        if (network.now - start).as_secs_f64() > patience {
+        if (network.now - start).as_secs_f64() > timeout {
             return None;
         }
         network.run(0.1);
@@ -301,7 +301,7 @@ fn until_one_view<C: Contestant>(network: &mut Network<C>, patience: f64) -> Mom
 
 /// Two halves cannot reach each other for `seconds` seconds: the time until all nodes agree again,
 /// and the cost 30 seconds after that.
-pub fn split<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (Moment, Rate) {
+pub fn split<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (Elapsed, Rate) {
     let mut network = warm::<C>(count, seed, 0.0);
     network.split = Some(count / 2);
     network.run(seconds);
@@ -313,7 +313,7 @@ pub fn split<C: Contestant>(count: usize, seed: u64, seconds: f64) -> (Moment, R
 
 /// Restarts all nodes within `seconds` seconds, one by one, in any order: the time until all agree
 /// after the last.
-pub fn restart<C: Contestant>(count: usize, seed: u64, seconds: f64) -> Moment {
+pub fn restart<C: Contestant>(count: usize, seed: u64, seconds: f64) -> Elapsed {
     let mut network = warm::<C>(count, seed, 0.0);
     let mut order: Vec<usize> = (0..count).collect();
     order.shuffle(&mut network.random);

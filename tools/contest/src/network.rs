@@ -13,13 +13,13 @@ use std::time::Duration;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::contestant::{Contestant, Parcel, Stream};
+use crate::contestant::{Contestant, Packet, Stream};
 
 /// The longest one-way delay.
 const DELAY: Duration = Duration::from_millis(1);
 const RESEND: Duration = Duration::from_millis(200);
 /// The time until a connection across a split fails.
-const GIVEN_UP: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The nodes and the network between them.
 pub struct Network<C> {
@@ -34,9 +34,9 @@ pub struct Network<C> {
     pub sent: Vec<u64>,
     pub largest: u64,
     /// When the last message on a connection arrives, in each direction.
-    said: BTreeMap<(usize, u64, usize), Duration>,
+    last_arrival: BTreeMap<(usize, u64, usize), Duration>,
     /// Until when a node is stalled: its messages and timers wait.
-    held: Vec<Duration>,
+    stalled_until: Vec<Duration>,
     pub random: ChaCha8Rng,
     queue: BinaryHeap<Reverse<Entry>>,
     order: u64,
@@ -47,7 +47,7 @@ struct Entry {
     order: u64,
     node: usize,
     run_id: u64,
-    what: Option<(usize, Parcel)>,
+    what: Option<(usize, Packet)>,
 }
 
 impl PartialEq for Entry {
@@ -81,8 +81,8 @@ impl<C: Contestant> Network<C> {
             split: None,
             sent: vec![0; count],
             largest: 0,
-            said: BTreeMap::new(),
-            held: vec![Duration::ZERO; count],
+            last_arrival: BTreeMap::new(),
+            stalled_until: vec![Duration::ZERO; count],
             random: ChaCha8Rng::seed_from_u64(seed),
             queue: BinaryHeap::new(),
             order: 0,
@@ -119,10 +119,10 @@ impl<C: Contestant> Network<C> {
 
     /// Stalls a node for `seconds` seconds; what it missed reaches it then.
     pub fn hold(&mut self, place: usize, seconds: f64) {
-        self.held[place] = self.now + Duration::from_secs_f64(seconds);
+        self.stalled_until[place] = self.now + Duration::from_secs_f64(seconds);
     }
 
-    fn put(&mut self, at: Duration, node: usize, what: Option<(usize, Parcel)>) {
+    fn put(&mut self, at: Duration, node: usize, what: Option<(usize, Packet)>) {
         self.order += 1;
         let (order, run_id) = (self.order, self.run_ids[node]);
         self.queue.push(Reverse(Entry { at, order, node, run_id, what }));
@@ -136,35 +136,35 @@ impl<C: Contestant> Network<C> {
             let at = due.max(self.now + Duration::from_nanos(1));
             self.put(at, place, None);
         }
-        for (to, parcel) in out {
-            self.send(place, to, parcel);
+        for (to, packet) in out {
+            self.send(place, to, packet);
         }
     }
 
-    fn send(&mut self, from: usize, to: usize, parcel: Parcel) {
+    fn send(&mut self, from: usize, to: usize, packet: Packet) {
         if to >= self.count() {
             return;
         }
-        self.sent[from] += parcel.bytes();
+        self.sent[from] += packet.bytes();
         let delay = DELAY.mul_f64(self.random.random_range(0.1..1.0));
         let cut = self.split.is_some_and(|left| (from < left) != (to < left));
-        match &parcel {
-            Parcel::Datagram(bytes) => {
+        match &packet {
+            Packet::Datagram(bytes) => {
                 self.largest = self.largest.max(bytes.len() as u64);
                 if !cut && !self.loses() {
-                    self.put(self.now + delay, to, Some((from, parcel)));
+                    self.put(self.now + delay, to, Some((from, packet)));
                 }
             }
-            Parcel::Stream { opener, conn, .. } => {
+            Packet::Stream { opener, conn, .. } => {
                 let (opener, conn) = (*opener, *conn);
                 let gone = self.nodes[to].is_none();
                 if opener == from && (cut || gone) {
-                    let after = if cut { GIVEN_UP } else { delay * 2 };
-                    let failed = Parcel::Stream { opener, conn, what: Stream::Failed };
+                    let after = if cut { CONNECT_TIMEOUT } else { delay * 2 };
+                    let failed = Packet::Stream { opener, conn, what: Stream::Failed };
                     return self.put(self.now + after, from, Some((to, failed)));
                 }
                 if !cut {
-                    self.say(delay, (opener, conn, from), to, parcel);
+                    self.say(delay, (opener, conn, from), to, packet);
                 }
             }
         }
@@ -175,18 +175,18 @@ impl<C: Contestant> Network<C> {
     }
 
     /// Messages on a connection arrive in the order in which they were sent.
-    fn say(&mut self, delay: Duration, on: (usize, u64, usize), to: usize, parcel: Parcel) {
+    fn say(&mut self, delay: Duration, on: (usize, u64, usize), to: usize, packet: Packet) {
         let mut at = self.now + delay;
         while self.loses() {
             at += RESEND;
         }
-        at = at.max(self.said.get(&on).copied().unwrap_or_default());
-        if matches!(parcel, Parcel::Stream { what: Stream::Close, .. }) {
-            self.said.remove(&on);
+        at = at.max(self.last_arrival.get(&on).copied().unwrap_or_default());
+        if matches!(packet, Packet::Stream { what: Stream::Close, .. }) {
+            self.last_arrival.remove(&on);
         } else {
-            self.said.insert(on, at);
+            self.last_arrival.insert(on, at);
         }
-        self.put(at, to, Some((on.2, parcel)));
+        self.put(at, to, Some((on.2, packet)));
     }
 
     /// Runs for `seconds` seconds.
@@ -223,15 +223,15 @@ impl<C: Contestant> Network<C> {
     /// Handles an event. Returns whether the node processed it.
     fn happen(&mut self, entry: Entry) -> bool {
         let place = entry.node;
-        if self.held[place] > self.now {
-            let at = self.held[place];
+        if self.stalled_until[place] > self.now {
+            let at = self.stalled_until[place];
             self.queue.push(Reverse(Entry { at, ..entry }));
             return false;
         }
         let ends = entry.run_id != self.run_ids[place];
         let Some(node) = &mut self.nodes[place] else { return false };
         match entry.what {
-            Some((from, parcel)) => node.deliver(self.now, from, parcel),
+            Some((from, packet)) => node.deliver(self.now, from, packet),
             // Outdated: the node restarted, or an earlier event already planned the next tick.
             None if ends || node.due() > self.now => return false,
             None => node.tick(self.now),

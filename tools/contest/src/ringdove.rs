@@ -13,12 +13,12 @@ use ringdove::ring::{
 };
 use ringdove::wire::gossip::MemberState;
 
-use crate::contestant::{Contestant, Parcel, Seen};
+use crate::contestant::{Contestant, Packet, Seen};
 
 /// A control machine and its outgoing messages.
 pub struct Ringdove {
     control: Control,
-    out: Vec<(usize, Parcel)>,
+    out: Vec<(usize, Packet)>,
     born: Duration,
     me: usize,
     run_id: u64,
@@ -75,7 +75,7 @@ impl Ringdove {
             for effect in effects {
                 match effect {
                     Effect::Datagram(to, bytes) => {
-                        self.out.push((place(to), Parcel::Datagram(bytes)));
+                        self.out.push((place(to), Packet::Datagram(bytes)));
                     }
                     Effect::Persist(number, _) => events.push_back(Event::Persisted(number)),
                     // Lanes, name lookups, answers and logs play no part here.
@@ -105,8 +105,8 @@ impl Contestant for Ringdove {
         node
     }
 
-    fn deliver(&mut self, now: Duration, from: usize, parcel: Parcel) {
-        if let Parcel::Datagram(bytes) = parcel {
+    fn deliver(&mut self, now: Duration, from: usize, packet: Packet) {
+        if let Packet::Datagram(bytes) = packet {
             self.step(now, Event::Datagram(addr(from), bytes));
         }
     }
@@ -119,7 +119,7 @@ impl Contestant for Ringdove {
         self.born + self.control.next_deadline()
     }
 
-    fn drain(&mut self, out: &mut Vec<(usize, Parcel)>) {
+    fn drain(&mut self, out: &mut Vec<(usize, Packet)>) {
         out.append(&mut self.out);
     }
 

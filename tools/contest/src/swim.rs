@@ -13,7 +13,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::contestant::{Contestant, Parcel, Seen, calls};
+use crate::contestant::{Contestant, Packet, Seen, calls};
 
 /// An address, and how often its node was started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,8 +94,8 @@ impl Contestant for Swim {
         node
     }
 
-    fn deliver(&mut self, now: Duration, _from: usize, parcel: Parcel) {
-        if let Parcel::Datagram(bytes) = parcel {
+    fn deliver(&mut self, now: Duration, _from: usize, packet: Packet) {
+        if let Packet::Datagram(bytes) = packet {
             let _ = self.foca.handle_data(&bytes, &mut self.runtime);
             self.settle(now);
         }
@@ -117,8 +117,8 @@ impl Contestant for Swim {
         self.timers.first_key_value().map_or(Duration::MAX, |((at, _), _)| *at)
     }
 
-    fn drain(&mut self, out: &mut Vec<(usize, Parcel)>) {
-        out.extend(self.out.drain(..).map(|(to, bytes)| (to, Parcel::Datagram(bytes.to_vec()))));
+    fn drain(&mut self, out: &mut Vec<(usize, Packet)>) {
+        out.extend(self.out.drain(..).map(|(to, bytes)| (to, Packet::Datagram(bytes.to_vec()))));
     }
 
     fn survey(&self, all: &mut [(Seen, u64)]) {

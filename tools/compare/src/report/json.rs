@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::turns::Row;
+use crate::rounds::Row;
 
 pub fn json(rows: &[Row]) -> String {
     let runs = rows.iter().flat_map(|row| {

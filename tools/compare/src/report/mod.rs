@@ -8,7 +8,7 @@ pub use json::json;
 pub use plot::plot;
 pub use table::table;
 
-use crate::turns::Row;
+use crate::rounds::Row;
 use crate::window::Run;
 
 /// The rows of each cell.

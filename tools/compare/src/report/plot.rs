@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{cells, grouped};
 use crate::options::Store;
-use crate::turns::Row;
+use crate::rounds::Row;
 use crate::window::Run;
 
 const PANEL: f64 = 440.0;

@@ -1,7 +1,7 @@
 //! The Markdown table.
 
 use super::{cells, grouped};
-use crate::turns::Row;
+use crate::rounds::Row;
 use crate::window::Run;
 
 const HEAD: &str = "\

@@ -9,14 +9,14 @@ mod ringdove;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use crate::Done;
+use crate::Fallible;
 use crate::load::Client;
 use crate::options::Store;
 use crate::ports::Ports;
 use crate::process::Process;
 
 /// The ports, directories and programs that the stores run with.
-pub struct Site<'a> {
+pub struct Environment<'a> {
     pub ports: Ports,
     /// The directory that holds the data of all stores.
     pub home: &'a Path,
@@ -47,12 +47,12 @@ impl Missing {
 
 impl Store {
     /// The program that must be installed first, if one must.
-    pub fn missing(self, site: &Site<'_>) -> Done<Option<Missing>> {
+    pub fn missing(self, env: &Environment<'_>) -> Fallible<Option<Missing>> {
         match self {
-            Store::Ringdove => ringdove::missing(site),
+            Store::Ringdove => ringdove::missing(env),
             Store::Redis => redis::missing(),
             Store::Etcd => etcd::missing(),
-            Store::Cassandra => cassandra::missing(site),
+            Store::Cassandra => cassandra::missing(env),
             Store::Null => Ok(None),
         }
     }
@@ -62,13 +62,13 @@ impl Store {
         self != Store::Etcd
     }
 
-    pub fn start(self, site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
+    pub fn start(self, env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         match self {
-            Store::Ringdove => ringdove::start(site, synced),
-            Store::Redis => redis::start(site, synced),
-            Store::Etcd => etcd::start(site),
-            Store::Cassandra => cassandra::start(site, synced),
-            Store::Null => null::start(site, synced),
+            Store::Ringdove => ringdove::start(env, synced),
+            Store::Redis => redis::start(env, synced),
+            Store::Etcd => etcd::start(env),
+            Store::Cassandra => cassandra::start(env, synced),
+            Store::Null => null::start(env, synced),
         }
     }
 }

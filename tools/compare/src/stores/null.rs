@@ -3,21 +3,21 @@
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use super::{Cluster, Site, loopback};
-use crate::Done;
+use super::{Cluster, Environment, loopback};
+use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::null_node::{Kind, append, first};
 use crate::options::Store;
 use crate::process::{Process, wait_until};
 
-pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
-    let ports = [site.ports.take()?, site.ports.take()?, site.ports.take()?];
+pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
+    let ports = [env.ports.take()?, env.ports.take()?, env.ports.take()?];
     let addrs = ports.map(loopback);
     let tool = std::env::current_exe()?;
     let mut servers = Vec::new();
     // The coordinator is the last, because it connects to the others when it starts.
     for (at, addr) in addrs.iter().enumerate() {
-        let home = site.home.join(format!("null-{}", addr.port()));
+        let home = env.home.join(format!("null-{}", addr.port()));
         let mut command = Command::new(&tool);
         command.args(["null-node", "--log", "log", "--listen", &addr.to_string()]);
         if synced {
@@ -42,7 +42,7 @@ fn client(addr: SocketAddr) -> Polled<Null> {
 struct Null;
 
 impl Protocol for Null {
-    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Done<usize> {
+    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
         for key in keys {
             let key = super::key(*key);
             if work.write {
@@ -54,7 +54,7 @@ impl Protocol for Null {
         Ok(keys.len())
     }
 
-    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Done<Option<usize>> {
+    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>> {
         let Some(frame) = first(unread)? else { return Ok(None) };
         let awaited = if work.write { (Kind::Stored, 0) } else { (Kind::Value, work.value.len()) };
         if (frame.kind, frame.body.len()) == awaited {

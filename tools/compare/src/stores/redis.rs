@@ -6,24 +6,24 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::{Cluster, Missing, Site, loopback};
-use crate::Done;
+use super::{Cluster, Environment, Missing, loopback};
+use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::options::Store;
 use crate::process::{Process, is_installed, wait_until};
 
 const PROGRAM: &str = "redis-server";
 
-pub fn missing() -> Done<Option<Missing>> {
+pub fn missing() -> Fallible<Option<Missing>> {
     let is_there = is_installed(Path::new(PROGRAM), "--version")?;
     Ok((!is_there).then(|| Missing::new(PROGRAM, "apt-get install redis-server")))
 }
 
-pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
-    let ports = [site.ports.take()?, site.ports.take()?, site.ports.take()?];
+pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
+    let ports = [env.ports.take()?, env.ports.take()?, env.ports.take()?];
     let mut servers = Vec::new();
     for port in ports {
-        let home = site.home.join(format!("redis-{port}"));
+        let home = env.home.join(format!("redis-{port}"));
         let mut command = Command::new(PROGRAM);
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
         command.args(["--appendonly", "yes", "--appendfsync"]);
@@ -42,20 +42,20 @@ pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
 }
 
 /// How many replicas have received a write within a moment.
-fn replicas(addr: SocketAddr) -> Done<i64> {
+fn replicas(addr: SocketAddr) -> Fallible<i64> {
     let mut stream = TcpStream::connect(addr)?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
     let mut out = Vec::new();
     command(&mut out, &[b"SET", b"first", b"1"]);
     command(&mut out, &[b"WAIT", b"2", b"100"]);
     stream.write_all(&out)?;
-    let (mut unread, mut room) = (Vec::new(), [0; 256]);
+    let (mut unread, mut buffer) = (Vec::new(), [0; 256]);
     loop {
-        let read = stream.read(&mut room)?;
+        let read = stream.read(&mut buffer)?;
         if read == 0 {
             return Err("Redis closed the connection".into());
         }
-        unread.extend_from_slice(&room[..read]);
+        unread.extend_from_slice(&buffer[..read]);
         if let Some((bytes, _)) = reply(&unread)?
             && let Some((_, Reply::Number(replicas))) = reply(&unread[bytes..])?
         {
@@ -83,7 +83,7 @@ enum Reply {
 }
 
 /// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
-fn reply(unread: &[u8]) -> Done<Option<(usize, Reply)>> {
+fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply)>> {
     let Some(end) = unread.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
     let line = std::str::from_utf8(&unread[..end])?;
     let after = end + 2;
@@ -107,7 +107,7 @@ fn reply(unread: &[u8]) -> Done<Option<(usize, Reply)>> {
 struct Redis;
 
 impl Protocol for Redis {
-    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Done<usize> {
+    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
         for key in keys {
             let key = super::key(*key);
             if work.write {
@@ -122,7 +122,7 @@ impl Protocol for Redis {
         Ok(keys.len() + usize::from(work.write))
     }
 
-    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Done<Option<usize>> {
+    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>> {
         let Some((bytes, reply)) = reply(unread)? else { return Ok(None) };
         let is_success = match reply {
             Reply::Text => work.write,

@@ -11,40 +11,40 @@ use ringdove::wire::{
     self, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put,
 };
 
-use super::{Cluster, Missing, Site, loopback};
-use crate::Done;
+use super::{Cluster, Environment, Missing, loopback};
+use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::options::Store;
 use crate::process::{Process, is_installed};
 
 const TIMEOUT_MS: u32 = 10_000;
 
-pub fn missing(site: &Site<'_>) -> Done<Option<Missing>> {
-    let is_there = is_installed(site.ringdove, "--version")?;
-    let program = site.ringdove.display().to_string();
+pub fn missing(env: &Environment<'_>) -> Fallible<Option<Missing>> {
+    let is_there = is_installed(env.ringdove, "--version")?;
+    let program = env.ringdove.display().to_string();
     let build = "cargo build --profile dist --bin ringdove";
     Ok((!is_there).then(|| Missing::new(&program, build)))
 }
 
-pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
-    let ports = [site.ports.take()?, site.ports.take()?, site.ports.take()?];
+pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
+    let ports = [env.ports.take()?, env.ports.take()?, env.ports.take()?];
     let seeds = ports.map(|port| loopback(port).to_string()).join(",");
     // A relative path would not resolve from the working directory of the node.
-    let program = if site.ringdove.components().count() > 1 {
-        site.ringdove.canonicalize()?
+    let program = if env.ringdove.components().count() > 1 {
+        env.ringdove.canonicalize()?
     } else {
-        site.ringdove.to_owned()
+        env.ringdove.to_owned()
     };
     let mut servers = Vec::new();
     for port in ports {
-        let home = site.home.join(format!("ringdove-{port}"));
+        let home = env.home.join(format!("ringdove-{port}"));
         let mut command = Command::new(&program);
         command.args(["start", "--listen", &loopback(port).to_string(), "--seeds", &seeds]);
         command.args(["--data", "data", "--pages", "."]);
         command.args(["--sync", if synced { "always" } else { "os" }]);
         servers.push(Process::start(&mut command, &home)?);
     }
-    let home = site.home.join(format!("ringdove-status-{}", ports[0]));
+    let home = env.home.join(format!("ringdove-status-{}", ports[0]));
     let mut status = Command::new(&program);
     status.args(["--endpoint", &seeds, "status", "--wait", "1m"]);
     Process::start(&mut status, &home)?.finish()?;
@@ -60,23 +60,23 @@ struct Ringdove {
 }
 
 impl Protocol for Ringdove {
-    fn greet(&mut self, stream: &mut TcpStream) -> Done<()> {
+    fn greet(&mut self, stream: &mut TcpStream) -> Fallible<()> {
         let mut hello = Vec::new();
         let purpose = Purpose::Client { name: "compare".to_owned() };
         Greeting::Hello(Hello::new(purpose)).encode(&mut hello)?;
         stream.write_all(&hello)?;
-        let (mut unread, mut room) = (BytesMut::new(), [0; 4096]);
+        let (mut unread, mut buffer) = (BytesMut::new(), [0; 4096]);
         while wire::split_raw(&mut unread)?.is_none() {
-            let read = stream.read(&mut room)?;
+            let read = stream.read(&mut buffer)?;
             if read == 0 {
                 return Err("Ringdove refused the connection".into());
             }
-            unread.extend_from_slice(&room[..read]);
+            unread.extend_from_slice(&buffer[..read]);
         }
         Ok(())
     }
 
-    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Done<usize> {
+    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
         if self.value != work.value {
             self.value = Bytes::copy_from_slice(work.value);
         }
@@ -107,7 +107,7 @@ impl Protocol for Ringdove {
         Ok(keys.len())
     }
 
-    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Done<Option<usize>> {
+    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>> {
         let Some(header) = wire::peek(unread)? else { return Ok(None) };
         let bytes = header.frame_bytes();
         if unread.len() < bytes {

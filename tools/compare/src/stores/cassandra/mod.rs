@@ -7,8 +7,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Cluster, Missing, Site};
-use crate::Done;
+use super::{Cluster, Environment, Missing};
+use crate::Fallible;
 use crate::load::Polled;
 use crate::options::Store;
 use crate::process::{Process, is_installed, wait_until};
@@ -56,27 +56,27 @@ const SYSTEM: [&str; 8] = [
 ];
 
 /// The directory of Cassandra's libraries, which exists once all are downloaded.
-fn libraries(site: &Site<'_>) -> PathBuf {
-    site.cassandra.join("5.0.9")
+fn libraries(env: &Environment<'_>) -> PathBuf {
+    env.cassandra.join("5.0.9")
 }
 
-pub fn missing(site: &Site<'_>) -> Done<Option<Missing>> {
+pub fn missing(env: &Environment<'_>) -> Fallible<Option<Missing>> {
     if !is_installed(Path::new("java"), "-version")? {
         return Ok(Some(Missing::new("java", "apt-get install openjdk-17-jre-headless")));
     }
-    if !libraries(site).exists() && !is_installed(Path::new("mvn"), "-version")? {
+    if !libraries(env).exists() && !is_installed(Path::new("mvn"), "-version")? {
         return Ok(Some(Missing::new("mvn", "apt-get install maven")));
     }
     Ok(None)
 }
 
-pub fn start(site: &mut Site<'_>, synced: bool) -> Done<Cluster> {
-    fetch(site)?;
-    let libraries = libraries(site).canonicalize()?.join("*");
-    let (nodes, clients) = (site.ports.take_on(&HOSTS)?, site.ports.take_on(&HOSTS)?);
+pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
+    fetch(env)?;
+    let libraries = libraries(env).canonicalize()?.join("*");
+    let (nodes, clients) = (env.ports.take_on(&HOSTS)?, env.ports.take_on(&HOSTS)?);
     let mut servers = Vec::new();
     for host in HOSTS {
-        let home = site.home.join(format!("cassandra-{clients}-{host}"));
+        let home = env.home.join(format!("cassandra-{clients}-{host}"));
         create_dir_all(&home)?;
         write(home.join("cassandra.yaml"), settings(host, nodes, clients, synced))?;
         write(home.join("logback.xml"), include_str!("logback.xml"))?;
@@ -134,19 +134,19 @@ seed_provider:
 }
 
 /// Fetches Cassandra unless an earlier run did.
-fn fetch(site: &Site<'_>) -> Done<()> {
-    let libraries = libraries(site);
+fn fetch(env: &Environment<'_>) -> Fallible<()> {
+    let libraries = libraries(env);
     if libraries.exists() {
         return Ok(());
     }
     eprintln!("Fetching Cassandra to {}", libraries.display());
-    create_dir_all(site.cassandra)?;
+    create_dir_all(env.cassandra)?;
     // The directory is renamed when the download is complete.
-    let part = site.cassandra.canonicalize()?.join("part");
+    let part = env.cassandra.canonicalize()?.join("part");
     if part.exists() {
         remove_dir_all(&part)?;
     }
-    let home = site.home.join("maven");
+    let home = env.home.join("maven");
     create_dir_all(&home)?;
     write(home.join("pom.xml"), include_str!("pom.xml"))?;
     let mut maven = Command::new("mvn");

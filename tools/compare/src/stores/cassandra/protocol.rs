@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::Done;
+use crate::Fallible;
 use crate::load::{Protocol, Work};
 
 const VERSION: u8 = 4;
@@ -63,18 +63,18 @@ enum Reply<'a> {
 }
 
 /// Takes bytes off the front.
-fn take<'a>(body: &mut &'a [u8], bytes: usize) -> Done<&'a [u8]> {
+fn take<'a>(body: &mut &'a [u8], bytes: usize) -> Fallible<&'a [u8]> {
     let (taken, rest) = body.split_at_checked(bytes).ok_or("Cassandra sent half a message")?;
     *body = rest;
     Ok(taken)
 }
 
-fn number(body: &mut &[u8], bytes: usize) -> Done<usize> {
+fn number(body: &mut &[u8], bytes: usize) -> Fallible<usize> {
     Ok(take(body, bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
 }
 
 /// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
-fn reply(unread: &[u8]) -> Done<Option<(usize, Reply<'_>)>> {
+fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply<'_>)>> {
     if unread.len() < HEAD_BYTES {
         return Ok(None);
     }
@@ -99,7 +99,7 @@ fn reply(unread: &[u8]) -> Done<Option<(usize, Reply<'_>)>> {
     Ok(Some((HEAD_BYTES + length, reply)))
 }
 
-fn result(mut body: &[u8]) -> Done<Reply<'_>> {
+fn result(mut body: &[u8]) -> Fallible<Reply<'_>> {
     match number(&mut body, 4)? {
         1 => Ok(Reply::Void),
         2 => {
@@ -127,7 +127,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn open(addr: SocketAddr) -> Done<Self> {
+    pub fn open(addr: SocketAddr) -> Fallible<Self> {
         let stream = TcpStream::connect(addr)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         let mut session = Session { stream, put: Vec::new() };
@@ -136,7 +136,7 @@ impl Session {
     }
 
     /// Creates the table, replicated on every node.
-    pub fn create_table(&mut self) -> Done<()> {
+    pub fn create_table(&mut self) -> Fallible<()> {
         for statement in [
             "CREATE KEYSPACE compare WITH replication = \
              {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -152,7 +152,7 @@ impl Session {
         Ok(())
     }
 
-    fn prepare(&mut self, statement: &str) -> Done<Vec<u8>> {
+    fn prepare(&mut self, statement: &str) -> Fallible<Vec<u8>> {
         let length = (statement.len() as u32).to_be_bytes();
         let mut out = Vec::new();
         append(&mut out, 0, Operation::Prepare, &[&length, statement.as_bytes()]);
@@ -164,7 +164,7 @@ impl Session {
     }
 
     /// Fails until all three nodes know each other and the table.
-    pub fn write_to_all(&mut self) -> Done<()> {
+    pub fn write_to_all(&mut self) -> Fallible<()> {
         let mut out = Vec::new();
         execute(&mut out, 0, &self.put, Level::Three, &[b"first", b"1"]);
         ask(&mut self.stream, &out, |_| ())
@@ -172,22 +172,22 @@ impl Session {
 }
 
 /// Sends a request and awaits its reply.
-fn ask<T>(stream: &mut TcpStream, out: &[u8], use_reply: impl Fn(Reply<'_>) -> T) -> Done<T> {
+fn ask<T>(stream: &mut TcpStream, out: &[u8], use_reply: impl Fn(Reply<'_>) -> T) -> Fallible<T> {
     stream.write_all(out)?;
-    let (mut unread, mut room) = (Vec::new(), [0; 4096]);
+    let (mut unread, mut buffer) = (Vec::new(), [0; 4096]);
     loop {
-        let read = stream.read(&mut room)?;
+        let read = stream.read(&mut buffer)?;
         if read == 0 {
             return Err("Cassandra closed the connection".into());
         }
-        unread.extend_from_slice(&room[..read]);
+        unread.extend_from_slice(&buffer[..read]);
         if let Some((_, reply)) = reply(&unread)? {
             return Ok(use_reply(reply));
         }
     }
 }
 
-fn start_up(stream: &mut TcpStream) -> Done<()> {
+fn start_up(stream: &mut TcpStream) -> Fallible<()> {
     let mut out = Vec::new();
     let version = b"\x00\x01\x00\x0bCQL_VERSION\x00\x053.0.0";
     append(&mut out, 0, Operation::Startup, &[version]);
@@ -201,7 +201,7 @@ pub struct Cassandra {
 }
 
 impl Cassandra {
-    pub fn prepare(session: &mut Session) -> Done<Self> {
+    pub fn prepare(session: &mut Session) -> Fallible<Self> {
         let put = session.prepare("INSERT INTO compare.data (key, value) VALUES (?, ?)")?;
         let get = session.prepare("SELECT value FROM compare.data WHERE key = ?")?;
         session.put.clone_from(&put);
@@ -210,11 +210,11 @@ impl Cassandra {
 }
 
 impl Protocol for Cassandra {
-    fn greet(&mut self, stream: &mut TcpStream) -> Done<()> {
+    fn greet(&mut self, stream: &mut TcpStream) -> Fallible<()> {
         start_up(stream)
     }
 
-    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Done<usize> {
+    fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
         for (stream, key) in (0..).zip(keys) {
             let key = crate::stores::key(*key);
             if work.write {
@@ -226,7 +226,7 @@ impl Protocol for Cassandra {
         Ok(keys.len())
     }
 
-    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Done<Option<usize>> {
+    fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>> {
         let Some((bytes, reply)) = reply(unread)? else { return Ok(None) };
         let awaited = if work.write { Reply::Void } else { Reply::Row(work.value.len()) };
         if reply == awaited {

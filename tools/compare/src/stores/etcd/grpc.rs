@@ -7,7 +7,7 @@ use h2::client::{Builder, ResponseFuture, SendRequest};
 use http::{HeaderMap, Request};
 use tokio::net::TcpStream;
 
-use crate::Done;
+use crate::Fallible;
 
 /// A flag and the length of the message.
 const HEAD_BYTES: usize = 5;
@@ -23,7 +23,7 @@ pub struct Reply(ResponseFuture);
 
 impl Channel {
     /// Must be called in a `LocalSet`, which then drives the connection.
-    pub async fn connect(member: SocketAddr) -> Done<Self> {
+    pub async fn connect(member: SocketAddr) -> Fallible<Self> {
         let stream = TcpStream::connect(member).await?;
         stream.set_nodelay(true)?;
         let mut builder = Builder::new();
@@ -35,7 +35,7 @@ impl Channel {
     }
 
     /// Calls a method of etcd's KV service.
-    pub async fn send(&mut self, method: &str, message: &[u8]) -> Done<Reply> {
+    pub async fn send(&mut self, method: &str, message: &[u8]) -> Fallible<Reply> {
         let request = Request::post(format!("http://{}/etcdserverpb.KV/{method}", self.member))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
@@ -53,7 +53,7 @@ impl Channel {
 
 impl Reply {
     /// The message, once the call has succeeded.
-    pub async fn finish(self) -> Done<Bytes> {
+    pub async fn finish(self) -> Fallible<Bytes> {
         let (head, mut body) = self.0.await?.into_parts();
         let mut message = BytesMut::new();
         while let Some(data) = body.data().await {
@@ -70,7 +70,7 @@ impl Reply {
     }
 }
 
-fn check_status(headers: &HeaderMap) -> Done<()> {
+fn check_status(headers: &HeaderMap) -> Fallible<()> {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     match text("grpc-status") {
         Some(status) if status == "0" => Ok(()),

@@ -1,6 +1,6 @@
 //! The few messages of etcd that the load needs, in the encoding of protocol buffers.
 
-use crate::Done;
+use crate::Fallible;
 
 /// Appends a length-delimited field, the only wire type that is written here.
 fn append(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
@@ -40,13 +40,13 @@ pub fn transaction(puts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
 }
 
 /// The length of the first value in the answer to a read.
-pub fn value_bytes(reply: &[u8]) -> Done<Option<usize>> {
+pub fn value_bytes(reply: &[u8]) -> Fallible<Option<usize>> {
     let Some(pair) = find(reply, 2)? else { return Ok(None) };
     Ok(find(pair, 5)?.map(<[u8]>::len))
 }
 
 /// The first field of bytes with this number.
-fn find(mut message: &[u8], number: u64) -> Done<Option<&[u8]>> {
+fn find(mut message: &[u8], number: u64) -> Fallible<Option<&[u8]>> {
     while !message.is_empty() {
         let tag = varint(&mut message)?;
         let bytes = match tag & 7 {
@@ -68,7 +68,7 @@ fn find(mut message: &[u8], number: u64) -> Done<Option<&[u8]>> {
     Ok(None)
 }
 
-fn varint(message: &mut &[u8]) -> Done<u64> {
+fn varint(message: &mut &[u8]) -> Fallible<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = message.split_first().ok_or("etcd sent half a message")?;

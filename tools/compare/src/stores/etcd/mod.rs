@@ -16,9 +16,9 @@ use tokio::runtime::Runtime;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use super::{Cluster, Missing, Site, loopback};
-use crate::Done;
-use crate::load::{Client, PATIENCE};
+use super::{Cluster, Environment, Missing, loopback};
+use crate::Fallible;
+use crate::load::{Client, REPLY_TIMEOUT};
 use crate::options::Store;
 use crate::process::{Process, check_interrupted, is_installed, wait_until};
 use crate::window::{Cell, Data, Run, Window};
@@ -29,15 +29,15 @@ const PROGRAM: &str = "etcd";
 const FILLED_AT_ONCE: usize = 100;
 const BYTES_AT_ONCE: usize = 1 << 20;
 
-pub fn missing() -> Done<Option<Missing>> {
+pub fn missing() -> Fallible<Option<Missing>> {
     let is_there = is_installed(Path::new(PROGRAM), "--version")?;
     Ok((!is_there).then(|| Missing::new(PROGRAM, "apt-get install etcd-server")))
 }
 
-pub fn start(site: &mut Site<'_>) -> Done<Cluster> {
+pub fn start(env: &mut Environment<'_>) -> Fallible<Cluster> {
     let mut ports = Vec::new();
     for _ in 0..3 {
-        ports.push((site.ports.take()?, site.ports.take()?));
+        ports.push((env.ports.take()?, env.ports.take()?));
     }
     let url = |port: u16| format!("http://{}", loopback(port));
     let members = ports.iter().map(|(_, peers)| format!("member-{peers}={}", url(*peers)));
@@ -55,7 +55,7 @@ pub fn start(site: &mut Site<'_>) -> Done<Cluster> {
         command.args(["--initial-cluster", &members, "--initial-cluster-state", "new"]);
         // etcd keeps old revisions, and must not reach its quota.
         command.args(["--quota-backend-bytes", &(8_u64 << 30).to_string()]);
-        servers.push(Process::start(&mut command, &site.home.join(format!("etcd-{peers}")))?);
+        servers.push(Process::start(&mut command, &env.home.join(format!("etcd-{peers}")))?);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let members = ports.iter().map(|(clients, _)| loopback(*clients)).collect();
@@ -72,7 +72,7 @@ struct Etcd {
 }
 
 impl Etcd {
-    fn write_first(&self, member: SocketAddr) -> Done<()> {
+    fn write_first(&self, member: SocketAddr) -> Fallible<()> {
         LocalSet::new().block_on(&self.runtime, async {
             let write = async {
                 let mut channel = Channel::connect(member).await?;
@@ -84,7 +84,7 @@ impl Etcd {
 }
 
 impl Client for Etcd {
-    fn fill(&mut self, data: &Data) -> Done<()> {
+    fn fill(&mut self, data: &Data) -> Fallible<()> {
         let at_once = (BYTES_AT_ONCE / data.value.len()).clamp(1, FILLED_AT_ONCE);
         let keys = Vec::from_iter(0..data.keys);
         LocalSet::new().block_on(&self.runtime, async {
@@ -93,13 +93,19 @@ impl Client for Etcd {
                 check_interrupted()?;
                 let puts = keys.iter().map(|key| message::put(&super::key(*key), &data.value));
                 let reply = channel.send("Txn", &message::transaction(puts)).await?;
-                timeout(PATIENCE, reply.finish()).await??;
+                timeout(REPLY_TIMEOUT, reply.finish()).await??;
             }
             Ok(())
         })
     }
 
-    fn measure(&mut self, cell: Cell, data: &Data, seconds: f64, servers: &[Process]) -> Done<Run> {
+    fn measure(
+        &mut self,
+        cell: Cell,
+        data: &Data,
+        seconds: f64,
+        servers: &[Process],
+    ) -> Fallible<Run> {
         let window = Rc::new(RefCell::new(Window::new(servers, seconds)?));
         LocalSet::new().block_on(&self.runtime, async {
             let mut connections = JoinSet::new();
@@ -112,7 +118,7 @@ impl Client for Etcd {
             while let Some(ended) = connections.join_next().await {
                 ended??;
             }
-            Done::Ok(())
+            Fallible::Ok(())
         })?;
         let window = Rc::into_inner(window).ok_or("a connection of etcd did not end")?;
         window.into_inner().finish()
@@ -128,17 +134,17 @@ struct Load {
 }
 
 impl Load {
-    async fn keep_busy(self, mut channel: Channel) -> Done<()> {
+    async fn keep_busy(self, mut channel: Channel) -> Fallible<()> {
         while !self.window.borrow().is_closed() {
             check_interrupted()?;
             let sent_at = Instant::now();
-            timeout(PATIENCE, self.batch(&mut channel)).await??;
+            timeout(REPLY_TIMEOUT, self.batch(&mut channel)).await??;
             self.window.borrow_mut().count(self.cell.pipe.into(), sent_at)?;
         }
         Ok(())
     }
 
-    async fn batch(&self, channel: &mut Channel) -> Done<()> {
+    async fn batch(&self, channel: &mut Channel) -> Fallible<()> {
         let mut replies = Vec::new();
         for _ in 0..self.cell.pipe {
             let key = super::key(rand::random_range(0..self.keys));

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::Done;
+use crate::Fallible;
 use crate::options::{Options, Store, Synced, distinct};
 use crate::ports::Ports;
 use crate::process::{check_interrupted, is_interrupted};
-use crate::stores::{Cluster, Site};
+use crate::stores::{Cluster, Environment};
 use crate::window::{Cell, Data, Run};
 
 /// A measurement of a store, repeated in each round.
@@ -26,19 +26,19 @@ impl Row {
 }
 
 /// Measures everything. The rows of one cell follow each other, in the order of the stores.
-pub fn run(options: &Options) -> Done<Vec<Row>> {
+pub fn run(options: &Options) -> Fallible<Vec<Row>> {
     let home = tempfile::Builder::new().prefix("ringdove-compare-").tempdir_in(&options.data);
     let home = home.map_err(|error| format!("{}: {error}", options.data.display()))?;
     let home = home.path().canonicalize().map(|path| (home, path))?;
     let (ringdove, cassandra) = (&options.ringdove, &options.cassandra);
-    let mut site = Site { ports: Ports::new()?, home: &home.1, ringdove, cassandra };
-    let stores = installed(options, &site)?;
+    let mut env = Environment { ports: Ports::new()?, home: &home.1, ringdove, cassandra };
+    let stores = installed(options, &env)?;
     let mut clusters = Vec::new();
     for synced in distinct(&options.synced).into_iter().map(|it| it == Synced::Yes) {
         for store in &stores {
             if synced || store.can_sync_later() {
                 eprintln!("Starting {}, {}", store.name(), sync_words(synced));
-                clusters.push(store.start(&mut site, synced)?);
+                clusters.push(store.start(&mut env, synced)?);
             }
         }
     }
@@ -58,10 +58,10 @@ fn sync_words(synced: bool) -> &'static str {
 
 /// The chosen stores. One whose program is missing is an error, or left out if the user wants it
 /// so.
-fn installed(options: &Options, site: &Site<'_>) -> Done<Vec<Store>> {
+fn installed(options: &Options, env: &Environment<'_>) -> Fallible<Vec<Store>> {
     let mut installed = Vec::new();
     for store in distinct(&options.stores) {
-        match store.missing(site)? {
+        match store.missing(env)? {
             None => installed.push(store),
             Some(missing) if options.skip_missing => {
                 eprintln!("{missing}. {} is left out.", store.name());
@@ -80,7 +80,7 @@ fn measure_size(
     clusters: &mut [Cluster],
     stores: &[Store],
     bytes: u32,
-) -> Done<Vec<Row>> {
+) -> Fallible<Vec<Row>> {
     let keys = options.keys.min((256 << 20) / bytes).max(1);
     let data = Data::new(keys, bytes);
     for cluster in &mut *clusters {
