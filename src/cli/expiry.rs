@@ -8,7 +8,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use crate::wire::{Message, with_ttl};
+use crate::wire::{Ttl, Write};
 
 /// When a value expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,14 +45,11 @@ impl Expiry {
     }
 }
 
-/// The message for one attempt at a request, with the TTL that remains now; `None` if the value has
-/// expired.
-pub(crate) fn attempt(message: &Message, expiry: Option<Expiry>) -> Option<Message> {
-    Some(match (message.clone(), expiry) {
-        (Message::Put(put), Some(expiry)) => {
-            Message::Put(with_ttl(put, milliseconds(expiry.ttl()?)))
-        }
-        (message, _) => message,
+/// One attempt at a write, with the TTL that remains now; `None` if the value has expired.
+pub(crate) fn attempt(write: &Write, expiry: Option<Expiry>) -> Option<Write> {
+    Some(match expiry {
+        Some(expiry) => write.clone().with_ttl(Ttl::of_ms(milliseconds(expiry.ttl()?))),
+        None => write.clone(),
     })
 }
 

@@ -4,22 +4,22 @@ use bytes::Bytes;
 
 use super::invalid::InvalidRequest;
 use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{Level, Put, Request, Requirement, Welcome, check_writer};
+use crate::wire::{Level, Request, Requirement, Welcome, Write};
 
 /// Refuses a request that no node would accept.
 pub(super) fn check_request(request: &Request) -> Result<(), InvalidRequest> {
     match request {
-        Request::Put(put) => check_put(put),
+        Request::Put(write) => check_write(write),
         Request::Get(get) => check_level(get.level),
         Request::Operation(operation) => operation.check().map_err(|_| InvalidRequest::LevelZero),
         Request::Question(_) => Ok(()),
     }
 }
 
-fn check_put(put: &Put) -> Result<(), InvalidRequest> {
-    check_level(put.level)?;
-    check_writer(put).map_err(InvalidRequest::Writer)?;
-    match put.value.as_ref().map(Bytes::len) {
+fn check_write(write: &Write) -> Result<(), InvalidRequest> {
+    check_level(write.put.level)?;
+    write.check().map_err(InvalidRequest::Writer)?;
+    match write.put.value.as_ref().map(Bytes::len) {
         Some(bytes) if bytes > VALUE_BYTES_MAX => Err(InvalidRequest::ValueTooLarge { bytes }),
         _ => Ok(()),
     }

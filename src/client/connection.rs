@@ -227,7 +227,8 @@ impl Connection {
         state.last_request += 1;
         frame.request = state.last_request;
         let writer_sleeps = state.outbox.is_empty();
-        wire::encode(frame, &mut state.outbox).map_err(SendError::Encode)?;
+        wire::encode_for(self.welcome.protocol, frame, &mut state.outbox)
+            .map_err(SendError::Encode)?;
         let sweeper_sleeps = state.waiting.is_empty();
         let reads = self.shared.reads.load(Ordering::Relaxed);
         let waiting = WaitingRequest { deadlines, reads, progress: Progress::Sent(None) };

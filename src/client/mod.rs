@@ -246,7 +246,7 @@ impl<E: From<RequestError>> Client<E> {
             timeout_ms: millis(self.options.timeout),
             forwarded: false,
         };
-        PutRequest { client: self, put }
+        PutRequest { client: self, put, ttl: None }
     }
 
     /// Asks about the cluster or a key's history, or requests a change of the ring. A change is

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{Client, ClientError, GetResponse, PutResponse, RequestError};
-use crate::wire::{Basis, Get, Level, Message, Put, Request, Response, with_ttl};
+use crate::wire::{Basis, Get, Level, Message, Put, Request, Response, Ttl, Write, legacy};
 
 /// A boxed future that may move between threads.
 pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -50,6 +50,10 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
         Message::Get(self.get)
     }
 
+    pub(crate) fn into_request(self) -> Request {
+        Request::Get(self.get)
+    }
+
     /// Sends the request and waits for the reply. Awaiting the request does the same.
     pub async fn send(self) -> Result<GetResponse, E> {
         Ok(self.execute().await?)
@@ -81,6 +85,7 @@ impl<'a, E: From<RequestError>> IntoFuture for GetRequest<'a, E> {
 pub struct PutRequest<'a, E = ClientError> {
     pub(super) client: &'a Client<E>,
     pub(super) put: Put,
+    pub(super) ttl: Option<Ttl>,
 }
 
 impl<'a, E: From<RequestError>> PutRequest<'a, E> {
@@ -148,13 +153,17 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     /// The TTL is measured by the clocks of the nodes, and must be at least one millisecond. All
     /// nodes must support TTLs: a write through a node that does not is refused.
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.put = with_ttl(self.put, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+        self.ttl = Some(Ttl::of_ms(whole_millis(ttl)));
         self
     }
 
     /// The request as a message, for [`Client::start`].
     pub fn into_message(self) -> Message {
-        Message::Put(self.put)
+        Message::Put(legacy::fold_ttl(self.into_write()))
+    }
+
+    pub(crate) fn into_write(self) -> Write {
+        Write::from(self.put).with_ttl(self.ttl)
     }
 
     /// Sends the request and waits for the reply. Awaiting the request does the same.
@@ -165,7 +174,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     pub(super) async fn execute(self) -> Result<PutResponse, RequestError> {
         let operation = self.put.operation;
         let repeatable = self.put.basis != Basis::Overwrite;
-        match self.client.execute(Request::Put(self.put)).await? {
+        let client = self.client;
+        match client.execute(Request::Put(self.into_write())).await? {
             Response::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
             other => {
                 let why = format!("the node answered a put with {}", other.kind());
@@ -182,6 +192,11 @@ impl<'a, E: From<RequestError>> IntoFuture for PutRequest<'a, E> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.send())
     }
+}
+
+/// A TTL or a time since 1970 as it is sent: whole milliseconds, rounded down.
+pub(super) fn whole_millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// A duration as it is sent: whole milliseconds, at least one, and at most about seven weeks.

@@ -5,7 +5,10 @@
 
 use std::io;
 
-use crate::causality::{Actor, DotSet, Entry, RetiredActors, Runs, Value, VersionVectorRef};
+use crate::causality::{
+    Actor, DotSet, Entry, RetiredActors, Runs, Value, ValueRef, VersionVectorRef,
+};
+use crate::fields::Reader;
 use crate::key::Key;
 use crate::resp::{NodeStats, Session};
 use crate::ring::{MemberNumber, Ring, Slot, Token, View};
@@ -26,7 +29,7 @@ macro_rules! released_names {
         #[doc(hidden)]
         pub use self::{
             RetiredActors as Dead, ValueRef as UsualValue, VersionVectorRef as Bases,
-            open_borrowed as open_usual, put_sealed_context as put_token, ttl as lifetime,
+            legacy_ttl as lifetime, open_borrowed as open_usual, put_sealed_context as put_token,
         };
     };
     (client) => {
@@ -65,6 +68,8 @@ macro_rules! released_names {
         };
     };
     (wire) => {
+        #[doc(hidden)]
+        pub use self::legacy::ttl::{check_writer, ttl_of, with_ttl, writer_of};
         #[doc(hidden)]
         pub use self::{
             AntiEntropyPage as Page, AntiEntropyPage as SyncPage, ChangeOutcome as Changed,
@@ -135,6 +140,23 @@ impl DotSet {
 impl<'a> VersionVectorRef<'a> {
     pub fn rows(&self) -> impl Iterator<Item = (Actor, u64)> + use<'a> {
         self.by_actor()
+    }
+}
+
+#[doc(hidden)]
+impl<'a> ValueRef<'a> {
+    pub fn put(
+        out: &mut Vec<u8>,
+        (operation, stamp, writer): (u128, u64, &str),
+        seen: &[u8],
+        bytes: &[u8],
+    ) {
+        Self::append(out, (operation, stamp), (writer, None), seen, bytes);
+    }
+
+    pub fn written(bytes: &'a [u8]) -> Self {
+        let value = Value::decode(&mut Reader::new(bytes)).expect("it was written as a value");
+        Self::appended(bytes, value.meta.expires_at())
     }
 }
 

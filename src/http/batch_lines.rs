@@ -9,7 +9,9 @@ use super::content::not_text;
 use super::headers;
 use super::problem::Problem;
 use super::query::Query;
-use super::writes::{WriteSummary, basis, operation_of, with_ttl_header, writer};
+use super::writes::{
+    EXPIRED, WriteSummary, basis, deadline, operation_of, with_expiry, with_ttl_text, writer,
+};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{get_json, put_json};
 use crate::text::{Decoder, NotText};
@@ -86,6 +88,7 @@ struct Line {
     blind: bool,
     idempotency_key: Option<String>,
     ttl: Option<String>,
+    expires_at: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -109,6 +112,7 @@ pub(crate) enum LineRequest {
 pub(crate) fn request(
     line: &[u8],
     shared: &BatchParameters,
+    now_ms: u64,
 ) -> Result<(Request, LineRequest), Problem> {
     let line = std::str::from_utf8(line).map_err(|_| {
         let hint = format!("{}; send other bytes as `value_base64`", NotText::Line(1).advice(None));
@@ -129,16 +133,21 @@ pub(crate) fn request(
     let key = key.ok_or_else(|| Problem::invalid("this line has no key", "add `key`"))?;
     let key = Key::new(&shared.bucket, &key)?;
     let value = bytes("value", line.value, line.value_base64)?;
+    let expires = line.ttl.is_some() || line.expires_at.is_some();
     let misplaced = match line.op {
-        Op::Get => value.is_some() || line.context.is_some() || line.blind || line.ttl.is_some(),
+        Op::Get => value.is_some() || line.context.is_some() || line.blind || expires,
         Op::Put => value.is_none() || line.floor.is_some(),
-        Op::Delete => value.is_some() || line.floor.is_some() || line.ttl.is_some(),
+        Op::Delete => value.is_some() || line.floor.is_some() || expires,
     };
     if misplaced {
         return Err(Problem::invalid(
             "this line lacks a field, or has one that its `op` does not take; it had no effect",
-            "a put needs `value`; `floor` is for get, `ttl` for put, `context` and `blind` for put and delete",
+            "a put needs `value`; `floor` is for get, `ttl` and `expires_at` for put, `context` and `blind` for put and delete",
         ));
+    }
+    if line.ttl.is_some() && line.expires_at.is_some() {
+        let message = "this line has `ttl` and `expires_at`; it had no effect";
+        return Err(Problem::invalid(message, "leave out one of the two"));
     }
     let token =
         |text: Option<String>| text.map(|text| headers::context(text.as_bytes())).transpose();
@@ -166,9 +175,19 @@ pub(crate) fn request(
         timeout_ms: shared.timeout_ms,
         forwarded: false,
     };
-    let put = with_ttl_header(put, line.ttl)?;
-    let asked = LineRequest::Write(WriteSummary::of(&put));
-    Ok((Request::Put(put), asked))
+    let at_ms = line.expires_at.map(|text| deadline("`expires_at`", &text)).transpose()?;
+    let write =
+        with_expiry(with_ttl_text(put.into(), line.ttl)?, at_ms, now_ms).map_err(|problem| {
+            match problem.code {
+                EXPIRED => Problem {
+                    hint: "send a later `expires_at`, or delete the key".into(),
+                    ..problem
+                },
+                _ => problem,
+            }
+        })?;
+    let asked = LineRequest::Write(WriteSummary::of(&write));
+    Ok((Request::Put(write), asked))
 }
 
 /// The bytes of the field `name`, which is given as text, or in base64 as `{name}_base64`.
@@ -213,13 +232,13 @@ pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::Basis;
+    use crate::wire::{Basis, Ttl, Write};
 
     fn read(line: &str) -> Result<Request, Problem> {
         let shared =
             BatchParameters::of("b".to_owned(), Query::default(), &hyper::HeaderMap::new())
                 .unwrap();
-        request(line.as_bytes(), &shared).map(|(message, _)| message)
+        request(line.as_bytes(), &shared, 1_000).map(|(message, _)| message)
     }
 
     #[test]
@@ -229,13 +248,30 @@ mod tests {
         };
         assert_eq!((get.key.key(), get.floor.as_ref()), (&b"k"[..], &[1, 2, 255][..]));
         let line = r#"{"op":"put","key_base64":"/w==","value":"v\n","context":"AQL_"}"#;
-        let Ok(Request::Put(put)) = read(line) else { panic!("a write") };
+        let Ok(Request::Put(Write { put, .. })) = read(line) else { panic!("a write") };
         assert_eq!((put.key.key(), put.value.as_deref()), (&[255][..], Some(&b"v\n"[..])));
         assert_eq!(put.basis, Basis::Context(vec![1, 2, 255].into()));
-        let Ok(Request::Put(put)) = read(r#"{"op":"delete","key":"k"}"#) else {
+        let Ok(Request::Put(Write { put, .. })) = read(r#"{"op":"delete","key":"k"}"#) else {
             panic!("a delete")
         };
         assert_eq!((put.value, put.basis), (None, Basis::Overwrite));
+    }
+
+    #[test]
+    fn a_put_may_have_a_deadline() {
+        let put = |more: &str| read(&format!(r#"{{"op":"put","key":"k","value":"v",{more}}}"#));
+        let Ok(Request::Put(write)) = put(r#""expires_at":"1970-01-01T00:00:05Z""#) else {
+            panic!("a write")
+        };
+        assert_eq!(write.ttl, Some(Ttl::until(5_000, 1_000)));
+        for (more, code) in [
+            (r#""expires_at":"1970-01-01T00:00:01Z""#, "expired"),
+            (r#""expires_at":"soon""#, "invalid"),
+            (r#""expires_at":"2999-01-01T00:00:00Z","ttl":"1h""#, "invalid"),
+        ] {
+            assert_eq!(put(more).unwrap_err().code, code, "{more}");
+        }
+        assert!(read(r#"{"op":"delete","key":"k","expires_at":"2999-01-01T00:00:00Z"}"#).is_err());
     }
 
     #[test]

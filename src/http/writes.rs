@@ -18,17 +18,17 @@ use crate::client::PutResponse;
 use crate::key::Key;
 use crate::render;
 use crate::render::words::{self, parse_ttl};
-use crate::wire::{
-    Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, Request, check_writer, ttl_of, with_ttl,
-};
+use crate::wire::{Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, Request, Ttl, Write};
 
 /// The writer's name if the client has none.
 const WRITER_UNNAMED: &str = "http";
+/// The code of the error for a deadline that has passed.
+pub(super) const EXPIRED: &str = "expired";
 /// The most bytes of an idempotency key.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
 /// Builds the write or delete of a key from the query and the headers, still without its value.
-pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put, Problem> {
+pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Write, Problem> {
     headers::check_known(headers)?;
     headers::check_unconditional(headers)?;
     if headers.contains_key(FLOOR) {
@@ -57,13 +57,13 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Put
         forwarded: false,
     };
     query.end()?;
-    with_ttl_header(put, headers::text(headers, &TTL)?)
+    with_ttl_text(put.into(), headers::text(headers, &TTL)?)
 }
 
-/// Applies the text of a TTL to a write, if there is one.
-pub(super) fn with_ttl_header(put: Put, ttl: Option<String>) -> Result<Put, Problem> {
-    let Some(text) = ttl else { return Ok(put) };
-    with_ttl_ms(put, ttl_ms(&text)?)
+/// The write with the TTL that a header or a field names, if there is one.
+pub(super) fn with_ttl_text(write: Write, ttl: Option<String>) -> Result<Write, Problem> {
+    let Some(text) = ttl else { return Ok(write) };
+    with_ttl(write, Ttl::of_ms(ttl_ms(&text)?))
 }
 
 /// The time at which the value of a write is to expire, in milliseconds since 1970, if the client
@@ -81,37 +81,47 @@ pub(crate) fn expiry(method: &Method, headers: &HeaderMap) -> Result<Option<u64>
         let message = "the write has ringdove-ttl and ringdove-expires-at; nothing was written";
         return Err(Problem::invalid(message, "leave out one of the two"));
     }
+    deadline("ringdove-expires-at", &text).map(Some)
+}
+
+/// Parses the time in a header or field with this name, to milliseconds since 1970.
+pub(super) fn deadline(name: &str, text: &str) -> Result<u64, Problem> {
     // `parse_time` saturates, so the largest value means an overflow.
-    words::parse_time(&text).filter(|at_ms| *at_ms < u64::MAX).map(Some).ok_or_else(|| {
+    words::parse_time(text).filter(|at_ms| *at_ms < u64::MAX).ok_or_else(|| {
         Problem::invalid(
-            format!("ringdove-expires-at {text:?} is not a time; nothing was written"),
+            format!("{name} {text:?} is not a time; nothing was written"),
             "write it as in an answer: 2030-01-31T12:00:00.000Z",
         )
     })
 }
 
-/// Gives a write the TTL that is left until its [`expiry`]. Call it last, because any wait after it
-/// would postpone the expiry.
-pub(crate) fn with_expiry(put: Put, at_ms: Option<u64>, now_ms: u64) -> Result<Put, Problem> {
-    match at_ms {
-        None => Ok(put),
-        Some(at_ms) if at_ms > now_ms => with_ttl_ms(put, at_ms - now_ms),
-        Some(at_ms) => Err(Problem::new(
-            hyper::StatusCode::BAD_REQUEST,
-            "expired",
-            format!("the value expired at {}; nothing was written", words::time(at_ms)),
-            "send a later ringdove-expires-at, or DELETE the key",
-        )),
+/// The write with its [`expiry`]. Call it last: a coordinator of an earlier release gets only the
+/// TTL that is left now.
+pub(crate) fn with_expiry(write: Write, at_ms: Option<u64>, now_ms: u64) -> Result<Write, Problem> {
+    let Some(at_ms) = at_ms else { return Ok(write) };
+    with_ttl(write, Ttl::until(check_future(at_ms, now_ms)?, now_ms))
+}
+
+/// Refuses a deadline that has passed.
+pub(super) fn check_future(at_ms: u64, now_ms: u64) -> Result<u64, Problem> {
+    if at_ms > now_ms {
+        return Ok(at_ms);
     }
+    Err(Problem::new(
+        hyper::StatusCode::BAD_REQUEST,
+        EXPIRED,
+        format!("the value expired at {}; nothing was written", words::time(at_ms)),
+        "send a later ringdove-expires-at, or DELETE the key",
+    ))
 }
 
-fn with_ttl_ms(put: Put, ttl_ms: u64) -> Result<Put, Problem> {
-    let put = with_ttl(put, ttl_ms);
-    check_writer(&put).map_err(invalid_ttl)?;
-    Ok(put)
+fn with_ttl(write: Write, ttl: Ttl) -> Result<Write, Problem> {
+    let write = write.with_ttl(ttl);
+    write.check().map_err(invalid_ttl)?;
+    Ok(write)
 }
 
-fn ttl_ms(text: &str) -> Result<u64, Problem> {
+pub(super) fn ttl_ms(text: &str) -> Result<u64, Problem> {
     let ttl = parse_ttl(text).map_err(invalid_ttl)?;
     Ok(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
 }
@@ -131,7 +141,7 @@ impl BatchTtl {
             (CONTEXT, "context"),
             (FLOOR, "floor"),
             (IDEMPOTENCY_KEY, "idempotency_key"),
-            (EXPIRES_AT, "ttl"),
+            (EXPIRES_AT, "expires_at"),
         ];
         if let Some((name, field)) = fields.iter().find(|(name, _)| headers.contains_key(name)) {
             return Err(Problem::invalid(
@@ -147,8 +157,8 @@ impl BatchTtl {
     /// Applies the batch's TTL to a line's request, if that is a put without a TTL of its own.
     pub(crate) fn apply(&self, message: Request) -> Result<Request, Problem> {
         match message {
-            Request::Put(put) if put.value.is_some() && ttl_of(&put).is_none() => {
-                with_ttl_header(put, self.0.clone()).map(Request::Put)
+            Request::Put(write) if write.put.value.is_some() && write.ttl.is_none() => {
+                with_ttl_text(write, self.0.clone()).map(Request::Put)
             }
             Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Operation(_) => {
                 Ok(message)
@@ -213,9 +223,9 @@ pub(crate) struct WriteSummary {
 
 impl WriteSummary {
     /// Summarises a write before it is sent.
-    pub(crate) fn of(put: &Put) -> Self {
+    pub(crate) fn of(Write { put, ttl, .. }: &Write) -> Self {
         let repeatable = put.basis != Basis::Overwrite;
-        let (has_value, ttl_ms) = (put.value.is_some(), ttl_of(put));
+        let (has_value, ttl_ms) = (put.value.is_some(), ttl.map(|ttl| ttl.ms));
         WriteSummary { operation: put.operation, repeatable, strict: put.strict, has_value, ttl_ms }
     }
 
@@ -307,16 +317,16 @@ mod tests {
         map
     }
 
-    fn write(query: &str, all: &[(&'static str, &'static str)]) -> Result<Put, Problem> {
+    fn write(query: &str, all: &[(&'static str, &'static str)]) -> Result<Write, Problem> {
         let key = Key::new("b", b"k").unwrap();
         put(key, Query::of(Some(query)).unwrap(), &headers(all))
     }
 
     #[test]
     fn a_write_replaces_what_its_context_says() {
-        assert_eq!(write("", &[]).unwrap().basis, Basis::Overwrite);
-        assert_eq!(write("blind", &[]).unwrap().basis, Basis::Blind);
-        let context = write("", &[("ringdove-context", "AQL_")]).unwrap().basis;
+        assert_eq!(write("", &[]).unwrap().put.basis, Basis::Overwrite);
+        assert_eq!(write("blind", &[]).unwrap().put.basis, Basis::Blind);
+        let context = write("", &[("ringdove-context", "AQL_")]).unwrap().put.basis;
         assert_eq!(context, Basis::Context(vec![1, 2, 255].into()));
         for wrong in [
             [("ringdove-context", "no base64!")].as_slice(),
@@ -343,12 +353,12 @@ mod tests {
 
     #[test]
     fn an_idempotency_key_names_the_write() {
-        let one = |text| write("", &[("idempotency-key", text)]).unwrap();
+        let one = |text| write("", &[("idempotency-key", text)]).unwrap().put;
         assert_eq!(one("000000000000000000000000000000ff").operation, 255);
         let (first, second) = (one("order 7"), one("order 7"));
         assert!(first.again && first.operation == second.operation);
         assert_ne!(first.operation, one("order 8").operation);
-        assert!(!write("", &[]).unwrap().again);
+        assert!(!write("", &[]).unwrap().put.again);
     }
 
     #[test]
@@ -383,16 +393,17 @@ mod tests {
 
     #[test]
     fn a_writer_has_a_name_in_any_language() {
-        assert_eq!(write("", &[]).unwrap().writer, "http");
+        assert_eq!(write("", &[]).unwrap().put.writer, "http");
         let named = write("", &[("ringdove-writer", "J%C3%B6rg")]);
-        assert_eq!(named.unwrap().writer, "J\u{f6}rg");
+        assert_eq!(named.unwrap().put.writer, "J\u{f6}rg");
     }
 
     #[test]
-    fn a_value_has_a_lifetime_if_a_header_says_so() {
-        let lives = |text| write("", &[("ringdove-ttl", text)]).map(|put| ttl_of(&put));
+    fn a_value_has_a_ttl_if_a_header_says_so() {
+        let lives =
+            |text| write("", &[("ringdove-ttl", text)]).map(|write| write.ttl.map(|ttl| ttl.ms));
         assert_eq!(lives("90s"), Ok(Some(90_000)));
-        assert_eq!(write("", &[]).map(|put| ttl_of(&put)), Ok(None));
+        assert_eq!(write("", &[]).map(|write| write.ttl.map(|ttl| ttl.ms)), Ok(None));
         assert!(lives("0s").is_err() && lives("soon").is_err());
     }
 }

@@ -6,6 +6,8 @@ use ringdove::client::Client;
 use ringdove::rt;
 use ringdove::wire::{Answer, Level, Question};
 
+use super::http::Http;
+use super::redis::Redis;
 use super::{Cluster, eventually, get, key, put, values};
 
 const SOON: Duration = Duration::from_millis(500);
@@ -78,4 +80,29 @@ fn a_value_expires_while_its_nodes_are_stopped() {
     cluster.wait_until_whole();
     is_gone(&cluster, "soon");
     assert_eq!(values(&get(&cluster.client(2), "late", Level::All).unwrap()), ["open"]);
+}
+
+/// With five nodes, the first is a replica of some of these keys and forwards the others.
+#[test]
+fn a_deadline_is_stored_exactly_through_replicas_and_other_nodes() {
+    const DEADLINE: u64 = 4_000_000_000_000;
+    let cluster = Cluster::start(&[1; 5]);
+    let (mut redis, mut http) = (Redis::to(cluster.addrs[0]), Http::to(cluster.addrs[0]));
+    let (client, time) = (cluster.client(1), "2096-10-02T07:06:40Z");
+    for name in (0..16).map(|number| format!("session{number}")) {
+        let check = |value: &str| {
+            let got = get(&client, &name, Level::All).unwrap();
+            let deadlines = Vec::from_iter(got.values.iter().map(|(_, it)| it.meta.expires_at()));
+            assert_eq!((values(&got), deadlines), (vec![value.to_owned()], vec![Some(DEADLINE)]));
+        };
+        redis.ask(&format!("SET {name} ann PXAT {DEADLINE}"));
+        check("ann");
+        redis.ask(&format!("SET {name} bob KEEPTTL"));
+        check("bob");
+        http.ask(&format!("PUT /v1/kv/default/{name}"), &[("ringdove-expires-at", time)], b"cyd");
+        check("cyd");
+        let line = format!(r#"{{"op":"put","key":"{name}","value":"dan","expires_at":"{time}"}}"#);
+        http.ask("POST /v1/kv/default", &[("content-type", "application/jsonl")], line.as_bytes());
+        check("dan");
+    }
 }

@@ -24,7 +24,7 @@ impl Worker {
         listed: u16,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
-        let mut how = self.send(key, self.client.get(key).level(level).into_message(), done).await;
+        let mut how = self.send(key, self.client.get(key).level(level).into_request(), done).await;
         while let LineOutcome::Read(read) = &how {
             let got = &read.1;
             if got.values.len() + usize::from(got.omitted) >= usize::from(listed) {

@@ -14,7 +14,7 @@ use crate::causality::Value;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
 use crate::key::Key;
-use crate::wire::{Level, Message};
+use crate::wire::{Level, Request};
 
 /// Deadlines that differ by less than this count as the same. Copying a value shifts its deadline
 /// by the duration of the write, and by the skew between two clocks.
@@ -39,7 +39,7 @@ impl Worker {
         if live.is_empty() {
             return LineOutcome::Expired;
         }
-        let got = match self.send(key, self.client.get(key).into_message(), done).await {
+        let got = match self.send(key, self.client.get(key).into_request(), done).await {
             LineOutcome::Read(read) => read.1,
             failed => {
                 self.values.failed.add(live.len());
@@ -77,13 +77,11 @@ impl Worker {
             if strict {
                 put = put.strict();
             }
-            let mut message = put.into_message();
-            if let (Message::Put(put), Some(Some(writer))) =
-                (&mut message, entry.writers.get(index))
-            {
-                put.writer.clone_from(writer);
+            let mut write = put.into_write();
+            if let Some(Some(writer)) = entry.writers.get(index) {
+                write.put.writer.clone_from(writer);
             }
-            match self.send_expiring(key, message, entry.expiry(index), done).await {
+            match self.send_expiring(key, Request::Put(write), entry.expiry(index), done).await {
                 LineOutcome::Written => {
                     self.values.imported.add(1);
                     how = LineOutcome::Written;

@@ -8,7 +8,7 @@ use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
 use crate::key::Key;
-use crate::wire::Level;
+use crate::wire::{self, Level};
 
 impl Worker {
     /// Writes the values of a line that have not expired. A `ttl` from the command line replaces
@@ -37,7 +37,8 @@ impl Worker {
                 put = put.blind();
             }
             let expiry = ttl.map(Expiry::After).or(entry.expiry(index));
-            match self.send_expiring(key, put.into_message(), expiry, done).await {
+            match self.send_expiring(key, wire::Request::Put(put.into_write()), expiry, done).await
+            {
                 LineOutcome::Written => written += 1,
                 LineOutcome::Expired => expired += 1,
                 failed => return failed,

@@ -18,7 +18,7 @@ use crate::cli::input::{Entry, RecordError};
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::rt;
-use crate::wire::{Level, Message};
+use crate::wire::{self, Level, Response};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -156,7 +156,7 @@ impl Worker {
         };
         let outcome = match self.request {
             Request::Get { level } => {
-                self.send(&key, self.client.get(&key).level(level).into_message(), done).await
+                self.send(&key, self.client.get(&key).level(level).into_request(), done).await
             }
             Request::Export { level } => self.export(&key, level, entry.siblings, done).await,
             Request::Delete { level, strict } => {
@@ -164,7 +164,7 @@ impl Worker {
                 if strict {
                     delete = delete.strict();
                 }
-                self.send(&key, delete.into_message(), done).await
+                self.send(&key, wire::Request::Put(delete.into_write()), done).await
             }
             Request::Import { level, strict, skip_existing } => {
                 self.import(&key, entry, (level, strict), skip_existing, done).await
@@ -185,17 +185,17 @@ impl Worker {
     pub(super) async fn send(
         &self,
         key: &Key,
-        message: Message,
+        request: wire::Request,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
-        self.send_expiring(key, message, None, done).await
+        self.send_expiring(key, request, None, done).await
     }
 
     /// Sends a request whose value may expire. A retry has only the TTL that is left by then.
     pub(super) async fn send_expiring(
         &self,
         key: &Key,
-        message: Message,
+        request: wire::Request,
         expiry: Option<Expiry>,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
@@ -203,13 +203,19 @@ impl Worker {
         let mut refused: Option<Instant> = None;
         for attempt in 1.. {
             // Every attempt has the same operation ID, so a retried write never shows twice.
-            let Some(mut message) = expiry::attempt(&message, expiry) else {
-                return LineOutcome::Expired;
+            let request = match &request {
+                wire::Request::Put(write) => {
+                    let Some(mut write) = expiry::attempt(write, expiry) else {
+                        return LineOutcome::Expired;
+                    };
+                    write.put.again = attempt > 1;
+                    wire::Request::Put(write)
+                }
+                wire::Request::Get(_)
+                | wire::Request::Question(_)
+                | wire::Request::Operation(_) => request.clone(),
             };
-            if let Message::Put(put) = &mut message {
-                put.again = attempt > 1;
-            }
-            let answer = self.client.submit(message).await;
+            let answer = self.client.execute(request).await;
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
                 if let Some(said) = self.refusals.first(why) {
                     // Sending fails only if the command has ended.
@@ -227,8 +233,8 @@ impl Worker {
                 continue;
             }
             match answer {
-                Ok(Message::PutReply(_)) => return LineOutcome::Written,
-                Ok(Message::GetReply(reply)) => {
+                Ok(Response::PutReply(_)) => return LineOutcome::Written,
+                Ok(Response::GetReply(reply)) => {
                     return LineOutcome::Read(Box::new((key.clone(), GetResponse::from(reply))));
                 }
                 Ok(other) => {

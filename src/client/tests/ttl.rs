@@ -30,6 +30,21 @@ fn a_ttl_travels_with_the_name() {
 }
 
 #[test]
+fn a_node_of_an_earlier_release_gets_the_ttl_in_the_name() {
+    let (addr, script) = node(|listener| {
+        let mut node = Node::accept(&listener);
+        node.hello();
+        node.greet(&Greeting::Welcome(Welcome { protocol: PROTOCOL_TTLS, ..welcome(true) }));
+        let (header, body) = node.raw().expect("a request");
+        assert!(body.windows(15).any(|text| text == b"till-3\0+3600000"), "{body:?}");
+        node.reply(&crate::wire::decode(header, body).expect("a put"), put_reply(Outcome::Ok));
+    });
+    let client = connect(&[&addr]).expect("let in");
+    block_on(client.put(&key("ann"), "tea").ttl(AN_HOUR).send()).expect("written");
+    script.join().expect("the script ran");
+}
+
+#[test]
 fn a_node_that_would_keep_the_value_for_ever_is_not_sent_it() {
     let (addr, script) = node(|listener| {
         let mut node = Node::accept(&listener);

@@ -28,11 +28,11 @@ mod dot;
 mod dotset;
 mod entry;
 mod join;
+pub mod legacy_ttl;
 mod renewal;
 mod retired;
 mod runs;
 mod text;
-pub mod ttl;
 mod value;
 mod version_vector;
 

@@ -6,7 +6,7 @@
 //! Invariant: bytes that are accepted here are the canonical encoding of a whole [`DotSet`] or
 //! [`Value`](super::Value). Not here: sets with gaps, which are decoded as [`DotSet`]s.
 
-use super::{Actor, Dot, DotSet, Resolve, RetiredActors, ttl};
+use super::{Actor, Dot, DotSet, Resolve, RetiredActors, legacy_ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
@@ -167,10 +167,9 @@ impl<'a> ValueRef<'a> {
             .then_some(ValueRef { bytes, expires_at })
     }
 
-    /// Wraps the bytes that [`ValueRef::put`] appended.
+    /// Wraps the bytes that [`ValueRef::append`] appended, with the deadline that it returned.
     #[inline]
-    pub fn written(bytes: &'a [u8]) -> Self {
-        let expires_at = expiry(&mut Reader::new(bytes)).expect("it was written as a value");
+    pub fn appended(bytes: &'a [u8], expires_at: Option<u64>) -> Self {
         ValueRef { bytes, expires_at }
     }
 
@@ -184,20 +183,23 @@ impl<'a> ValueRef<'a> {
         self.bytes
     }
 
-    /// Appends the encoding of a value with these parts. `seen` is its encoded context.
+    /// Appends the encoding of a value with these parts, and returns when the value expires. `seen`
+    /// is its encoded context.
     #[inline]
-    pub fn put(
+    pub fn append(
         out: &mut Vec<u8>,
-        (operation, stamp, writer): (u128, u64, &str),
+        (operation, stamp): (u128, u64),
+        (writer, ttl_ms): (&str, Option<u64>),
         seen: &[u8],
         bytes: &[u8],
-    ) {
+    ) -> Option<u64> {
         out.put_byte(VALUE_FORMAT);
         out.put_u128_le(operation);
         out.put_u64_le(stamp);
-        out.put_run(writer.as_bytes());
+        legacy_ttl::put(out, writer, ttl_ms);
         out.extend_from_slice(seen);
         out.put_run(bytes);
+        ttl_ms.map(|ms| stamp.saturating_add(ms))
     }
 }
 
@@ -214,7 +216,7 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
         return Ok(None);
     }
     let writer = str::from_utf8(writer).map_err(|_| Malformed("a name that is not UTF-8"))?;
-    let (_, ttl_ms) = ttl::split(writer);
+    let (_, ttl_ms) = legacy_ttl::split(writer);
     Ok(ttl_ms.map(|ms| stamp.saturating_add(ms)))
 }
 
@@ -234,10 +236,10 @@ pub fn show_deadline(
     let mut reader = Reader::new(&out[start..]);
     let (_format, _operation, stamp) = (reader.byte()?, reader.u128_le()?, reader.u64_le()?);
     let from = out.len() - reader.rest().len();
-    let (name, _) = ttl::split(reader.text()?);
+    let (name, _) = legacy_ttl::split(reader.text()?);
     let to = out.len() - reader.rest().len();
     let mut writer = Vec::new();
-    writer.put_run(ttl::join(name, deadline.map(|at| at.saturating_sub(stamp))).as_bytes());
+    legacy_ttl::put(&mut writer, name, deadline.map(|at| at.saturating_sub(stamp)));
     out.splice(from..to, writer);
     Ok(())
 }
@@ -304,8 +306,8 @@ mod tests {
             let expires_at = ValueRef::read(&bytes, seen).map(|read| read.expires_at());
             prop_assert_eq!(expires_at, Some(value.meta.expires_at()));
             let mut again = Vec::new();
-            ValueRef::put(&mut again, (5, 6, &ttl::join(&value.meta.writer, ttl)), &context, b"tea");
-            prop_assert_eq!(&again, &bytes);
+            let at = ValueRef::append(&mut again, (5, 6), (&value.meta.writer, ttl), &context, b"tea");
+            prop_assert_eq!((&again, at), (&bytes, value.meta.expires_at()));
             for len in 0..bytes.len() {
                 prop_assert_eq!(ValueRef::read(&bytes[..len], seen), None);
             }

@@ -10,8 +10,8 @@ use crate::wire::{Answer, Question, Request, Response, Status};
 /// The Redis version that the node reports. Some clients choose their commands by it.
 pub(super) const COMPATIBLE: &str = "7.2.0";
 
-/// The maximum length of a client's name. It becomes the writer's name, whose encoding must also
-/// have room for a TTL.
+/// The maximum length of a client's name. It becomes the writer's name of its writes, and is short
+/// enough that `Write::check` accepts it beside any TTL.
 const CLIENT_NAME_BYTES: usize = 128;
 
 /// `PING [message]`
@@ -113,8 +113,8 @@ pub fn auth(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn client_name(name: &[u8]) -> Result<String, Reply> {
-    // Redis has the same rule. It also keeps out a zero byte, which starts the TTL in the encoding
-    // of a writer's name.
+    // Redis has the same rule. It also keeps out the zero byte, by which `wire::legacy` would take
+    // the end of a name for a TTL.
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(Reply::error(
             "Client names cannot contain spaces, newlines or special characters.",

@@ -16,9 +16,7 @@ use super::step::{Options, Settings, Step, StepResult, get, newest, read, value,
 use super::times::{Expiry, ExpiryOption, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
-use crate::wire::{
-    Action, Basis, Conditions, GetReply, Put, PutReply, Renew, Request, check_writer, with_ttl,
-};
+use crate::wire::{Action, Basis, Conditions, GetReply, Put, PutReply, Renew, Request, Ttl, Write};
 
 /// Gives a write its TTL. `old` is the metadata of the previous value, for `KEEPTTL`. A deadline in
 /// the past turns the write into a delete.
@@ -31,16 +29,19 @@ pub fn with_expiry(
     let deadline = match expiry {
         Expiry::Never => None,
         Expiry::Kept => old.and_then(Meta::expires_at).map(signed),
-        Expiry::At(at) => Some(at),
+        Expiry::At(at) | Expiry::After(at) => Some(at),
     };
-    let put = match deadline.map(|at| at.saturating_sub(signed(now_ms))) {
-        None => put,
+    let write = match deadline.map(|at| (at, at.saturating_sub(signed(now_ms)))) {
+        None => Write::from(put),
         // A blind write replaces nothing, so it cannot be a delete.
-        Some(..=0) if put.basis != Basis::Blind => Put { value: None, ..put },
-        Some(ms) => with_ttl(put, ms.max(1).unsigned_abs()),
+        Some((_, ..=0)) if put.basis != Basis::Blind => Write::from(Put { value: None, ..put }),
+        Some((at, ms)) => Write::from(put).with_ttl(match expiry {
+            Expiry::After(_) => Ttl::of_ms(ms.max(1).unsigned_abs()),
+            _ => Ttl::until(at.max(0).unsigned_abs(), now_ms),
+        }),
     };
-    check_writer(&put).map_err(Reply::error)?;
-    Ok(Request::Put(put))
+    write.check().map_err(Reply::error)?;
+    Ok(Request::Put(write))
 }
 
 /// The metadata of the value that expires last. Its deadline is that of the key.
@@ -85,8 +86,8 @@ pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// passed on every node, whatever its clock says.
 fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
     match expiry {
-        Expiry::At(_) if expiry.is_past(now_ms) => Some(0),
-        Expiry::At(at) => Some(at.unsigned_abs()),
+        _ if expiry.is_past(now_ms) => Some(0),
+        Expiry::At(at) | Expiry::After(at) => Some(at.unsigned_abs()),
         Expiry::Never | Expiry::Kept => None,
     }
 }

@@ -170,7 +170,7 @@ pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut puts = Vec::new();
     for pair in pairs.rev().filter(|pair| seen.insert(&pair[0])) {
         let key = settings.key(&pair[0])?;
-        puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
+        puts.push(Request::from(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
     }
     puts.reverse();
     Ok(Step::AskAll(
@@ -196,7 +196,7 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
             let there = keys.into_iter().zip(got).filter(|(_, got)| !got.values.is_empty());
             let deletes: Vec<Request> =
-                there.map(|(key, got)| Request::Put(delete(settings, key, &got))).collect();
+                there.map(|(key, got)| Request::from(delete(settings, key, &got))).collect();
             let count = deletes.len() as i64;
             Ok(Step::AskAll(
                 deletes,
@@ -235,7 +235,7 @@ pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             if reply == Reply::Null {
                 return Ok(Step::Done(reply));
             }
-            let put = Request::Put(delete(settings, key, &got));
+            let put = Request::from(delete(settings, key, &got));
             Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
         }),
     ))

@@ -18,12 +18,15 @@ pub enum Expiry {
     Kept,
     /// At this time, in milliseconds since 1970. It may be in the past, even before 1970.
     At(i64),
+    /// After a TTL, which ends at this time on the clock of this node. It is forwarded as a TTL, so
+    /// that the skew between two clocks does not change its length.
+    After(i64),
 }
 
 impl Expiry {
     /// Whether the value has expired by this time, which makes its write a delete.
     pub fn is_past(self, now_ms: u64) -> bool {
-        matches!(self, Expiry::At(at) if at <= signed(now_ms))
+        matches!(self, Expiry::At(at) | Expiry::After(at) if at <= signed(now_ms))
     }
 }
 
@@ -69,7 +72,11 @@ impl Unit {
         if number(time)? <= 0 {
             return Err(invalid(command));
         }
-        self.deadline(time, command, now_ms).map(Expiry::At)
+        self.deadline(time, command, now_ms).map(if self.absolute {
+            Expiry::At
+        } else {
+            Expiry::After
+        })
     }
 
     /// A deadline as `TTL` and its relatives report it, rounded to the nearest unit.

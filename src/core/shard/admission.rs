@@ -15,7 +15,6 @@ use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
     self, Action, FailureReason, Header, KeyFilter, Keyed, Kind, Question, Request, Requirement,
-    check_writer,
 };
 
 impl<D: Disk> Shard<D> {
@@ -139,7 +138,8 @@ impl<D: Disk> Shard<D> {
         }
         match request {
             Request::Get(get) => self.core.floor_of(get),
-            Request::Put(put) => check_writer(put)
+            Request::Put(write) => write
+                .check()
                 .map(|()| DotSet::EMPTY)
                 .map_err(|why| FailureReason::InvalidWrite { problem: why.to_string() }),
             Request::Operation(_) | Request::Question(_) => Ok(DotSet::EMPTY),
@@ -150,7 +150,7 @@ impl<D: Disk> Shard<D> {
     fn coordinate(&mut self, reply_to: ReplyTo, head: Head, request: Request, floor: DotSet) {
         let core = &mut self.core;
         match request {
-            Request::Put(put) => self.puts.coordinate(core, &mut self.hints, reply_to, put),
+            Request::Put(write) => self.puts.coordinate(core, &mut self.hints, reply_to, write),
             Request::Get(get) => {
                 self.gets.coordinate(core, reply_to, head.token, get, floor, Purpose::Show);
             }

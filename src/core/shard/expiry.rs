@@ -164,7 +164,7 @@ impl Removals {
             timeout_ms: 0,
             forwarded: false,
         };
-        puts.coordinate(core, hints, ReplyTo::Shard(id), delete);
+        puts.coordinate(core, hints, ReplyTo::Shard(id), delete.into());
     }
 
     /// A removal or a delete has ended, whatever its outcome. Returns the read that waits for it.

@@ -137,8 +137,8 @@ impl<D: Disk> Shard<D> {
             failure.as_ref().is_some_and(|failure| failure.code() == FailureCode::LevelNotMet);
         match request {
             // A sloppy write needs no replica: this node keeps it as hints.
-            Request::Put(put) if !put.strict && !counted => {
-                self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, put)
+            Request::Put(write) if !write.put.strict && !counted => {
+                self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, write)
             }
             Request::Get(get) if get.level == Level::One && self.hints.has_any(&get.key) => {
                 get_from_hints(&mut self.core, &self.hints, reply_to, get);

@@ -86,7 +86,8 @@ impl<D: Disk> Shard<D> {
         if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
             let basis =
                 Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
-            return self.puts.coordinate(core, &mut self.hints, reply_to, Put { basis, ..put });
+            let delete = Put { basis, ..put };
+            return self.puts.coordinate(core, &mut self.hints, reply_to, delete.into());
         }
         let renewals = renewals_of(core, &seen, &values, renew.deadline);
         self.puts.renew(core, &mut self.hints, reply_to, put, renewals);

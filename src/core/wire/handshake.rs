@@ -35,6 +35,8 @@ pub const PROTOCOL_TTLS: u16 = 6;
 pub const PROTOCOL_KEYS: u16 = 6;
 /// The first protocol with [`Operation`](super::Operation)s.
 pub const PROTOCOL_OPERATIONS: u16 = 7;
+/// The first protocol in which the TTL of a write is a field, and may have a deadline.
+pub const PROTOCOL_TTL_FIELD: u16 = 7;
 /// The first protocol in which a failure names its [`FailureReason`](super::FailureReason).
 pub const PROTOCOL_FAILURE_REASONS: u16 = 7;
 /// The longest name of a client or node, in bytes.

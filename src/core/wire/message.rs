@@ -161,8 +161,8 @@ pub struct Put {
     pub operation: u128,
     /// Whether this is a retry. The coordinator then asks all replicas for the earlier attempt.
     pub again: bool,
-    /// The client's name for itself, and the value's TTL if it has one: see
-    /// [`with_ttl`](super::with_ttl).
+    /// The client's name for itself. The released function `with_ttl` appends a TTL to it, which
+    /// becomes a field where the put is converted to a [`Request`](super::Request).
     pub writer: String,
     /// How long the client waits, in milliseconds.
     pub timeout_ms: u32,

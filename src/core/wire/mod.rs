@@ -40,7 +40,7 @@ mod question;
 mod renew;
 mod resolve;
 mod table;
-mod ttl;
+mod write;
 
 pub use codec::{Content, decode, encode, encode_for, split};
 pub use error::WireError;
@@ -63,6 +63,6 @@ pub use plan::*;
 pub use question::*;
 pub use renew::{Conditions, Renew};
 pub use table::*;
-pub use ttl::{BadWriter, check_writer, ttl_of, with_ttl, writer_of};
+pub use write::{BadWriter, Ttl, Write};
 
 crate::released_names!(wire);

@@ -8,14 +8,14 @@
 
 use super::{
     Answer, Failure, FailureReason, Get, GetReply, Kind, Message, Operation, PeerMessage, Put,
-    PutReply, Question, WireError,
+    PutReply, Question, WireError, Write, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     /// Writes or deletes one key.
-    Put(Put),
+    Put(Write),
     /// Reads one key.
     Get(Get),
     /// Asks about the cluster or the history of a key, or changes the ring.
@@ -75,13 +75,20 @@ impl Request {
     #[inline]
     pub fn hop_mut(&mut self) -> Option<Hop<'_>> {
         match self {
-            Request::Put(Put { timeout_ms, forwarded, .. })
+            Request::Put(Write { put: Put { timeout_ms, forwarded, .. }, .. })
             | Request::Get(Get { timeout_ms, forwarded, .. })
             | Request::Operation(Operation { timeout_ms, forwarded, .. }) => {
                 Some(Hop { timeout_ms, forwarded })
             }
             Request::Question(_) => None,
         }
+    }
+}
+
+impl From<Put> for Request {
+    /// A write without a TTL.
+    fn from(put: Put) -> Self {
+        Request::Put(put.into())
     }
 }
 
@@ -108,7 +115,7 @@ impl TryFrom<Message> for Request {
 
     fn try_from(message: Message) -> Result<Self, WireError> {
         match message {
-            Message::Put(put) => Ok(Request::Put(put)),
+            Message::Put(put) => Ok(Request::Put(legacy::unfold_ttl(put.into()))),
             Message::Get(get) => Ok(Request::Get(get)),
             Message::Question(question) => Ok(Request::Question(question)),
             Message::PutReply(_)

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Action, Answer, Basis, Get, Kind, Level, Operation, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS,
-    Payload, PeerMessage, Put, Question, Request, Response, StoreReason, ttl_of,
+    Payload, PeerMessage, Put, Question, Request, Response, StoreReason,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
@@ -158,7 +158,7 @@ impl Request {
     pub fn spec(&self) -> RequestSpec<'_> {
         match self {
             Request::Get(get) => get_spec(get),
-            Request::Put(put) => put_spec(put),
+            Request::Put(write) => put_spec(&write.put),
             Request::Operation(operation) => operation_spec(operation),
             Request::Question(question) => question_spec(question),
         }
@@ -175,8 +175,8 @@ impl Request {
         match self {
             Request::Get(_) => None,
             // An older node would store the value and show it for ever.
-            Request::Put(put) => {
-                ttl_of(put).map(|_| protocol(PROTOCOL_TTLS, "delete expired values"))
+            Request::Put(write) => {
+                write.ttl.map(|_| protocol(PROTOCOL_TTLS, "delete expired values"))
             }
             Request::Operation(operation) => match operation.action {
                 Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),

@@ -6,7 +6,7 @@
 use super::gathers::Parts;
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
-use crate::wire::{Frame, Get, Operation, Put, Question, Request, legacy};
+use crate::wire::{Frame, Get, Operation, Put, Question, Request, Write, legacy};
 
 /// A valid request, classified by its destination.
 pub(in crate::server) enum Destination {
@@ -30,7 +30,7 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
         Destination::Key(Frame { slot: token.slot(), epoch: Epoch(0), request: id, token, message })
     };
     let question = match request {
-        Request::Put(Put { ref key, .. })
+        Request::Put(Write { put: Put { ref key, .. }, .. })
         | Request::Get(Get { ref key, .. })
         | Request::Operation(Operation { ref key, .. }) => {
             return Ok(to_key(Token::of(key), request));

@@ -11,6 +11,9 @@ use super::random::frame;
 use super::samples::sample;
 use super::{Spoken, decode, read};
 
+/// The option of a put that announces its TTL field.
+const HAS_TTL: u8 = 32;
+
 /// A frame of `kind` around this body, with a correct checksum.
 fn framed(kind: Kind, flags: u8, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -63,6 +66,14 @@ fn fixed(kind: Kind) -> bool {
 fn read_anything(kind: Kind, body: &[u8]) {
     let bytes = framed(kind, 0, body);
     match read(&bytes) {
+        // The released `Message` has no field for a TTL, so such a put is compared as a request.
+        Ok(Some(_)) if kind == Kind::Put && body[2] & HAS_TTL != 0 => {
+            let frame = Frame::<Request>::split(&mut BytesMut::from(&bytes[..]));
+            let frame = frame.expect("a request").expect("a whole frame");
+            if frame.message.kind() == kind {
+                assert_eq!(Spoken::Request(frame).encode(), bytes);
+            }
+        }
         Ok(Some(spoken)) if fixed(kind) => assert_eq!(spoken.encode(), bytes, "{spoken:?}"),
         Ok(Some(_)) => {}
         Ok(None) => panic!("a whole frame was not seen"),

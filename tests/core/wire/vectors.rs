@@ -3,15 +3,16 @@
 //! `RINGDOVE_WRITE_VECTORS=1 cargo test --test wire` rewrites the files. Review the difference: a
 //! change to a released frame is always wrong.
 
-use std::fmt::Write;
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::ring::MemberNumber;
 use ringdove::wire::{
-    Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Message, PeerMessage,
-    ReplicaInfo, Store, ValueInfo, encode_for,
+    Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Message,
+    PROTOCOL_TTL_FIELD, PeerMessage, ReplicaInfo, Request, Store, Ttl, ValueInfo, Write,
+    encode_for, with_ttl,
 };
 
 use super::samples::{Sample, sample, with_renewals};
@@ -74,6 +75,12 @@ fn parse(text: &str) -> Vec<u8> {
 
 /// Compares a message with its vector, or writes that anew.
 fn check(path: &Path, sample: &Sample) {
+    let frozen = check_bytes(path, sample);
+    assert_eq!(read(&frozen).expect("a frame").as_ref(), Some(&sample.spoken), "{path:?}");
+}
+
+/// Compares the encoding of a message with its vector, and returns those bytes.
+fn check_bytes(path: &Path, sample: &Sample) -> Vec<u8> {
     let (kind, bytes) = (sample.spoken.kind(), sample.spoken.encode());
     if std::env::var_os("RINGDOVE_WRITE_VECTORS").is_some() {
         std::fs::write(path, annotate(kind, sample, &bytes)).expect("written");
@@ -82,8 +89,8 @@ fn check(path: &Path, sample: &Sample) {
         .unwrap_or_else(|error| panic!("{kind} has no vector at {}: {error}", path.display()));
     let frozen = parse(&text);
     assert_eq!(HEXLOWER.encode(&bytes), HEXLOWER.encode(&frozen), "{kind} changed its bytes");
-    assert_eq!(read(&frozen).expect("a frame").as_ref(), Some(&sample.spoken), "{kind}");
     assert_eq!(text, annotate(kind, sample, &bytes), "{kind}: the comments tell something else");
+    frozen
 }
 
 #[test]
@@ -101,6 +108,29 @@ fn renewals_keep_to_their_vectors() {
         let name = format!("../vectors/renewal-{name}.txt");
         check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
     }
+}
+
+#[test]
+fn a_ttl_is_a_field_since_protocol_7_and_part_of_the_name_before() {
+    let Sample { spoken: Spoken::Message(frame), mut fields } = sample(Kind::Put) else {
+        panic!("a message")
+    };
+    let Message::Put(put) = frame.message.clone() else { panic!("a put") };
+    let write = Write::from(put.clone()).with_ttl(Ttl::until(1_700_000_090_000, 1_700_000_000_000));
+    let new = frame.clone().map(|_| Request::Put(write));
+    fields[1].0 = "options: strict, has a value, a context, a TTL and a deadline";
+    fields.splice(7..7, [("ttl: 90,000 ms", 3), ("deadline", 6)]);
+    let sample = Sample { spoken: Spoken::Request(new.clone()), fields };
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../vectors/ttl-put.txt");
+    let frozen = check_bytes(&path, &sample);
+    assert_eq!(Frame::split(&mut frozen.as_slice().into()), Ok(Some(new.clone())));
+
+    // An earlier release gets the bytes that it would send itself, and `Message` reads both forms.
+    let old = Spoken::Message(frame.map(|_| Message::Put(with_ttl(put, 90_000))));
+    let mut bytes = Vec::new();
+    encode_for(PROTOCOL_TTL_FIELD - 1, &new, &mut bytes).expect("it fits");
+    assert_eq!(bytes, old.encode());
+    assert_eq!(read(&frozen), Ok(Some(old)));
 }
 
 #[test]

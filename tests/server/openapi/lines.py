@@ -16,6 +16,7 @@ FIELDS: dict[str, object] = {
     "floor": "AQL_",
     "blind": True,
     "ttl": "10m",
+    "expires_at": "2999-01-31T12:00:00Z",
 }
 
 lines: list[dict[str, object]] = []

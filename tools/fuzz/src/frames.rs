@@ -5,8 +5,9 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
-    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, PROTOCOL_FAILURE_REASONS, Payload,
-    Request, Response, Way, WireError, decode, encode, encode_for, split_raw, strip_failure_reason,
+    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, PROTOCOL_FAILURE_REASONS,
+    PROTOCOL_TTL_FIELD, Payload, Request, Response, Ttl, Way, WireError, decode, encode,
+    encode_for, split_raw, strip_failure_reason,
 };
 
 use crate::memory;
@@ -14,6 +15,8 @@ use crate::memory;
 const LENGTH_AT: usize = 0;
 const CHECKSUM_AT: usize = 4;
 const CHECKED_FROM: usize = 8;
+/// The option of a put that announces its TTL field.
+const HAS_TTL: u8 = 32;
 
 pub(crate) fn check(bytes: &[u8]) {
     let mut buffer = BytesMut::from(bytes);
@@ -45,11 +48,34 @@ pub(crate) fn check(bytes: &[u8]) {
     if let Ok(frame) = Frame::<Response>::decode(header, &body) {
         check_failure(&frame);
     }
+    if header.kind == Kind::Put
+        && let Ok(frame) = Frame::<Request>::decode(header, &body)
+    {
+        check_write(&frame, &body);
+    }
+    // The released `Message` has no field for a TTL, and writes it again in the old form.
+    let has_ttl_field = header.kind == Kind::Put && body.get(2).is_some_and(|it| it & HAS_TTL != 0);
     if let Some(again) = again
         && !is_packed(header.kind)
+        && !has_ttl_field
     {
         assert_eq!(again, sealed, "a message with a fixed body has two encodings");
     }
+}
+
+/// Checks that the fast path reads the same TTL as the decoder, and that it survives the old
+/// encoding.
+fn check_write(frame: &Frame<Request>, body: &[u8]) {
+    let Request::Put(write) = &frame.message else { return };
+    if let Some(MessageRef::Put(fast)) = MessageRef::read(Kind::Put, body) {
+        assert_eq!((fast.writer, fast.ttl), (&*write.put.writer, write.ttl));
+        assert_eq!((Some(fast.value), write.check()), (write.put.value.as_deref(), Ok(())));
+    }
+    let mut old = Vec::new();
+    encode_for(PROTOCOL_TTL_FIELD - 1, frame, &mut old).expect("a small write fits");
+    let read = Frame::<Request>::split(&mut BytesMut::from(&old[..])).expect("an own frame");
+    let without_deadline = write.clone().with_ttl(write.ttl.map(|ttl| Ttl::of_ms(ttl.ms)));
+    assert_eq!(read.map(|frame| frame.message), Some(Request::Put(without_deadline)));
 }
 
 /// Checks that a failure can be shown, and that cutting its reason off gives the older encoding.

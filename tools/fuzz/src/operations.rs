@@ -28,7 +28,7 @@ pub(crate) fn check(bytes: &[u8]) {
         timeout_ms: 1,
         forwarded: false,
     };
-    let message = legacy::upgrade(Request::Put(delete.clone()));
+    let message = legacy::upgrade(Request::from(delete.clone()));
     if let Request::Operation(operation) = &message {
         let Action::Renew(renew) = &operation.action else { panic!("a put became {operation:?}") };
         assert_eq!(legacy::renewal_put(renew, delete.clone()), delete, "a renewal has two puts");

@@ -31,8 +31,8 @@ fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn frames() -> Vec<Vec<u8>> {
-    let renewals = frozen("vectors", |file| file.contains("renewal-"));
-    [frozen("vectors/wire", |_| true), renewals, failures()].concat()
+    let ttls = frozen("vectors", |file| file.contains("renewal-") || file.contains("ttl-put"));
+    [frozen("vectors/wire", |_| true), ttls, failures()].concat()
 }
 
 /// A frame for each reason of a failure. Their vector holds one after the other.

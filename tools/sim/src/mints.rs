@@ -339,12 +339,12 @@ pub(crate) fn before_mint(
     shard: usize,
     event: &Event,
 ) -> Option<(OpId, Glimpse)> {
-    let (Event::Client(_, Frame { message: Request::Put(put), .. })
-    | Event::Peer(_, Frame { message: Payload::Request(Request::Put(put)), .. })) = event
+    let (Event::Client(_, Frame { message: Request::Put(write), .. })
+    | Event::Peer(_, Frame { message: Payload::Request(Request::Put(write)), .. })) = event
     else {
         return None;
     };
-    let op = history.by_operation(put.operation)?;
+    let op = history.by_operation(write.put.operation)?;
     let running = &node.process.as_ref()?.shards[shard].shard;
     Some((op, Glimpse::of(history, running, history.op(op).key)))
 }

@@ -48,7 +48,7 @@ pub(crate) trait Brief {
 impl Brief for Request {
     fn brief(&self) -> String {
         match self {
-            Request::Put(put) => {
+            Request::Put(ringdove::wire::Write { put, .. }) => {
                 let basis = match &put.basis {
                     Basis::Blind => "blind",
                     Basis::Overwrite => "overwrite",

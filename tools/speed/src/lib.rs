@@ -267,7 +267,7 @@ fn write_request(out: &mut Vec<u8>, kind: Kind, number: u32, (request, value): (
     let (level, timeout_ms, forwarded) = (Level::Quorum, 5_000, false);
     let token = Token::of(&key);
     let message = match kind {
-        Kind::Put => Request::Put(Put {
+        Kind::Put => Request::from(Put {
             key,
             value: Some(value.to_vec().into()),
             basis: Basis::Overwrite,

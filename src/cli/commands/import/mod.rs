@@ -33,7 +33,7 @@ use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone};
 use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
-use crate::wire::{Basis, Message};
+use crate::wire::{Basis, Request};
 
 /// The number of writes in flight, and of values read ahead.
 const IN_FLIGHT: usize = 16;
@@ -227,15 +227,13 @@ async fn write_one(
     if level.strict {
         put = put.strict();
     }
-    let mut message = put.retry(value.meta.operation).into_message();
-    if let Message::Put(put) = &mut message {
-        put.writer.clone_from(&value.meta.writer);
-    }
+    let mut write = put.retry(value.meta.operation).into_write();
+    write.put.writer.clone_from(&value.meta.writer);
     let expiry = value.meta.expires_at().map(Expiry::At);
     let (mut pause, mut tries) = (FIRST_BACKOFF, 0);
-    while let Some(attempt) = expiry::attempt(&message, expiry) {
+    while let Some(attempt) = expiry::attempt(&write, expiry) {
         tries += 1;
-        match client.submit(attempt).await {
+        match client.execute(Request::Put(attempt)).await {
             Err(error) if error.retryable() && tries < ATTEMPTS_MAX => rt::sleep(pause).await,
             ended => return ended.map(|_| Imported::Written),
         }

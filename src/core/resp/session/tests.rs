@@ -53,7 +53,7 @@ impl Model {
         let (number, request) = self.in_flight.remove(which % self.in_flight.len());
         let answer = match request {
             wire::Request::Get(get) => got(self.values.get(&get.key).cloned()),
-            wire::Request::Put(put) => {
+            wire::Request::Put(wire::Write { put, .. }) => {
                 match put.value {
                     Some(value) => self.values.insert(put.key, value),
                     None => self.values.remove(&put.key),

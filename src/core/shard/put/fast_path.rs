@@ -116,16 +116,18 @@ fn store<D: Disk>(
     let (slot, epoch) = (token.slot(), others.replica_set_epoch);
     let flags = if put.context.is_none() { FLAG_OVERWRITES } else { 0 };
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
-    let (mut value_at, stamp) = (0, core.now.wall_ms);
+    let (mut value_at, mut expires_at, stamp) = (0, None, core.now.wall_ms);
+    let ttl_ms = put.ttl.map(|ttl| ttl.ms_from(stamp));
     let frame = core.posts.write(header, |out| {
         StoreRef::put_head(out, put.key, seen, *dot);
         value_at = out.len();
-        ValueRef::put(out, (put.operation, stamp, put.writer), seen, put.value);
+        expires_at =
+            ValueRef::append(out, (put.operation, stamp), (put.writer, ttl_ms), seen, put.value);
         Some(())
     });
     let frame = frame.expect("a small value fits into a frame");
     // A value has the same encoding in a frame and in the log, so it is encoded only once.
-    let value = ValueRef::written(&core.posts.bytes(&frame)[value_at - frame.start..]);
+    let value = ValueRef::appended(&core.posts.bytes(&frame)[value_at - frame.start..], expires_at);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
     core.staged();
     frame

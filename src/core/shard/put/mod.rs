@@ -45,7 +45,7 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    Basis, FailureReason, Level, Outcome, Put, PutReply, Response, StoreReason, ttl_of, writer_of,
+    Basis, FailureReason, Level, Outcome, Put, PutReply, Response, StoreReason, Write,
 };
 
 use dedup_cache::DedupCache;
@@ -148,9 +148,10 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        put: Put,
+        write: Write,
         earlier: Option<Delta<Value>>,
     ) {
+        let put = &write.put;
         let token = Token::of(&put.key);
         // No node accepts a write of a retired actor any more, unless it has it already.
         let slot = token.slot();
@@ -163,8 +164,8 @@ impl Puts {
             }
         };
         let earlier = earlier.filter(taken);
-        match plan_put(core, hints, &put, earlier) {
-            Ok(plan) => self.execute(core, hints, reply_to, put, plan),
+        match plan_put(core, hints, put, earlier) {
+            Ok(plan) => self.execute(core, hints, reply_to, write, plan),
             Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
@@ -184,7 +185,7 @@ impl Puts {
             Ok(plan) => {
                 let minted = renewals.into_iter().map(|renewal| (core.mint(token.slot()), renewal));
                 let earlier = Some(Delta::renew(minted.collect()));
-                self.execute(core, hints, reply_to, put, Plan { earlier, ..plan });
+                self.execute(core, hints, reply_to, put.into(), Plan { earlier, ..plan });
             }
             Err(failure) => core.refuse(reply_to, token, failure),
         }
@@ -196,7 +197,7 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        put: Put,
+        Write { put, ttl, .. }: Write,
         plan: Plan,
     ) {
         let Plan { token, needed, seen, earlier } = plan;
@@ -205,12 +206,12 @@ impl Puts {
         let overwrites = put.basis == Basis::Overwrite && !ended;
         let timeout = core.config.timeout(put.timeout_ms);
         let strict = put.strict;
-        let (operation, ttl_ms) = (put.operation, ttl_of(&put));
-        let writer = writer_of(&put).to_owned();
+        let operation = put.operation;
         let delta = match (earlier, put.value) {
             (Some(delta), _) => delta,
             (None, Some(bytes)) => {
-                let stamp = core.now.wall_ms;
+                let (stamp, writer) = (core.now.wall_ms, put.writer);
+                let ttl_ms = ttl.map(|ttl| ttl.ms_from(stamp));
                 let meta = Meta { operation, stamp, writer, ttl_ms, context: seen.clone() };
                 Delta::put(core.mint(slot), Value { meta, bytes }, seen.clone())
             }

@@ -31,13 +31,13 @@ use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::{as_written, is_second_write};
 use crate::shard::replies::{Head, ReplyTo};
 use crate::storage::Disk;
-use crate::wire::{FailureReason, Fetch, Fetched, PeerMessage, Put};
+use crate::wire::{FailureReason, Fetch, Fetched, PeerMessage, Write};
 
 /// A search among the replicas for an earlier attempt at a write.
 #[derive(Debug)]
 pub(in crate::shard) struct RetryLookup {
     reply_to: ReplyTo,
-    put: Put,
+    write: Write,
     /// When the client stops waiting.
     deadline: Duration,
     /// The replicas that were asked and have not answered yet.
@@ -55,9 +55,9 @@ impl RetryLookup {
             // still has the first must not displace it.
             let has_last =
                 matches!(&self.found, EarlierAttempt::Same(delta) if is_second_write(delta));
-            if value.meta.operation == self.put.operation && !has_last {
+            if value.meta.operation == self.write.put.operation && !has_last {
                 // The bytes tell a true retry from a client that has reused an operation ID.
-                let same = Some(&value.bytes) == self.put.value.as_ref();
+                let same = Some(&value.bytes) == self.write.put.value.as_ref();
                 self.found = if same {
                     EarlierAttempt::Same(as_written(dot, value))
                 } else {
@@ -76,22 +76,23 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        put: Put,
+        write: Write,
     ) {
+        let put = &write.put;
         // Operation ID 0 means that the write has none, so no attempt can match it.
         let found = if put.operation == 0 {
             EarlierAttempt::Nothing
         } else {
-            self.dedup_cache.find(&put, core.store.retired())
+            self.dedup_cache.find(put, core.store.retired())
         };
         match found {
             // The earlier attempt may have had another coordinator, or may have left the cache. The
             // lookup costs a round trip, so only declared retries pay for it. A delete leaves no
             // value to find.
             EarlierAttempt::Nothing if put.again && put.operation != 0 && put.value.is_some() => {
-                self.start_lookup(core, hints, reply_to, put);
+                self.start_lookup(core, hints, reply_to, write);
             }
-            found => self.write_or_repeat(core, hints, reply_to, put, found),
+            found => self.write_or_repeat(core, hints, reply_to, write, found),
         }
     }
 
@@ -101,21 +102,21 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        put: Put,
+        write: Write,
         found: EarlierAttempt,
     ) {
         match found {
             EarlierAttempt::Same(delta) => {
                 core.metrics.attempts_found += 1;
-                self.write(core, hints, reply_to, put, Some(delta));
+                self.write(core, hints, reply_to, write, Some(delta));
             }
             // The client calls this a retry, but it differs from the first attempt. Readers see one
             // value per operation ID, so writing it could hide one of the two.
-            EarlierAttempt::Different if put.again => {
-                core.refuse(reply_to, Token::of(&put.key), FailureReason::OperationIdReused);
+            EarlierAttempt::Different if write.put.again => {
+                core.refuse(reply_to, Token::of(&write.put.key), FailureReason::OperationIdReused);
             }
             EarlierAttempt::Different | EarlierAttempt::Nothing => {
-                self.write(core, hints, reply_to, put, None)
+                self.write(core, hints, reply_to, write, None)
             }
         }
     }
@@ -126,8 +127,9 @@ impl Puts {
         core: &mut Core<D>,
         hints: &Hints,
         reply_to: ReplyTo,
-        put: Put,
+        write: Write,
     ) {
+        let put = &write.put;
         let view = core.view.clone().expect("admitted only with a ring");
         let (token, id) = (Token::of(&put.key), core.ids.draw());
         let others = view.ring.replica_set(token.slot()).iter().copied();
@@ -148,7 +150,7 @@ impl Puts {
         let deadline = core.now.elapsed + timeout;
         let seek = RetryLookup {
             reply_to,
-            put,
+            write,
             deadline,
             pending: asked,
             loading: true,
@@ -230,11 +232,11 @@ impl Puts {
         seek: RetryLookup,
     ) {
         self.retry_lookups.remove(id);
-        let RetryLookup { reply_to, put, deadline, found, .. } = seek;
+        let RetryLookup { reply_to, mut write, deadline, found, .. } = seek;
         // The lookup has used some of the client's time. The write gets at least 1 ms, because 0
         // would select the default timeout.
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
-        let put = Put { timeout_ms: u32::try_from(left).unwrap_or(u32::MAX).max(1), ..put };
-        self.write_or_repeat(core, hints, reply_to, put, found);
+        write.put.timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+        self.write_or_repeat(core, hints, reply_to, write, found);
     }
 }

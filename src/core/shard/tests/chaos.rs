@@ -99,7 +99,7 @@ impl History {
             forwarded: false,
             key,
         };
-        self.request(Token::of(&put.key), Request::Put(put));
+        self.request(Token::of(&put.key), Request::from(put));
     }
 
     fn read(&mut self) {

@@ -43,7 +43,7 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, (key, value): (&str, &s
         timeout_ms: 1_000,
         forwarded: false,
     };
-    let message = Request::Put(put);
+    let message = Request::from(put);
     cluster.client(node, Frame { slot: token.slot(), epoch: Epoch(1), request, token, message });
     cluster.settle();
 }

@@ -34,7 +34,7 @@ fn put(request: u64, bytes: usize) -> Frame<Request> {
         timeout_ms: 1_000,
         forwarded: false,
     };
-    frame(request, Request::Put(put))
+    frame(request, Request::from(put))
 }
 
 fn get(request: u64) -> Frame<Request> {

@@ -100,7 +100,7 @@ impl Run {
 
     fn put(&mut self, name: &str, value: Option<&str>, level: Level) -> Response {
         self.ask(AHEAD, key(name), |key, operation| {
-            Request::Put(Put {
+            Request::from(Put {
                 key,
                 value: value.map(|value| value.to_owned().into()),
                 basis: Basis::Overwrite,

@@ -6,12 +6,13 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, Plan};
-use crate::causality::ttl;
 use crate::histories;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::shard::fast_path::SLOW_PATH_ONLY;
-use crate::wire::{Action, Basis, Frame, Get, Level, Operation, Put, Renew, Request, Response};
+use crate::wire::{
+    Action, Basis, Frame, Get, Level, Operation, Put, Renew, Request, Response, Ttl, Write,
+};
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is
 /// added.
@@ -53,7 +54,13 @@ fn history(seed: u64) -> (Vec<String>, u64) {
             let basis = context.map_or(Basis::Overwrite, Basis::Context);
             let operation = rng.random_range(0..300);
             let ttl_ms = [None, None, None, Some(0), Some(1), Some(900), Some(60_000)];
-            let writer = ttl::join("ann", ttl_ms[rng.random_range(0..7)]).into_owned();
+            let (ttl_ms, now_ms) = (ttl_ms[rng.random_range(0..7)], cluster.now(node).wall_ms);
+            // Some writes name a deadline, which may pass while they are forwarded.
+            let ttl = ttl_ms.map(|ms| match request % 3 {
+                0 => Ttl::until(now_ms + ms, now_ms),
+                _ => Ttl::of_ms(ms),
+            });
+            let writer = "ann".to_owned();
             let put = Put {
                 key,
                 value,
@@ -74,7 +81,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 let operation = Operation::new(put.key, Action::Renew(Renew::new(deadline, level)));
                 Request::Operation(operation.with_level(level, strict).with_timeout_ms(timeout_ms))
             } else {
-                Request::Put(put)
+                Request::Put(Write::from(put).with_ttl(ttl))
             }
         };
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };

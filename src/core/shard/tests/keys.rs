@@ -26,7 +26,7 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, key: &str, value: Optio
     };
     let token = Token::of(&put.key);
     let frame =
-        Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Request::Put(put) };
+        Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Request::from(put) };
     cluster.client(node, frame);
     cluster.settle();
 }

@@ -26,7 +26,7 @@ fn put(key: &str, bytes: usize) -> Put {
 
 fn frame(request: u64, put: Put) -> Frame<Request> {
     let token = Token::of(&put.key);
-    Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Request::Put(put) }
+    Frame { slot: token.slot(), epoch: Epoch(1), request, token, message: Request::from(put) }
 }
 
 fn code(cluster: &Cluster, request: u64) -> Option<FailureCode> {
@@ -52,7 +52,7 @@ fn alone(config: ShardConfig, frame: Frame<Request>) -> Response {
 
 #[test]
 fn without_a_ring_nothing_is_ready() {
-    for message in [Request::Put(put("k", 1)), Request::Question(Question::Status)] {
+    for message in [Request::from(put("k", 1)), Request::Question(Question::Status)] {
         let frame = Frame { message, ..frame(1, put("k", 1)) };
         match alone(ShardConfig::default(), frame) {
             Response::Failure(failure) => assert_eq!(failure.code(), FailureCode::NotReady),

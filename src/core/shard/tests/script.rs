@@ -57,7 +57,7 @@ use crate::ring::{Epoch, Token};
 use crate::storage::{DiskCall, Options, Store};
 use crate::wire::{
     Action, Answer, Basis, Conditions, Frame, Get, Level, Operation, Put, Question, Renew, Request,
-    Response, with_ttl,
+    Response, Ttl, Write,
 };
 
 #[derive(Default)]
@@ -151,11 +151,8 @@ impl ScriptRunner {
 
     fn put(&mut self, args: &Args, value: Option<Bytes>) -> Result<(), Box<dyn Error>> {
         let put = self.put_of(args, value)?;
-        let put = match args.number("ttl")? {
-            Some(ms) => with_ttl(put, ms),
-            None => put,
-        };
-        self.request(args, Token::of(&put.key), Request::Put(put))
+        let write = Write::from(put).with_ttl(args.number("ttl")?.map(Ttl::of_ms));
+        self.request(args, Token::of(&write.put.key), Request::Put(write))
     }
 
     fn renew(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {

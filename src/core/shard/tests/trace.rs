@@ -81,7 +81,7 @@ pub(super) fn describe(message: &Payload) -> String {
 
 fn describe_request(request: &Request) -> String {
     match request {
-        Request::Put(put) => {
+        Request::Put(crate::wire::Write { put, .. }) => {
             let kind = if put.value.is_some() { "Put" } else { "Put (delete)" };
             format!("{kind} {} level={}", put.key, put.level)
         }

@@ -171,7 +171,7 @@ mod tests {
                         (slot, token, key.as_bytes()),
                         found,
                         dot,
-                        ValueRef::written(&bytes),
+                        ValueRef::appended(&bytes, value.meta.expires_at()),
                     );
                 } else {
                     let entry = Entry::from_parts(vec![(dot, Body::New(value))], DotSet::EMPTY);

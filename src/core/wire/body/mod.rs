@@ -15,6 +15,8 @@ mod parts;
 mod replica;
 mod request;
 
+pub(super) use request::{HAS_DEADLINE, HAS_TTL, take_ttl};
+
 use bytes::Bytes;
 
 use crate::fields::{Malformed, Reader};

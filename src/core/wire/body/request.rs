@@ -4,9 +4,10 @@ use bytes::Bytes;
 
 use super::parts::WriteParts;
 use super::{Body, BodyReader};
-use crate::fields::{Malformed, WriteFields};
+use crate::fields::{Malformed, Reader, WriteFields};
+use crate::wire::write::name_bytes_max;
 use crate::wire::{
-    Basis, FLAG_FORWARDED, Get, GetReply, NAME_BYTES_MAX, Outcome, Put, PutReply, Source,
+    Basis, FLAG_FORWARDED, Get, GetReply, Outcome, Put, PutReply, Source, Ttl, Write, legacy,
 };
 
 const STRICT: u8 = 1;
@@ -14,52 +15,37 @@ const HAS_VALUE: u8 = 2;
 const OVERWRITE: u8 = 4;
 const HAS_CONTEXT: u8 = 8;
 const AGAIN: u8 = 16;
+pub(in crate::wire) const HAS_TTL: u8 = 32;
+pub(in crate::wire) const HAS_DEADLINE: u8 = 64;
+
+const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not go together");
 
 /// | field | form |
 /// |---|---|
 /// | level | form u8: 0 one, 1 quorum, 2 all, 3 a number; then the number u8, else 0 |
-/// | options | u8: 1 strict, 2 has a value, 4 overwrite, 8 has a context, 16 retry |
+/// | options | u8: 1 strict, 2 has a value, 4 overwrite, 8 has a context, 16 retry, 32, 64 |
 /// | timeout_ms | u32 |
 /// | operation | u128 |
-/// | writer | run, UTF-8, at most [`NAME_BYTES_MAX`] |
+/// | writer | run, UTF-8, as long as [`Write::check`] allows |
 /// | key | run |
 /// | context | run, only with option 8 |
+/// | TTL | varint, milliseconds, only with option 32; since protocol 7 |
+/// | deadline | varint, milliseconds since 1970, only with options 32 and 64 |
 /// | value | the rest, only with option 2 |
 ///
 /// A put without a value deletes, and one with neither option 4 nor 8 is blind. `forwarded` is a
 /// flag of the header, so that forwarding leaves the body as it is.
-impl Body for Put {
+impl Body for Write {
     fn flags(&self) -> u8 {
-        if self.forwarded { FLAG_FORWARDED } else { 0 }
+        self.put.flags()
     }
 
     fn set_flags(&mut self, flags: u8) {
-        self.forwarded = flags & FLAG_FORWARDED != 0;
+        self.put.set_flags(flags);
     }
 
     fn put(&self, out: &mut Vec<u8>) {
-        let context = match &self.basis {
-            Basis::Blind | Basis::Overwrite => None,
-            Basis::Context(token) => Some(token),
-        };
-        let option = |bit: u8, on: bool| if on { bit } else { 0 };
-        let options = option(STRICT, self.strict)
-            | option(HAS_VALUE, self.value.is_some())
-            | option(OVERWRITE, self.basis == Basis::Overwrite)
-            | option(HAS_CONTEXT, context.is_some())
-            | option(AGAIN, self.again);
-        out.put_level(self.level);
-        out.put_byte(options);
-        out.put_u32_le(self.timeout_ms);
-        out.put_u128_le(self.operation);
-        out.put_run(self.writer.as_bytes());
-        out.put_key(&self.key);
-        if let Some(token) = context {
-            out.put_run(token);
-        }
-        if let Some(value) = &self.value {
-            out.extend_from_slice(value);
-        }
+        put_write(&self.put, self.ttl, out);
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
@@ -68,21 +54,22 @@ impl Body for Put {
         let timeout_ms = fields.reader.u32_le()?;
         let operation = fields.reader.u128_le()?;
         let writer = fields.reader.text()?;
-        if writer.len() > NAME_BYTES_MAX {
-            return Err(Malformed("a writer's name is longer than 256 bytes"));
-        }
-        let writer = writer.to_owned();
         let key = fields.key()?;
-        let basis = match options & !(STRICT | HAS_VALUE | AGAIN) {
+        let basis = match options & !(STRICT | HAS_VALUE | AGAIN | HAS_TTL | HAS_DEADLINE) {
             0 => Basis::Blind,
             OVERWRITE => Basis::Overwrite,
             HAS_CONTEXT => Basis::Context(fields.copied_run()?),
-            _ => return Err(Malformed("options of a put that do not go together")),
+            _ => return Err(CONFLICTING_OPTIONS),
         };
+        let ttl = take_ttl(&mut fields.reader, options)?;
+        if writer.len() > name_bytes_max(ttl) {
+            return Err(Malformed("a writer's name is longer than 256 bytes"));
+        }
+        let writer = writer.to_owned();
         let value = if options & HAS_VALUE != 0 { Some(fields.rest()) } else { None };
         let (strict, again) = (options & STRICT != 0, options & AGAIN != 0);
         let forwarded = false;
-        Ok(Put {
+        let put = Put {
             key,
             value,
             basis,
@@ -93,7 +80,73 @@ impl Body for Put {
             writer,
             timeout_ms,
             forwarded,
-        })
+        };
+        Ok(Write { put, ttl })
+    }
+}
+
+/// The body of a [`Write`]. A TTL field is read into the writer's name, which is the only place
+/// that the released type has for it.
+impl Body for Put {
+    fn flags(&self) -> u8 {
+        if self.forwarded { FLAG_FORWARDED } else { 0 }
+    }
+
+    fn set_flags(&mut self, flags: u8) {
+        self.forwarded = flags & FLAG_FORWARDED != 0;
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        put_write(self, None, out);
+    }
+
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
+        Write::take(fields).map(legacy::fold_ttl)
+    }
+}
+
+fn put_write(put: &Put, ttl: Option<Ttl>, out: &mut Vec<u8>) {
+    let context = match &put.basis {
+        Basis::Blind | Basis::Overwrite => None,
+        Basis::Context(token) => Some(token),
+    };
+    let option = |bit: u8, on: bool| if on { bit } else { 0 };
+    let options = option(STRICT, put.strict)
+        | option(HAS_VALUE, put.value.is_some())
+        | option(OVERWRITE, put.basis == Basis::Overwrite)
+        | option(HAS_CONTEXT, context.is_some())
+        | option(AGAIN, put.again)
+        | option(HAS_TTL, ttl.is_some())
+        | option(HAS_DEADLINE, ttl.is_some_and(|ttl| ttl.deadline.is_some()));
+    out.put_level(put.level);
+    out.put_byte(options);
+    out.put_u32_le(put.timeout_ms);
+    out.put_u128_le(put.operation);
+    out.put_run(put.writer.as_bytes());
+    out.put_key(&put.key);
+    if let Some(token) = context {
+        out.put_run(token);
+    }
+    if let Some(Ttl { ms, deadline }) = ttl {
+        out.put_varint(ms);
+        deadline.into_iter().for_each(|at| out.put_varint(at));
+    }
+    if let Some(value) = &put.value {
+        out.extend_from_slice(value);
+    }
+}
+
+/// Reads the TTL of a put with these options. The fast path uses this, too.
+#[inline]
+pub(in crate::wire) fn take_ttl(
+    reader: &mut Reader<'_>,
+    options: u8,
+) -> Result<Option<Ttl>, Malformed> {
+    match options & (HAS_TTL | HAS_DEADLINE) {
+        0 => Ok(None),
+        HAS_TTL => Ok(Some(Ttl::of_ms(reader.varint()?))),
+        HAS_DEADLINE => Err(CONFLICTING_OPTIONS),
+        _ => Ok(Some(Ttl { ms: reader.varint()?, deadline: Some(reader.varint()?) })),
     }
 }
 

@@ -7,14 +7,16 @@
 //! decoders read the same fields from the bytes that they accept. Not here: the formats (`body`),
 //! and what a node does with the messages (`shard`).
 
-use super::{Kind, Level, NAME_BYTES_MAX};
-use crate::causality::{Dot, ValueRef, VersionVectorRef, ttl};
+use super::body::{HAS_DEADLINE, HAS_TTL, take_ttl};
+use super::legacy::ttl::split_writer;
+use super::{Kind, Level, NAME_BYTES_MAX, Ttl, write};
+use crate::causality::{Dot, ValueRef, VersionVectorRef};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::Token;
 
 // The options of a put that the fast path takes: strict or not, and either an overwrite or a write
-// with a context, each with a value.
+// with a context, each with a value, and with or without a TTL.
 const STRICT: u8 = 1;
 const VALUE_AND_OVERWRITE: u8 = 2 + 4;
 const VALUE_AND_CONTEXT: u8 = 2 + 8;
@@ -30,8 +32,10 @@ pub struct PutRef<'a> {
     pub timeout_ms: u32,
     /// The client's ID for the write.
     pub operation: u128,
-    /// The client's name for itself, and the value's TTL if it has one.
+    /// The client's name for itself.
     pub writer: &'a str,
+    /// When the value expires.
+    pub ttl: Option<Ttl>,
     /// [`Key::as_bytes`].
     pub key: &'a [u8],
     /// The sealed causal context. `None` for an overwrite.
@@ -172,16 +176,21 @@ impl<'a> PutRef<'a> {
         let operation = reader.u128_le().ok()?;
         let writer = reader.text().ok().filter(|writer| writer.len() <= NAME_BYTES_MAX)?;
         let key = key(reader.run().ok()?)?;
-        let context = match options & !STRICT {
+        let context = match options & !(STRICT | HAS_TTL | HAS_DEADLINE) {
             VALUE_AND_OVERWRITE => None,
             VALUE_AND_CONTEXT => Some(reader.run().ok()?),
             _ => return None,
         };
-        // A TTL of 0 is left to the slow path, which refuses it.
-        let has_valid_ttl = ttl::split(writer).1 != Some(0);
+        let (writer, ttl) = match take_ttl(&mut reader, options).ok()? {
+            None => split_writer(writer),
+            ttl => (writer, ttl),
+        };
+        // An invalid TTL is left to the slow path, which refuses it.
+        if ttl.is_some() {
+            write::check(writer, ttl).ok()?;
+        }
         let (strict, value) = (options & STRICT != 0, reader.rest());
-        let put = PutRef { level, strict, timeout_ms, operation, writer, key, context, value };
-        has_valid_ttl.then_some(put)
+        Some(PutRef { level, strict, timeout_ms, operation, writer, ttl, key, context, value })
     }
 }
 

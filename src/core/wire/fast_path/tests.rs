@@ -4,8 +4,8 @@ use super::*;
 use crate::causality::{Actor, Delta, DotSet, Entry, Meta, Value};
 use crate::ring::Epoch;
 use crate::wire::{
-    Basis, Fetch, Fetched, Frame, Get, Message, PeerMessage, Put, Store, StoreReason, decode,
-    encode, peek, split,
+    Basis, Fetch, Fetched, Frame, Get, Message, PROTOCOL_TTL_FIELD, PeerMessage, Put, Request,
+    Store, StoreReason, Write, decode, encode, encode_for, peek, split,
 };
 use bytes::Bytes;
 
@@ -110,4 +110,28 @@ fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
             }
         }
     }
+}
+
+#[test]
+fn a_ttl_stays_on_the_fast_path_in_both_encodings() {
+    let first = &frames()[0];
+    let frame = split(&mut first.as_slice().into()).expect("valid").expect("whole");
+    let Message::Put(put) = frame.message.clone() else { panic!("a put") };
+    let read = |protocol, ttl| {
+        let (write, mut bytes) = (Write::from(put.clone()).with_ttl(ttl), Vec::new());
+        encode_for(protocol, &frame.clone().map(|_| Request::Put(write)), &mut bytes)
+            .expect("fits");
+        let Some(MessageRef::Put(put)) =
+            MessageRef::read(Kind::Put, &bytes[crate::wire::HEADER_BYTES..])
+        else {
+            return None;
+        };
+        assert_eq!((put.writer, put.value), ("ann", &b"tea"[..]));
+        put.ttl
+    };
+    let (new, old) = (PROTOCOL_TTL_FIELD, PROTOCOL_TTL_FIELD - 1);
+    let (ttl, deadline) = (Ttl::of_ms(90_000), Ttl::until(100_000, 10_000));
+    assert_eq!([read(new, ttl), read(old, ttl), read(old, deadline)], [Some(ttl); 3]);
+    assert_eq!(read(new, deadline), Some(deadline));
+    assert_eq!([read(new, Ttl::of_ms(0)), read(old, Ttl::of_ms(0))], [None; 2]);
 }

@@ -1,24 +1,30 @@
 //! Old encodings, and their translation from and to the types that nodes work with.
 //!
 //! Invariant: a message is translated where it enters or leaves a node, so no code outside this
-//! module knows an old encoding.
+//! module knows an old encoding. The exception is the TTL of a stored value, whose bytes cannot
+//! change: see [`legacy_ttl`](crate::causality::legacy_ttl).
 
 mod counted;
 mod failure;
 mod peers;
 mod renewal;
+pub(super) mod ttl;
 
 pub use failure::{mark_access_denied, ring_change_refusal, split_remedy, strip_access_denied};
 pub(super) use peers::peer_message_for;
 pub use renewal::renewal_put;
+pub use ttl::{fold_ttl, unfold_ttl};
 
 use super::{Action, Request};
 
 /// The request with any old encoding in it replaced by its typed form.
 #[inline]
 pub fn upgrade(request: Request) -> Request {
-    match &request {
-        Request::Put(put) => renewal::from_put(put).map_or(request, Request::Operation),
+    match request {
+        Request::Put(write) => match renewal::from_put(&write.put) {
+            Some(operation) => Request::Operation(operation),
+            None => Request::Put(unfold_ttl(write)),
+        },
         Request::Get(_) | Request::Question(_) | Request::Operation(_) => request,
     }
 }
@@ -30,8 +36,10 @@ pub(super) fn request_for(protocol: u16, request: &Request) -> Option<Request> {
             // A node without renewals answers this put with a failure. A frame of an unknown kind
             // would make it close the lane, with all other requests in flight.
             Action::Renew(renew) => (protocol < super::PROTOCOL_OPERATIONS)
-                .then(|| Request::Put(renewal::to_put(operation, renew))),
+                .then(|| Request::Put(renewal::to_put(operation, renew).into())),
         },
-        Request::Put(_) | Request::Get(_) | Request::Question(_) => None,
+        Request::Put(write) => (write.ttl.is_some() && protocol < super::PROTOCOL_TTL_FIELD)
+            .then(|| Request::Put(fold_ttl(write.clone()).into())),
+        Request::Get(_) | Request::Question(_) => None,
     }
 }

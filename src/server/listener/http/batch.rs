@@ -237,7 +237,7 @@ impl Batch {
             if !self.context.is_open() {
                 return self.stop(Problem::stopping());
             }
-            let request = batch_lines::request(&line, &self.shared);
+            let request = batch_lines::request(&line, &self.shared, wall_ms());
             match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
                 Err(problem) => self.in_flight.push_back(PendingLine::Rejected(problem)),

@@ -178,18 +178,18 @@ async fn write(
     head: &Parts,
     body: &mut Upload,
 ) -> Result<FullResponse, Problem> {
-    let mut put = writes::put(key, query, &head.headers)?;
+    let mut write = writes::put(key, query, &head.headers)?;
     let expiry = writes::expiry(&head.method, &head.headers)?;
     let (value, _held) = read_body(context, body, VALUE_BYTES_MAX).await?;
     if head.method == Method::PUT {
-        put.value = Some(value);
+        write.put.value = Some(value);
     } else if !value.is_empty() {
         return Err(Problem::invalid("a delete has no body; nothing was deleted", "leave it out"));
     }
-    context.startup_gate.wait(Some(put.timeout_ms)).await;
-    let put = writes::with_expiry(put, expiry, wall_ms())?;
-    let written = WriteSummary::of(&put);
-    match ask(context, wire::Request::Put(put)).await {
+    context.startup_gate.wait(Some(write.put.timeout_ms)).await;
+    let write = writes::with_expiry(write, expiry, wall_ms())?;
+    let written = WriteSummary::of(&write);
+    match ask(context, wire::Request::Put(write)).await {
         Ok(wire::Response::PutReply(reply)) => Ok(written.answer(reply)),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(|| written.node_stopped())),

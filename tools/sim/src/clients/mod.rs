@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ringdove::causality::{DotSet, open_context};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, Ring};
-use ringdove::wire::{self, Action, Frame, Get, Level, Operation, Put, Renew, Request, with_ttl};
+use ringdove::wire::{self, Action, Frame, Get, Level, Operation, Put, Renew, Request, Ttl, Write};
 
 use crate::dice::Dice;
 use crate::history::{Basis, History, Kind, Op, OpId, Outcome};
@@ -286,10 +286,7 @@ impl Clients {
                     timeout_ms: timeout as u32,
                     forwarded: false,
                 };
-                Request::Put(match op.ttl_ms {
-                    Some(ms) => with_ttl(put, ms),
-                    None => put,
-                })
+                Request::Put(Write::from(put).with_ttl(op.ttl_ms.map(Ttl::of_ms)))
             }
             (Kind::Renew(deadline), _) => {
                 let action = Action::Renew(Renew::new(*deadline, op.level));

@@ -126,7 +126,7 @@ impl History {
             forwarded: false,
         };
         self.puts.push((at, put.clone()));
-        self.request(at, Request::Put(put));
+        self.request(at, Request::from(put));
     }
 
     /// Repeats a recent write through any node, mostly marked as a retry.
@@ -142,7 +142,7 @@ impl History {
             // Another value under an operation ID that is in use.
             put.value = Some("other".into());
         }
-        self.request(at, Request::Put(put));
+        self.request(at, Request::from(put));
     }
 
     fn read(&mut self) {

@@ -27,12 +27,14 @@ impl ClusterModel {
         let replica = self.replica_set.contains(&turn.at.0);
         let replica_up = self.replica_set.iter().any(|replica| turn.model.up.contains(replica));
         match request {
-            Request::Put(put) if replica || !replica_up => self.coordinate(turn, reply_to, put),
+            Request::Put(wire::Write { put, .. }) if replica || !replica_up => {
+                self.coordinate(turn, reply_to, put)
+            }
             Request::Get(get) if replica => {
                 self.get(turn, reply_to, get);
                 Ok(())
             }
-            Request::Put(wire::Put { key, .. }) => {
+            Request::Put(wire::Write { put: wire::Put { key, .. }, .. }) => {
                 self.counts.forwarded += 1;
                 turn.model.forwards.push(Forward { reply_to, id: None, key, writes: true });
                 Ok(())

@@ -156,7 +156,7 @@ impl TransitionModel {
             }
             Input::Client(request, Frame { message, .. }) => {
                 let (key, level) = match message {
-                    Request::Put(put) => (put.key.clone(), put.level),
+                    Request::Put(write) => (write.put.key.clone(), write.put.level),
                     Request::Get(get) => (get.key.clone(), get.level),
                     other => return Err(format!("no request of these: {}", other.kind())),
                 };

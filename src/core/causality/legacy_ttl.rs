@@ -1,4 +1,4 @@
-//! The stored encoding of a value's TTL, which is appended to its writer's name.
+//! The legacy encoding of a TTL: a suffix of the writer's name.
 //!
 //! ```text
 //! ann           no TTL
@@ -8,11 +8,17 @@
 //! Every release stores, copies and forwards that text unchanged. So during a rolling upgrade a
 //! value keeps its TTL on nodes that know nothing of TTLs.
 //!
+//! Stored values have this form, because their bytes must not change. Outside the codec of values,
+//! only `wire::legacy` uses it, for peers and clients of earlier releases. All other code has the
+//! TTL as a field.
+//!
 //! Invariant: [`split`] undoes [`join`], and any text that [`join`] did not make is only a name.
 //! Not here: when a value has expired ([`Meta::expires_at`](super::Meta::expires_at)), and its
 //! removal (`shard`).
 
 use std::borrow::Cow;
+
+use crate::fields::WriteFields;
 
 /// The characters between the name and the milliseconds.
 const SEPARATOR: &str = "\0+";
@@ -23,6 +29,36 @@ pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
         None => Cow::Borrowed(name),
         Some(ms) => Cow::Owned(format!("{name}{SEPARATOR}{ms}")),
     }
+}
+
+/// Appends the text of [`join`] as a run, without allocating.
+#[inline]
+pub fn put(out: &mut Vec<u8>, name: &str, ttl_ms: Option<u64>) {
+    match ttl_ms {
+        None => out.put_run(name.as_bytes()),
+        Some(ms) => put_with_suffix(out, name, ms),
+    }
+}
+
+fn put_with_suffix(out: &mut Vec<u8>, name: &str, mut ms: u64) {
+    let digits = digit_count(ms);
+    out.put_varint((name.len() + SEPARATOR.len() + digits) as u64);
+    out.extend_from_slice(name.as_bytes());
+    out.extend_from_slice(SEPARATOR.as_bytes());
+    out.resize(out.len() + digits, b'0');
+    for digit in out.iter_mut().rev().take(digits) {
+        *digit += (ms % 10) as u8;
+        ms /= 10;
+    }
+}
+
+/// How many bytes a TTL adds to a name.
+pub fn suffix_len(ttl_ms: u64) -> usize {
+    SEPARATOR.len() + digit_count(ttl_ms)
+}
+
+fn digit_count(number: u64) -> usize {
+    number.checked_ilog10().map_or(1, |log| log as usize + 1)
 }
 
 /// Splits a text into the writer's name and the TTL in milliseconds, if it has one.
@@ -54,6 +90,16 @@ mod tests {
             for ms in [0, 1, 90_000, u64::MAX] {
                 assert_eq!(split(&join(name, Some(ms))), (name, Some(ms)), "{name:?}");
             }
+        }
+    }
+
+    #[test]
+    fn appending_and_joining_give_the_same_text() {
+        for ms in [0, 1, 9, 10, 99, 100, 90_000, u64::MAX] {
+            let (text, mut appended, mut joined) = (join("ann", Some(ms)), vec![7], vec![7]);
+            put(&mut appended, "ann", Some(ms));
+            joined.put_run(text.as_bytes());
+            assert_eq!((appended, suffix_len(ms)), (joined, text.len() - "ann".len()));
         }
     }
 
