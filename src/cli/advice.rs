@@ -15,8 +15,17 @@ use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
-const KEY_COMMANDS: [&str; 7] =
-    ["get", "put", "delete", "keys", "explain", "siblings show", "siblings resolve"];
+const KEY_COMMANDS: [&str; 9] = [
+    "get",
+    "put",
+    "delete",
+    "expire",
+    "persist",
+    "keys",
+    "explain",
+    "siblings show",
+    "siblings resolve",
+];
 /// Commands that connect to no node, and so need no connection flags.
 const OFFLINE_COMMANDS: [&str; 9] =
     ["start", "demo", "secret", "token new", "backup", "verify", "restore", "manual", "inspect"];

@@ -25,6 +25,8 @@ pub enum Exit {
     Refused,
     /// The cluster is not healthy (`status --check`).
     Degraded,
+    /// A condition of the request does not hold, so nothing was changed.
+    ConditionNotMet,
     /// Ctrl-C or SIGTERM ended the command early.
     Interrupted,
 }
@@ -42,6 +44,7 @@ impl Exit {
             Exit::Unreachable => 6,
             Exit::Refused => 7,
             Exit::Degraded => 8,
+            Exit::ConditionNotMet => 9,
             // The number that shells use for a process ended by SIGINT.
             Exit::Interrupted => 130,
         }
@@ -59,6 +62,7 @@ impl Exit {
             Exit::Unreachable => "unreachable",
             Exit::Refused => "refused",
             Exit::Degraded => "degraded",
+            Exit::ConditionNotMet => "condition not met",
             Exit::Interrupted => "interrupted",
         }
     }
@@ -75,6 +79,7 @@ impl Exit {
             Exit::Unreachable => "unreachable",
             Exit::Refused => "refused",
             Exit::Degraded => "degraded",
+            Exit::ConditionNotMet => "condition_not_met",
             Exit::Interrupted => "interrupted",
         }
     }

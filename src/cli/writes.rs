@@ -107,16 +107,19 @@ fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> CliError {
 }
 
 /// Describes the acknowledgements of a write: `on disk at 1 replica + 1 fallback (2 required)`.
-fn acks(done: &PutResponse) -> String {
-    let replicas = count(done.owners.into(), "replica", "replicas");
-    let places = match (done.owners, done.fallbacks) {
-        (_, 0) => replicas,
-        (0, fallbacks) => count(fallbacks.into(), "fallback", "fallbacks"),
-        (_, fallbacks) => {
-            format!("{replicas} + {}", count(fallbacks.into(), "fallback", "fallbacks"))
-        }
+pub(crate) fn describe_acks(replicas: u8, fallbacks: u8, needed: u8) -> String {
+    let on_replicas = count(replicas.into(), "replica", "replicas");
+    let on_fallbacks = count(fallbacks.into(), "fallback", "fallbacks");
+    let places = match (replicas, fallbacks) {
+        (_, 0) => on_replicas,
+        (0, _) => on_fallbacks,
+        _ => format!("{on_replicas} + {on_fallbacks}"),
     };
-    format!("on disk at {places} ({} required)", done.needed)
+    format!("on disk at {places} ({needed} required)")
+}
+
+fn acks(done: &PutResponse) -> String {
+    describe_acks(done.owners, done.fallbacks, done.needed)
 }
 
 /// The response that is printed for a write that got no answer.

@@ -4,15 +4,24 @@ use bytes::Bytes;
 
 use super::invalid::InvalidRequest;
 use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{Level, Request, Requirement, Welcome, Write};
+use crate::wire::{Action, BadWriter, Level, Operation, Request, Requirement, Welcome, Write};
 
 /// Refuses a request that no node would accept.
 pub(super) fn check_request(request: &Request) -> Result<(), InvalidRequest> {
     match request {
         Request::Put(write) => check_write(write),
         Request::Get(get) => check_level(get.level),
-        Request::Operation(operation) => operation.check().map_err(|_| InvalidRequest::LevelZero),
+        Request::Operation(operation) => check_operation(operation),
         Request::Question(_) => Ok(()),
+    }
+}
+
+fn check_operation(operation: &Operation) -> Result<(), InvalidRequest> {
+    match &operation.action {
+        Action::Renew(renew) if renew.ttl_ms == Some(0) => {
+            Err(InvalidRequest::Writer(BadWriter::NoLifetime))
+        }
+        _ => operation.check().map_err(|_| InvalidRequest::LevelZero),
     }
 }
 

@@ -73,7 +73,7 @@ impl DialFailure {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unknown {
     /// The operation ID. If `repeatable`, a retry with this ID neither loses the write nor applies
-    /// it twice.
+    /// it twice. A change of a TTL needs no ID, and has 0 here.
     pub operation: u128,
     /// Why the outcome is unknown.
     pub why: String,
@@ -197,6 +197,9 @@ impl RequestError {
             }
             Self::Refused(reason) => reason.code().next(),
             Self::Invalid(_) => "change the request as the message says",
+            Self::Unknown(unknown) if unknown.repeatable && unknown.operation == 0 => {
+                "read the key, or repeat the request"
+            }
             Self::Unknown(unknown) if unknown.repeatable => {
                 "read the key, or repeat the write with the same operation ID; no value is doubled"
             }

@@ -13,6 +13,7 @@
 //! | `negotiation` | content negotiation, and the preconditions of reads |
 //! | `query`, `headers`, `percent` | parameters, each given at most once |
 //! | `reads`, `writes` | requests for one key |
+//! | `renewals` | changes of a key's TTL |
 //! | `batch_lines` | requests in a batch, one per line |
 //! | `changes` | plans and changes of the ring |
 //! | `problem` | the common form of all errors |
@@ -35,6 +36,7 @@ pub(crate) mod percent;
 pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod reads;
+pub(crate) mod renewals;
 pub(crate) mod route;
 pub(crate) mod writes;
 

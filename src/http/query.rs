@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use super::percent;
 use super::problem::Problem;
+use crate::render::parse_conditions;
 use crate::render::words::parse_time_span;
-use crate::wire::Level;
+use crate::wire::{Conditions, Level};
 
 /// The timeout of a request whose client names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,6 +57,12 @@ impl Query {
         let level =
             self.take(name).map(|text| text.parse().map_err(|why: String| wrong(name, &why)));
         Ok(level.transpose()?.unwrap_or_default())
+    }
+
+    /// Takes the conditions for a change of a TTL.
+    pub(crate) fn conditions(&mut self, name: &str) -> Result<Conditions, Problem> {
+        let Some(text) = self.take(name) else { return Ok(Conditions::default()) };
+        parse_conditions(&text).map_err(|why| wrong(name, &why))
     }
 
     /// Takes a number.

@@ -16,6 +16,8 @@ pub(crate) enum Route {
     Front,
     /// One key.
     Key(Key),
+    /// The TTL of one key.
+    Ttl(Key),
     /// The keys of a bucket.
     Bucket(String),
     /// The history of a key.
@@ -93,6 +95,11 @@ impl Route {
         {
             return Ok(Route::Explain(key_of(bucket, key)?));
         }
+        if let Some((bucket, key)) =
+            path.strip_prefix("/v1/ttl/").and_then(|rest| rest.split_once('/'))
+        {
+            return Ok(Route::Ttl(key_of(bucket, key)?));
+        }
         Err(Problem::new(
             StatusCode::NOT_FOUND,
             "unknown_path",
@@ -105,6 +112,7 @@ impl Route {
     pub(crate) fn allow_header(&self) -> &'static str {
         match self {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
+            Route::Ttl(_) => "PUT, DELETE",
             Route::Bucket(_) => "GET, HEAD, POST",
             Route::Plan | Route::Apply => "POST",
             Route::Front

@@ -84,6 +84,11 @@ pub(crate) fn expiry(method: &Method, headers: &HeaderMap) -> Result<Option<u64>
     deadline("ringdove-expires-at", &text).map(Some)
 }
 
+/// Whether a request has a header with a TTL or a deadline.
+pub(super) fn names_expiry(headers: &HeaderMap) -> bool {
+    headers.contains_key(TTL) || headers.contains_key(EXPIRES_AT)
+}
+
 /// Parses the time in a header or field with this name, to milliseconds since 1970.
 pub(super) fn deadline(name: &str, text: &str) -> Result<u64, Problem> {
     // `parse_time` saturates, so the largest value means an overflow.
@@ -103,7 +108,7 @@ pub(crate) fn with_expiry(write: Write, at_ms: Option<u64>, now_ms: u64) -> Resu
 }
 
 /// Refuses a deadline that has passed.
-pub(super) fn check_future(at_ms: u64, now_ms: u64) -> Result<u64, Problem> {
+fn check_future(at_ms: u64, now_ms: u64) -> Result<u64, Problem> {
     if at_ms > now_ms {
         return Ok(at_ms);
     }
@@ -229,6 +234,11 @@ impl WriteSummary {
         WriteSummary { operation: put.operation, repeatable, strict: put.strict, has_value, ttl_ms }
     }
 
+    /// The summary of a change of a TTL, which has no operation ID and is safe to repeat.
+    pub(super) fn of_renewal(strict: bool) -> Self {
+        WriteSummary { operation: 0, repeatable: true, strict, has_value: false, ttl_ms: None }
+    }
+
     /// The result of the write.
     pub(super) fn done(self, reply: PutReply) -> PutResponse {
         (reply, self.operation).into()
@@ -291,6 +301,7 @@ pub(crate) fn stalled(operation: u128, repeatable: bool) -> Problem {
 
 fn outcome_unknown(operation: u128, repeatable: bool, message: String) -> Problem {
     let hint = match repeatable {
+        true if operation == 0 => "read the key, or repeat the request".to_owned(),
         true => format!(
             "read the key, or repeat the request with the header idempotency-key: {operation:032x}"
         ),

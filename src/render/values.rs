@@ -176,6 +176,14 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
     }
 }
 
+/// The acknowledgements of a write, in JSON.
+#[derive(Serialize)]
+pub(super) struct Acks {
+    #[serde(rename = "owners")]
+    pub replicas: u8,
+    pub fallbacks: u8,
+}
+
 /// A write as `{outcome, dot, context, acks: {owners, fallbacks}, siblings, stable}`. `acks.owners`
 /// counts replicas. The dot is null if it is unknown, and `stable` is there only if the command
 /// waited for every replica.
@@ -193,12 +201,6 @@ pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
         operation: Option<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
         stable: Option<bool>,
-    }
-    #[derive(Serialize)]
-    struct Acks {
-        #[serde(rename = "owners")]
-        replicas: u8,
-        fallbacks: u8,
     }
     json_line(&PutJson {
         outcome: reply.outcome,

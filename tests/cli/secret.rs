@@ -72,6 +72,9 @@ fn three_nodes_with_one_file_are_safe_and_write_no_secret_down() {
     let refused = ann.run(&["delete", "k", "--token-file", &read]).with(7);
     assert!(refused.err.contains("this needs the role write"), "{}", refused.err);
     assert!(refused.err.contains("ringdove token new"), "it says what helps: {}", refused.err);
+    let refused = ann.run(&["expire", "k", "1h", "--token-file", &read]).with(7);
+    assert!(refused.err.contains("this needs the role write"), "{}", refused.err);
+    ann.run(&["persist", "k", "--token-file", &write]).with(0);
     let plain = ann.run(&["get", "k"]).with(7);
     assert!(plain.err.contains("this node has a secret"), "{}", plain.err);
     let foreign = ann.run(&["get", "k", "--secret-file", &another]).with(7);

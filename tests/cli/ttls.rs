@@ -165,3 +165,40 @@ fn imports_of_a_directory_and_of_its_backup_keep_deadlines_as_they_were_changed(
         assert_eq!(imported, ["tea 2201-06-15", "tea 2301-06-15", "tea never"], "{source}");
     }
 }
+
+#[test]
+fn expire_and_persist_change_a_ttl_and_exit_with_the_result() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    assert!(peer.run(&["expire", "k", "1h"]).with(3).err.contains("k has no value"));
+    peer.run(&["persist", "k"]).with(3);
+    let first = peer.run(&["put", "k", "tea", "-o", "json"]).with(0).json();
+    peer.run(&["put", "k", "milk", "--blind"]).with(0);
+    let told = peer.run(&["expire", "k", "90s", "--if", "no-ttl"]).with(0).out;
+    assert_eq!(told, "ok expires in 1m 30s: on disk at 1 replica (1 required)\n");
+    let told = peer.run(&["expire", "k", "--at", LATER, "--if", "GT", "-o", "json"]).with(0).json();
+    assert_eq!((&told["outcome"], &told["acks"]["owners"]), (&"ok".into(), &1.into()));
+
+    let unmet = peer.run(&["expire", "k", "1h", "--if", "later", "-o", "json"]).with(9);
+    assert!(unmet.err.contains(r#""code":"condition_not_met""#), "{}", unmet.err);
+    for wrong in [
+        &["--at", PAST][..],
+        &["--at", "tomorrow"],
+        &["1h", "--at", LAST],
+        &["0s"],
+        &["3600"],
+        &["1h", "--if", "no-ttl,later"],
+        &[],
+    ] {
+        peer.run(&[&["expire", "k"], wrong].concat()).with(2);
+    }
+    assert_eq!(values(&peer, "k"), ["milk 2201-06-15", "tea 2201-06-15"]);
+
+    let context = format!("--context={}", first["context"].as_str().expect("a context"));
+    peer.run(&["expire", "k", "--at", LAST, &context]).with(0);
+    assert_eq!(values(&peer, "k"), ["milk 2201-06-15", "tea 2301-06-15"]);
+    peer.run(&["persist", "k"]).with(0);
+    assert_eq!(values(&peer, "k"), ["milk never", "tea never"]);
+    peer.run(&["persist", "k"]).with(0);
+    assert!(peer.run(&["persist", "k", "--if", "has-ttl"]).with(9).err.contains("k has no TTL"));
+}

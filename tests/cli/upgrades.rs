@@ -58,6 +58,12 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     assert!(metrics(&bob).contains("\nringdove_ring_protocol 0\n"));
     until_shown("\nringdove_member_clock_offset_seconds{member=\"ann\"", || metrics(&bob));
 
+    let early = bob.run(&["expire", "k", "1h"]).with(7).err;
+    assert!(
+        early.contains("cannot renew a TTL yet") && early.contains("ringdove status"),
+        "{early}"
+    );
+
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
     until_shown("\nringdove_ring_protocol 7\n", || metrics(&bob));

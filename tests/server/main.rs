@@ -28,6 +28,7 @@ mod overwrites;
 mod peers;
 mod programs;
 mod redis;
+mod renewals;
 mod restored;
 mod rollback;
 mod salvage;

@@ -19,9 +19,11 @@ const ENUMS: [(&str, &str); 5] = [
 ];
 
 /// The places that must name every `Action`, although they would compile without it.
-const PLACES: [&str; 5] = [
+const PLACES: [&str; 7] = [
+    "src/client",
     "src/core/resp",
     "src/docs/formats.md",
+    "src/http",
     "tests/core/wire/samples.rs",
     "tests/core/wire/operations.rs",
     "tools/sim/src/clients",

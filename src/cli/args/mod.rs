@@ -15,6 +15,7 @@ mod manual;
 mod parse;
 mod plan;
 mod secret;
+mod ttl;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,6 +43,7 @@ pub(crate) use plan::{
 
 pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
+pub(crate) use ttl::{ExpireArgs, PersistArgs, RenewArgs};
 
 /// The endpoint that commands connect to unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
@@ -65,7 +67,8 @@ Exit codes:
   1  error                    6  unreachable
   2  usage                    7  refused
   3  not found                8  degraded
-  4  conflicting values       130  interrupted
+  4  conflicting values       9  condition not met
+                              130  interrupted
 
 Most flags can also be set by an environment variable: RINGDOVE_ENDPOINT for --endpoint, and so on.
 A flag takes precedence over its variable, and an empty variable counts as not set. Flags for a
@@ -197,6 +200,10 @@ pub(crate) enum Command {
     Put(PutArgs),
     /// Delete a key
     Delete(DeleteArgs),
+    /// Give a key a new TTL, without writing its value again
+    Expire(ExpireArgs),
+    /// Remove the TTL of a key, so that it never expires
+    Persist(PersistArgs),
     /// List keys, sorted
     Keys(KeysArgs),
     /// List, show and resolve conflicting values
@@ -286,9 +293,11 @@ mod tests {
         "after",
         "all",
         "all_buckets",
+        "at",
         "base",
         "blind",
         "buckets",
+        "conditions",
         "context",
         "detach",
         "edit",

@@ -23,12 +23,15 @@ use crate::wire::Level;
 const RISKY_COMMANDS: [&str; 8] =
     ["abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// The names that other stores use for a command, each with Ringdove's name.
-const SYNONYMS: [(&str, &str); 12] = [
+const SYNONYMS: [(&str, &str); 15] = [
     ("set", "put"),
     ("write", "put"),
     ("read", "get"),
     ("rm", "delete"),
     ("remove", "delete"),
+    ("expireat", "expire"),
+    ("renew", "expire"),
+    ("touch", "expire"),
     ("info", "status"),
     ("health", "status"),
     ("nodes", "members"),

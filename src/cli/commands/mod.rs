@@ -24,6 +24,7 @@ mod secret;
 mod siblings;
 mod start;
 mod status;
+mod ttl;
 
 use super::args::{Command, Common};
 use super::error::CliError;
@@ -54,6 +55,8 @@ async fn dispatch(
         Command::Get(args) => get::get(common, args, output).await,
         Command::Put(args) => put::put(common, args, output).await,
         Command::Delete(args) => delete::delete(common, args, output).await,
+        Command::Expire(args) => ttl::expire(common, args, output).await,
+        Command::Persist(args) => ttl::persist(common, args, output).await,
         Command::Keys(args) => keys::keys(common, args, output).await,
         Command::Export(args) => export::export(common, args, output).await,
         Command::Siblings(args) => siblings::siblings(common, args, output).await,

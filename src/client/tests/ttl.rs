@@ -5,10 +5,7 @@ use std::time::Duration;
 use super::super::*;
 use super::node::{Node, node, serving, welcome};
 use super::{block_on, connect, key, put_reply};
-use crate::wire::{
-    Action, Greeting, Operation, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS, Renew, Request,
-    ttl_of, writer_of,
-};
+use crate::wire::{Greeting, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS, ttl_of, writer_of};
 
 const AN_HOUR: Duration = Duration::from_secs(3600);
 
@@ -71,11 +68,10 @@ fn a_node_without_operations_is_not_sent_a_renewal() {
         node.closed();
     });
     let client = connect(&[&addr]).expect("connected");
-    let renewal = Operation::new(key("ann"), Action::Renew(Renew::new(None, Level::Quorum)));
-    let error = block_on(client.execute(Request::Operation(renewal))).expect_err("an old node");
+    let error = block_on(client.expire(&key("ann"), AN_HOUR).send()).expect_err("an old node");
     let expected =
         "node n7 has an earlier release, which cannot renew a TTL; upgrade all nodes first";
-    assert!(matches!(&error, RequestError::Invalid(why) if why.to_string() == expected), "{error}");
+    assert!(matches!(&error, ClientError::Invalid(why) if why == expected), "{error}");
     drop(client);
     script.join().expect("the script ran");
 }

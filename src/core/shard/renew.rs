@@ -74,7 +74,9 @@ impl<D: Disk> Shard<D> {
         // lack renewals that were written later.
         let unexpired = meant.map(deadline_of).filter(|(_, at)| at.is_none_or(|at| at > began_ms));
         let (values, ends): (Vec<Dot>, Vec<Option<u64>>) = unexpired.unzip();
-        if !renew.conditions.hold_for(ends.into_iter(), renew.deadline) {
+        // A TTL starts after the read, so that a slow read cannot turn a short TTL into a delete.
+        let new = renew.deadline_at(core.now.wall_ms);
+        if !renew.conditions.hold_for(ends.into_iter(), new) {
             return core.reply(reply_to, token, unchanged(values.len()));
         }
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
@@ -83,13 +85,13 @@ impl<D: Disk> Shard<D> {
         // attempt.
         let put = Put { timeout_ms, ..put };
         // As in Redis, a deadline in the past deletes the values.
-        if renew.deadline.is_some_and(|at| at <= core.now.wall_ms) {
+        if new.is_some_and(|at| at <= core.now.wall_ms) {
             let basis =
                 Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
             let delete = Put { basis, ..put };
             return self.puts.coordinate(core, &mut self.hints, reply_to, delete.into());
         }
-        let renewals = renewals_of(core, &seen, &values, renew.deadline);
+        let renewals = renewals_of(core, &seen, &values, new);
         self.puts.renew(core, &mut self.hints, reply_to, put, renewals);
     }
 }

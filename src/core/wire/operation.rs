@@ -83,7 +83,7 @@ impl Operation {
     /// Refuses values that the types of the fields allow and the protocol does not.
     pub fn check(&self) -> Result<(), Malformed> {
         let read = match &self.action {
-            Action::Renew(renew) => renew.read,
+            Action::Renew(renew) => renew.check().map(|()| renew.read)?,
         };
         if [self.level, read].contains(&Level::Count(0)) {
             return Err(Malformed("an invalid level"));

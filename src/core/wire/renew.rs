@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Level;
 use crate::causality::later;
+use crate::fields::Malformed;
 
 /// The conditions under which a key gets a new deadline. All that are set must hold.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +52,10 @@ pub struct Renew {
     /// When the values expire, in milliseconds since 1970; `None` if they do not. A time in the
     /// past deletes them.
     pub deadline: Option<u64>,
+    /// A TTL in milliseconds, in place of `deadline`. The coordinator turns it into a deadline, so
+    /// the client's clock does not matter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
     /// The conditions, as [`Conditions::hold_for`] tests them.
     pub conditions: Conditions,
     /// How many replicas are asked for the values and their deadlines.
@@ -63,6 +68,31 @@ pub struct Renew {
 impl Renew {
     /// A renewal of all values, without a condition.
     pub fn new(deadline: Option<u64>, read: Level) -> Self {
-        Renew { deadline, conditions: Conditions::default(), read, only: Bytes::new() }
+        Renew {
+            deadline,
+            ttl_ms: None,
+            conditions: Conditions::default(),
+            read,
+            only: Bytes::new(),
+        }
+    }
+
+    /// A renewal that lets all values live for this many milliseconds, without a condition.
+    pub fn for_ms(ttl_ms: u64, read: Level) -> Self {
+        Renew { ttl_ms: Some(ttl_ms), ..Renew::new(None, read) }
+    }
+
+    /// The deadline that the values get from a coordinator whose wall clock shows `now_ms`.
+    pub fn deadline_at(&self, now_ms: u64) -> Option<u64> {
+        self.ttl_ms.map(|ms| now_ms.saturating_add(ms)).or(self.deadline)
+    }
+
+    /// Refuses a TTL of zero, and a TTL beside a deadline.
+    pub(super) fn check(&self) -> Result<(), Malformed> {
+        match (self.ttl_ms, self.deadline) {
+            (Some(0), _) => Err(Malformed("a TTL of zero")),
+            (Some(_), Some(_)) => Err(Malformed("both a TTL and a deadline")),
+            (Some(_), None) | (None, _) => Ok(()),
+        }
     }
 }

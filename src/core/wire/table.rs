@@ -232,7 +232,7 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
         Action::Renew(_) => RequestSpec {
             role: RequiredRole::Write,
             scope,
-            // The deadline is absolute, and a renewal writes no value.
+            // A renewal writes no value, so a repeated one replaces none.
             effect: SideEffect::Write { operation: 0, repeatable: true, strict },
             bytes: key.as_bytes().len(),
             epoch: EpochRule::ReplicaSet,

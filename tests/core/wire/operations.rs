@@ -13,9 +13,12 @@ use super::random::{bytes, key, level};
 use super::samples::{sample, with_renewals};
 
 fn action() -> impl Strategy<Value = Action> {
-    (any::<Option<u64>>(), any::<[bool; 4]>(), level(), bytes(40)).prop_map(
-        |(deadline, [without_ttl, with_ttl, later, earlier], read, only)| {
-            let mut renew = Renew::new(deadline, read);
+    (any::<(Option<u64>, bool)>(), any::<[bool; 4]>(), level(), bytes(40)).prop_map(
+        |((time, is_ttl), [without_ttl, with_ttl, later, earlier], read, only)| {
+            let mut renew = match time {
+                Some(ms @ 1..) if is_ttl => Renew::for_ms(ms, read),
+                deadline => Renew::new(deadline, read),
+            };
             renew.conditions = Conditions { without_ttl, with_ttl, later, earlier };
             renew.only = only;
             Action::Renew(renew)
@@ -80,6 +83,18 @@ fn level_zero_is_refused() {
     read.action = Action::Renew(Renew::new(None, Level::Count(0)));
     for operation in [write, read] {
         let error = decoded(&encoded(PROTOCOL_OPERATIONS, operation)).expect_err("level 0");
+        assert!(matches!(error, WireError::Body { kind: Kind::Operation, .. }), "{error}");
+    }
+}
+
+#[test]
+fn a_ttl_of_zero_or_beside_a_deadline_is_refused() {
+    let mut both = Renew::for_ms(5, Level::One);
+    both.deadline = Some(5);
+    for renew in [Renew::for_ms(0, Level::One), both] {
+        let mut operation = frozen_operation();
+        operation.action = Action::Renew(renew);
+        let error = decoded(&encoded(PROTOCOL_OPERATIONS, operation)).expect_err("an invalid TTL");
         assert!(matches!(error, WireError::Body { kind: Kind::Operation, .. }), "{error}");
     }
 }

@@ -59,3 +59,48 @@ fn a_far_expiry_can_be_sent_back_and_an_impossible_one_changes_nothing() {
     }
     assert_eq!(http.ask("GET /v1/kv/b/k", &[], b"").text(), "v");
 }
+
+#[test]
+fn a_ttl_is_changed_without_writing_the_value() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let (hour, future) = (("ringdove-ttl", "1h"), (EXPIRES_AT, "2999-01-31T12:00:00.000Z"));
+    let missing = http.ask("PUT /v1/ttl/b/a/k", &[hour], b"");
+    assert_eq!((missing.status, missing.code().as_str()), (404, "not_found"));
+    let first = http.ask("PUT /v1/kv/b/a/k", &[], b"tea");
+    let renewed = http.ask("PUT /v1/ttl/b/a/k?if=no-ttl&w=all&r=one&strict", &[future], b"");
+    let expected = r#"{"outcome":"ok","acks":{"owners":3,"fallbacks":0},"needed":3}"#;
+    assert_eq!((renewed.status, renewed.text().trim_end()), (200, expected));
+
+    for (line, headers, body, status, code) in [
+        ("PUT ?if=later", &[hour][..], "", 412, "condition_not_met"),
+        ("DELETE ?if=no-ttl", &[], "", 412, "condition_not_met"),
+        ("PUT ", &[(EXPIRES_AT, "2001-01-01T00:00:00Z")], "", 400, "expired"),
+        ("PUT ", &[], "", 400, "invalid"),
+        ("PUT ", &[hour], "1h", 400, "invalid"),
+        ("PUT ", &[hour, future], "", 400, "invalid"),
+        ("PUT ", &[("ringdove-ttl", "0s")], "", 400, "invalid"),
+        ("PUT ?if=later,earlier", &[hour], "", 400, "invalid"),
+        ("PUT ?blind", &[hour], "", 400, "invalid"),
+        ("PUT ", &[hour, ("ringdove-context", "AQL_")], "", 400, "bad_context"),
+        ("PUT ", &[hour, ("if-match", "*")], "", 400, "condition_not_supported"),
+        ("DELETE ", &[hour], "", 400, "invalid"),
+        ("GET ", &[], "", 405, "method_not_allowed"),
+    ] {
+        let refused = http.ask(&line.replace(' ', " /v1/ttl/b/a/k"), headers, body.as_bytes());
+        assert_eq!((refused.status, refused.code().as_str()), (status, code), "{line} {headers:?}");
+    }
+    let read = http.ask("GET /v1/kv/b/a/k", &[], b"");
+    assert_eq!(read.header(EXPIRES_AT), Some(future.1));
+    assert_eq!(read.header("ringdove-dot"), first.header("ringdove-dot"));
+
+    assert_eq!(http.ask("PUT /v1/ttl/b/a/k?if=has-ttl,earlier", &[hour], b"").status, 200);
+    let shorter = http.ask("GET /v1/kv/b/a/k", &[], b"");
+    assert!(last_day(&shorter).is_some_and(|day| day < "2999"), "{shorter:?}");
+    assert_eq!(http.ask("DELETE /v1/ttl/b/a/k", &[], b"").status, 200);
+    let lasting = http.ask("GET /v1/kv/b/a/k", &[], b"");
+    assert_eq!((lasting.text().as_str(), last_day(&lasting)), ("tea", None));
+    http.ask("PUT /v1/kv/b/a/k", &[], b"milk");
+    let old = ("ringdove-context", lasting.header("ringdove-context").unwrap());
+    assert_eq!(http.ask("PUT /v1/ttl/b/a/k", &[hour, old], b"").status, 404);
+}

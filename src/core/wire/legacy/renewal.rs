@@ -6,9 +6,10 @@
 //! | field | form | what |
 //! |---|---|---|
 //! | tag | u8 | 255, with which no token begins |
-//! | flags | u8 | 1: `NX`; 2: `XX`; 4: `GT`; 8: `LT`; 16: it has a deadline |
+//! | flags | u8 | 1: `NX`; 2: `XX`; 4: `GT`; 8: `LT`; 16: it has a deadline; 32: it has a TTL |
 //! | read level | form u8, number u8 | as in a put |
 //! | deadline | varint, only with flag 16 | milliseconds since 1970 |
+//! | TTL | varint, only with flag 32 | milliseconds |
 //! | token | the rest | empty, or a context token |
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ const WITH_TTL: u8 = 2;
 const LATER: u8 = 4;
 const EARLIER: u8 = 8;
 const HAS_DEADLINE: u8 = 16;
+const HAS_TTL: u8 = 32;
 
 /// The put that encodes a renewal. The key, the write level and the timeout are those of `put`.
 pub fn renewal_put(renew: &Renew, put: Put) -> Put {
@@ -31,10 +33,11 @@ pub fn renewal_put(renew: &Renew, put: Put) -> Put {
         | flag(WITH_TTL, with_ttl)
         | flag(LATER, later)
         | flag(EARLIER, earlier)
-        | flag(HAS_DEADLINE, renew.deadline.is_some());
+        | flag(HAS_DEADLINE, renew.deadline.is_some())
+        | flag(HAS_TTL, renew.ttl_ms.is_some());
     let mut bytes = vec![TAG, flags];
     bytes.extend(renew.read.to_bytes());
-    renew.deadline.iter().for_each(|at| bytes.put_varint(*at));
+    renew.deadline.iter().chain(&renew.ttl_ms).for_each(|ms| bytes.put_varint(*ms));
     bytes.extend_from_slice(&renew.only);
     Put { value: None, basis: Basis::Context(bytes.into()), ..put }
 }
@@ -60,20 +63,22 @@ pub(super) fn from_put(put: &Put) -> Option<Operation> {
 fn decode(bytes: &Bytes) -> Result<Renew, Malformed> {
     let mut reader = Reader::new(bytes);
     let (tag, flags) = (reader.byte()?, reader.byte()?);
-    if tag != TAG || flags >= 2 * HAS_DEADLINE {
+    if tag != TAG || flags >= 2 * HAS_TTL {
         return Err(Malformed("not a renewal"));
     }
     let has = |bit: u8| flags & bit != 0;
     let read =
         Level::from_bytes([reader.byte()?, reader.byte()?]).ok_or(Malformed("an invalid level"))?;
     let deadline = has(HAS_DEADLINE).then(|| reader.varint()).transpose()?;
+    let ttl_ms = has(HAS_TTL).then(|| reader.varint()).transpose()?;
     let conditions = Conditions {
         without_ttl: has(WITHOUT_TTL),
         with_ttl: has(WITH_TTL),
         later: has(LATER),
         earlier: has(EARLIER),
     };
-    Ok(Renew { deadline, conditions, read, only: bytes.slice_ref(reader.rest()) })
+    let renew = Renew { deadline, ttl_ms, conditions, read, only: bytes.slice_ref(reader.rest()) };
+    renew.check().map(|()| renew)
 }
 
 #[cfg(test)]
@@ -97,7 +102,7 @@ mod tests {
         ) {
             let [without_ttl, with_ttl, later, earlier, strict, forwarded] = flags;
             let conditions = Conditions { without_ttl, with_ttl, later, earlier };
-            let renew = Renew { deadline, conditions, read: Level::Count(count), only: only.into() };
+            let renew = Renew { deadline, ttl_ms: None, conditions, read: Level::Count(count), only: only.into() };
             let level = Level::All;
             let sent = Operation { level, strict, timeout_ms, forwarded, ..operation(renew.clone()) };
             prop_assert_eq!(from_put(&to_put(&sent, &renew)), Some(sent));

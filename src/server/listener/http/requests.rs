@@ -21,7 +21,7 @@ use crate::http::query::Query;
 use crate::http::reads::{self, Form};
 use crate::http::route::{Route, View};
 use crate::http::writes::{self, WriteSummary};
-use crate::http::{FullResponse, changes, content, guard, json, negotiation, openapi};
+use crate::http::{FullResponse, changes, content, guard, json, negotiation, openapi, renewals};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
@@ -111,6 +111,7 @@ async fn handle_route(
             read(context, key, query, head).await
         }
         Route::Key(key) => write(context, key, query, head, body).await,
+        Route::Ttl(key) => renew(context, key, query, head, body).await,
         Route::Explain(key) => {
             query.end()?;
             let (bucket, name) = (key.bucket().to_owned(), key.key().to_vec());
@@ -193,6 +194,27 @@ async fn write(
         Ok(wire::Response::PutReply(reply)) => Ok(written.answer(reply)),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(|| written.node_stopped())),
+    }
+}
+
+async fn renew(
+    context: &RequestContext,
+    key: Key,
+    query: Query,
+    head: &Parts,
+    body: &mut Upload,
+) -> Result<FullResponse, Problem> {
+    let (operation, summary) =
+        renewals::operation(key, &head.method, query, &head.headers, wall_ms())?;
+    if !read_body(context, body, VALUE_BYTES_MAX).await?.0.is_empty() {
+        let message = "a change of a TTL has no body; nothing was written";
+        return Err(Problem::invalid(message, "send the TTL in the header ringdove-ttl"));
+    }
+    context.startup_gate.wait(Some(operation.timeout_ms)).await;
+    match ask(context, wire::Request::Operation(operation)).await {
+        Ok(wire::Response::PutReply(reply)) => summary.answer(&reply),
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(problem) => Err(problem.unwrap_or_else(|| summary.node_stopped())),
     }
 }
 

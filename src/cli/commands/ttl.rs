@@ -1,0 +1,116 @@
+//! `expire` and `persist`: change the TTL of one key, without writing its values again.
+
+use std::time::{Duration, SystemTime};
+
+use crate::cli::args::{Common, ExpireArgs, Format, PersistArgs, RenewArgs};
+use crate::cli::connection::{connect, context_of, named_key};
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::expiry::Expiry;
+use crate::cli::output::Output;
+use crate::cli::render::{self, key_command};
+use crate::cli::words;
+use crate::cli::writes::describe_acks;
+use crate::client::{RenewResponse, RequestError};
+use crate::key::Key;
+
+/// Gives a key a new TTL or deadline.
+pub(crate) async fn expire(
+    common: &Common,
+    args: &ExpireArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let expiry = args.at.map(Expiry::At).or(args.ttl.map(Expiry::After));
+    let expiry = expiry.expect("the parser requires a TTL or a deadline");
+    renew(common, &args.renew, Some(expiry), output).await
+}
+
+/// Removes the TTL of a key.
+pub(crate) async fn persist(
+    common: &Common,
+    args: &PersistArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    renew(common, &args.renew, None, output).await
+}
+
+async fn renew(
+    common: &Common,
+    args: &RenewArgs,
+    expiry: Option<Expiry>,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let key = named_key(&args.key.bucket, args.key.encoding, args.key.key.as_encoded_bytes())?;
+    let context = args.context.as_deref().map(context_of).transpose()?;
+    // A node would delete the key, and a time in the past is more often a typing error.
+    if let Some(expiry) = expiry.filter(|expiry| expiry.has_passed()) {
+        return Err(CliError::usage(
+            format!("{} is in the past", words::time(expiry.deadline())),
+            format!("name a later time, or delete the key:\n{}", key_command("delete", &key, "")),
+        ));
+    }
+    let client = connect(common).await?;
+    let (request, effect) = match expiry {
+        Some(Expiry::After(ttl)) => {
+            (client.expire(&key, ttl), format!("expires in {}", humantime::format_duration(ttl)))
+        }
+        Some(Expiry::At(at)) => {
+            let deadline = SystemTime::UNIX_EPOCH + Duration::from_millis(at);
+            (client.expire_at(&key, deadline), format!("expires at {}", words::time(at)))
+        }
+        None => (client.persist(&key), "never expires".to_owned()),
+    };
+    let conditions = args.conditions.unwrap_or_default();
+    let mut request = request.conditions(conditions).context(context.unwrap_or_default());
+    request = request.read_level(args.read.read_level).level(args.level.write_level);
+    if args.level.strict {
+        request = request.strict();
+    }
+    match request.await.map_err(|error| failed(&key, error))? {
+        RenewResponse::Renewed { replicas, fallbacks, needed } => {
+            output.print(match output.format {
+                Format::Json => render::renewed_json(replicas, fallbacks, needed),
+                Format::Table => {
+                    let acks = describe_acks(replicas, fallbacks, needed);
+                    format!("{} {effect}: {acks}\n", output.paint.good("ok"))
+                }
+            });
+            Ok(Exit::Ok)
+        }
+        RenewResponse::NotFound if args.context.is_some() => Err(CliError::new(
+            Exit::NotFound,
+            format!("{key} has no value that the context covers"),
+            "nothing was changed",
+            format!("read it again: {}", key_command("get", &key, "-o json")),
+        )),
+        RenewResponse::NotFound => Err(CliError::new(
+            Exit::NotFound,
+            format!("{key} has no value"),
+            "nothing was changed",
+            format!("write it: {}", render::put_command(&key, "VALUE")),
+        )),
+        RenewResponse::ConditionNotMet => Err(CliError::new(
+            Exit::ConditionNotMet,
+            format!("{key} {}", render::unmet_conditions(conditions)),
+            "nothing was changed",
+            format!("leave out --if, or see when it expires:\n{}", show_command(&key)),
+        )),
+    }
+}
+
+/// The error for a request without a result. A renewal has no operation ID, so the advice for other
+/// writes, `--retry`, does not apply.
+fn failed(key: &Key, error: RequestError) -> CliError {
+    let is_unknown = error.may_have_applied();
+    let mut failure = CliError::from(error);
+    if is_unknown {
+        failure.next =
+            format!("repeat the command, or see when it expires:\n{}", show_command(key));
+    }
+    failure
+}
+
+/// The command that shows the deadlines of a key.
+fn show_command(key: &Key) -> String {
+    key_command("siblings show", key, "")
+}
