@@ -175,7 +175,8 @@ pub struct Put {
 pub enum Basis {
     /// No values: the write becomes a sibling of the present ones.
     Blind,
-    /// All values that were acknowledged before the write began.
+    /// The values on the coordinator and on the replicas that count for the level. If all writes
+    /// use a strict quorum, these include all that were acknowledged before the write began.
     Overwrite,
     /// Exactly the values that this causal context covers.
     Context(Bytes),
