@@ -249,6 +249,8 @@ impl Node {
             .as_ref()
             .is_some_and(|restore_file| restore_file.reaches_beyond(&found));
         let renews = start.next.is_some();
+        // A node that lost fsynced data must catch up before it counts for reads. It has also lost
+        // its votes and fences, so it takes a new number if the run allows that.
         if lacks || self.restored || renews && stores.iter().any(Store::recovering) {
             if let Some(next) = start.next {
                 (self.number, self.joined) = (next, false);

@@ -85,6 +85,7 @@ impl ReplicaSets {
         }
         let Partition { row: replica_set, change, .. } = ring.partition(slot);
         let settles = matches!(change, Some(Change::Settle { .. } | Change::Cover { .. }));
+        // A replica that is settling or covering may still lack writes.
         if settles || quorums.is_empty() {
             return None;
         }

@@ -44,6 +44,7 @@ fn wrong(
     if alike.peek().is_none() && !is_shown(shown.own) {
         return Some("neither the value nor a renewal of it has that deadline");
     }
+    // Only a quorum read is sure to overlap the replicas of an acknowledged renewal.
     if !read.is_quorum() || renewals.acknowledged(read.invoked).next().is_none() {
         return None;
     }

@@ -34,6 +34,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
     let history = evidence.history;
     let mut found = Vec::new();
     for (graph, present) in evidence.graphs.iter().zip(&evidence.present) {
+        // Deletes and expired values leave nothing behind, but still replace their causal past.
         let left = |op: &OpId| may_leave(history.op(*op), Duration::MAX);
         let left = graph.writes().iter().copied().filter(left);
         let live = graph.closure(present.iter().copied().chain(left));

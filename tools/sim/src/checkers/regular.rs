@@ -31,6 +31,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         }
         let graph = &evidence.graphs[read.key];
         let writes = || graph.writes().iter().map(|op| history.op(*op));
+        // A read cannot show a delete, so each one that may have happened counts as shown.
         let deletes = writes().filter(|op| may_be_missed(op, read, returned));
         let known = graph.closure(read.shown.iter().copied().chain(deletes.map(|op| op.id)));
         let promised = |op: &&Op| op.outcome == Outcome::Ok && !op.excused;

@@ -29,6 +29,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
             let left = match (dump.residuals.get(&key), dump.live.get(&key)) {
                 (Some(residual), _) => {
                     let mut actors = residual.by_actor().map(|(actor, _)| actor);
+                    // No node will ever send these dots, so the clock cannot come to cover them.
                     if actors.all(|actor| !evidence.actors.contains(&actor)) {
                         counts.explained += 1;
                         continue;

@@ -18,6 +18,7 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
                 continue;
             }
             for old in present.iter().filter(|old| graph.saw(op.id, **old)) {
+                // With several dots, the surviving value may be an attempt that `op` had not seen.
                 if history.op(*old).dots.len() <= 1 {
                     let (old, new) = (history.describe(*old), history.describe(op.id));
                     found.push(Violation::new("resurrection", format!("{old}; seen by {new}")));

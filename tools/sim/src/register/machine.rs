@@ -257,6 +257,7 @@ impl Machine {
         }
         let votes = self.founding_votes.entry(ring.cluster).or_default();
         votes.insert(from);
+        // A founding must be unanimous, so that no seed can be part of two clusters.
         if ring.members.iter().all(|member| votes.contains(&member.id)) {
             self.register.founded(ring, &mut self.outbox);
         }

@@ -223,6 +223,7 @@ impl World {
     pub(crate) fn close(&mut self) {
         self.closing.plan_next_closing(&mut self.cluster);
         for actor in self.closing.candidates(&self.cluster.ring, self.cluster.healed) {
+            // Nodes are skipped at random, so that they begin to refuse the ID in different rounds.
             for node in self.closing.to_ask(&self.cluster.ring, &self.cluster.nodes, actor) {
                 if self.cluster.nodes[node].answers()
                     && (self.cluster.healed || self.closing.dice.chance(ASKED))
@@ -310,6 +311,7 @@ pub(crate) fn unclosed(
             let mut actors = clock.by_actor().map(|(actor, _)| actor);
             actors.any(|actor| !live.contains(&actor) && !ring.dead.contains(actor))
         };
+        // An ID that is neither in use nor listed still awaits its retirement.
         if let Some((key, left)) = dump.residuals.iter().find(|(_, left)| over(left)) {
             let (name, node) = (&history.keys[*key].name, dump.node + 1);
             return Some(format!("unclosed: n{node} keeps context {left} of {name}"));

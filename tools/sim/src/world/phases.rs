@@ -128,6 +128,7 @@ impl World {
                 self.kill(node);
                 self.cluster.expose_damage(node);
             }
+            // Only a restart makes a poisoned store writable, or finds a flipped bit.
             if self.cluster.mix.restart_all
                 || self.cluster.is_poisoned(node)
                 || self.cluster.nodes[node].corrupt

@@ -76,6 +76,7 @@ impl World {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} does not start: {why}", node + 1));
+        // Only an injected fault excuses a store that does not open.
         let failed =
             |disk: &MemoryDisk| DiskCall::ALL.iter().any(|call| disk.failed_calls(*call) > 0);
         match why {
@@ -118,6 +119,7 @@ impl World {
     /// Kills a node's process. Its completed writes survive in the page cache.
     pub(crate) fn kill(&mut self, node: usize) {
         self.cluster.close_books(node);
+        // The hint counters were checked above, because they are lost with the process.
         if !self.cluster.nodes[node].end_process() {
             return;
         }
@@ -201,6 +203,7 @@ impl World {
         let waited_for = store.no_room_for(0).is_some();
         store.on_segment(made);
         self.cluster.make_ahead(node, shard, wait);
+        // Staged records were waiting for this segment, and can be appended now.
         if waited_for {
             self.flush(node, shard);
         }

@@ -79,6 +79,7 @@ impl World {
             return self.plan_learning(node);
         }
         let named = self.cluster.ring.member(self.cluster.number(node)).is_some();
+        // A node adopts only a ring that names it. A joining node waits until it is admitted.
         if self.cluster.nodes[node].ring.epoch < self.cluster.ring.epoch && named {
             let epoch = self.cluster.ring.epoch;
             let it = &mut self.cluster.nodes[node];
