@@ -1,19 +1,20 @@
-//! Values that have expired: each is removed by an ordinary delete.
+//! Removes the values whose TTL has run out, each by an ordinary delete.
 //!
-//! ```text
-//! a value's time has come ─▶ the first live replica reads the key at quorum; the next one does after a while
-//!                                         │
-//! any read hides a value (`get::hide`) ◀──┘ ─▶ deleted at quorum, then the read goes on
-//! ```
+//! 1. When a value's deadline passes, the first live replica reads the key at quorum. The next
+//!    replica does so after a while, if the value is still there.
+//! 2. That read, or any other, hides the expired value (`get::expired`). The value is deleted at
+//!    quorum, and then the read goes on.
 //!
-//! The read is needed because this replica may have missed a renewal. Without a majority the removal waits.
+//! The read is needed because this replica may have missed a renewal. Without a majority the
+//! removal waits.
 //!
-//! The delete has a dot of its own, so anti-entropy tells replicas that were away. Its context covers the expired values
-//! and what they had replaced, nothing else: a newer value stays, and so does a concurrent one.
+//! The delete has a dot of its own, so anti-entropy brings it to replicas that were away. Its
+//! context covers only the expired values and what they had replaced. So a newer value stays, and
+//! so does a concurrent one.
 //!
-//! Invariant: nothing else takes an expired value from the disk. Few removals are in flight at a time, and they share the
-//! budget of copying (`core::pace`), so that clients do not wait for a million of them. Not here: when a value expires
-//! (`storage::expiries`).
+//! Invariant: nothing else removes a value from the disk because it has expired. Few removals are
+//! in flight at a time, and they are paced together with anti-entropy (`flow_control`), so that
+//! clients do not wait behind a million of them. Not here: the index of deadlines (`storage`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,44 +34,50 @@ use crate::ring::{Slot, Token};
 use crate::storage::{Disk, Expiry};
 use crate::wire::{Basis, Get, Level, Put};
 
-/// Removals in flight at a time, without those that clients' reads cause. Each takes two round trips.
+/// The most removals in flight, not counting those that clients' reads cause. Each takes two round
+/// trips.
 const MAX_REMOVALS_IN_FLIGHT: usize = 32;
-/// The most values that are looked at in one step.
+/// The most expired values that one step looks at.
 const MAX_SCANNED_PER_STEP: usize = 1024;
-/// The bytes that a delete takes from the budget of copying: so there are at least 128 deletes a second.
+/// The bytes that a removal is charged in the pacing budget. At the lowest pace this allows 128
+/// removals a second.
 const REMOVAL_COST_BYTES: u64 = 8 << 10;
-/// The pause between two steps, so that requests come in between.
+/// The pause between two steps, in which requests are served.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
-/// The pause before values are looked at again that are still there.
+/// The pause before the expired values that are still there are scanned again.
 const RESCAN_DELAY: Duration = Duration::from_secs(1);
-/// The longest wait for a value's time: the node's clock may be set meanwhile.
+/// The longest wait for a deadline, because the node's wall clock may be set meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
-/// How much later each further replica deletes a value. Many values at once take a while, and need no help.
+/// How much later each further replica removes a value. It is long because many values that expire
+/// at once take the first replica a while, and it needs no help with them.
 const REPLICA_STAGGER_MS: u64 = 30_000;
 
 /// The removal of expired values.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    /// The reads of removals, and the deletes with the read that waits for each.
+    /// The requests in flight, by ID: `None` for the read of a removal, and for a delete the read
+    /// that waits for it.
     in_flight: BTreeMap<u64, Option<u64>>,
-    /// How many removals there are.
+    /// How many removals are in flight.
     removal_count: usize,
-    /// The walk has looked at the expired values up to this one.
+    /// The last expired value that the scan has looked at.
     last: Option<Expiry>,
-    /// When it begins anew, once it has looked at all: some may still be there, or have come late.
+    /// When the scan starts again after it has reached the end. Some values may still be there, or
+    /// have arrived late.
     rescan_at: Option<Duration>,
     /// When the next step may come.
     next: Duration,
 }
 
-/// Whether this node deletes a value now: the first live replica does at once, each further one some time later.
-/// None does while no majority is up.
+/// Whether it is this node's turn to remove a value. The first live replica does so at once, and
+/// each further one some time later.
 fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
     let Some(view) = core.view.as_ref().filter(|view| view.is_replica(token.slot())) else {
         return false;
     };
     let replicas = view.ring.replica_set(token.slot());
     let mut live = replicas.iter().filter(|replica| view.is_up(**replica));
+    // Without a majority, a renewal that this side has missed may still keep the value.
     if live.clone().count() < Level::Quorum.needed(replicas.len()) {
         return false;
     }
@@ -81,6 +88,7 @@ fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
 impl Removals {
     /// When the next step is due, if any value expires.
     pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        // The end of a removal frees a place, and a failed disk cannot store a delete.
         if self.removal_count >= MAX_REMOVALS_IN_FLIGHT || core.store.poisoned().is_some() {
             return None;
         }
@@ -108,6 +116,7 @@ impl Removals {
         for _ in 0..MAX_SCANNED_PER_STEP {
             let next = core.store.expiring(self.last).next();
             let Some(next) = next.filter(|(at, ..)| *at <= now.wall_ms) else {
+                // Values that were skipped, or whose removal failed, need another look.
                 if self.last.is_some() {
                     self.rescan_at.get_or_insert(now.elapsed + RESCAN_DELAY);
                 }
@@ -142,7 +151,7 @@ impl Removals {
         self.removal_count > 0
     }
 
-    /// Deletes values that a read hides, at quorum.
+    /// Deletes the expired values that a read hides, at quorum.
     pub(super) fn remove_hidden<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -157,6 +166,7 @@ impl Removals {
             key: hidden.key,
             value: None,
             level: Level::Quorum,
+            // A hint does not count: a later quorum read must meet a replica with the delete.
             strict: true,
             operation: 0,
             again: false,
@@ -167,7 +177,8 @@ impl Removals {
         puts.coordinate(core, hints, ReplyTo::Shard(id), delete.into());
     }
 
-    /// A removal or a delete has ended, whatever its outcome. Returns the read that waits for it.
+    /// Notes that a removal or a delete has ended, whatever its outcome. Returns the read that
+    /// waits for it.
     pub(super) fn on_finished(&mut self, id: u64) -> Option<u64> {
         let read = self.in_flight.remove(&id)?;
         self.removal_count -= usize::from(read.is_none());
@@ -175,13 +186,15 @@ impl Removals {
     }
 }
 
-/// Notes which of a key's values expire, as their own bytes say: the log of an earlier release does not tell.
+/// Records the deadlines that only the bytes of a key's values tell, because an earlier release
+/// wrote them to the log without deadlines.
 pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, values: &Values) {
     if !core.can_accept_pages() {
         return;
     }
     let (token, entry) = (Token::of(key), core.local_entry(slot, key));
     let mut new = false;
+    // A value may have been replaced since it was read, and a renewal overrides its deadline.
     let counts = |dot: Dot| entry.value(dot).is_some() && !entry.renewals().renews(dot);
     for (dot, value) in values.iter().filter(|(dot, _)| counts(**dot)) {
         let at = value.meta.expires_at().filter(|_| core.store.expires(token, *dot).is_none());
@@ -191,6 +204,7 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
         }
     }
     if new {
+        // Writing the entry again makes the deadlines survive a restart.
         core.rewrite_entry(slot, key, entry);
     }
 }
@@ -202,7 +216,7 @@ mod tests {
     use crate::shard::ShardConfig;
     use crate::storage::{Body, MemoryDisk, Options, Store};
 
-    /// A value's bytes as an earlier release stored them: nothing beside them tells that it expires.
+    /// A value's bytes as an earlier release stored them, without a deadline beside them.
     fn stored(value: &Value) -> Vec<u8> {
         let mut bytes = Vec::new();
         value.encode(&mut bytes);
@@ -212,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lifetime_that_only_the_value_tells_is_noted_for_good() {
+    fn a_ttl_that_only_the_value_has_is_recorded_durably() {
         let (disk, key) = (MemoryDisk::new(1), Key::new("default", b"k").expect("a key"));
         let (token, dot) = (Token::of(&key), Dot::new(Actor::new(1, 1), 1));
         let meta = Meta { stamp: 70, ttl_ms: Some(30), ..Meta::default() };
