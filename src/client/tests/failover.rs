@@ -1,5 +1,5 @@
 //! Which requests are sent to another node when one breaks its connection, refuses them or falls
-//! silent. another one.
+//! silent.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
 //! A scripted node: it accepts a connection, performs the handshake, reads raw requests, and sends
-//! the replies of its script. answers.
+//! the replies of its script.
 //!
 //! Invariant: it does only what its script says, and waits for a client for a bounded time.
 

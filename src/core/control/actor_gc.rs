@@ -365,8 +365,8 @@ impl ActorGc {
             let known = members.others.get(number).and_then(|known| known.essentials);
             known.map_or(1, |essentials| usize::from(essentials.shards))
         };
-        // Each shard of a member may use an actor ID of its own. A shard of this node leaves only
-        // its own out of its report.
+        // Each shard of a member may use an actor ID of its own. A shard of this node omits its own
+        // ID from its report, but not those of the node's other shards.
         let unused = |(number, actors): (&MemberNumber, &BTreeSet<Actor>)| {
             let in_use = if is_away(&members.ring, *number) {
                 actors.len()

@@ -256,7 +256,8 @@ impl Founding {
                 self.leaders.pop_front();
             }
         }
-        // A question of this node's own that came back is an answer, too: the address is its own.
+        // If this node receives its own question, that counts as an answer: it shows that the
+        // listed address is this node's.
         if hello.answer || me.is_me(&hello) {
             // An answer is as old as its question, because it may have been delayed for any time.
             // One that was overtaken must not replace a newer one.

@@ -74,15 +74,15 @@ impl RingDriver {
         is_due
     }
 
-    /// Forgets the reports that this ring does not wait for. one ring to the next only: in a ring
-    /// between, which this node missed, it may have been meant to stay.
+    /// Forgets the reports that this ring does not wait for.
     fn forget_reports(&mut self, core: &Core, ring: &Ring) {
         let next = match &core.phase {
             Phase::Member(members) => ring.epoch.0 <= members.ring.epoch.0 + 1,
             Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => false,
         };
-        // That a leaving member has delivered its hints holds only from one ring to the next. In a
-        // ring that this node skipped, the member may have been meant to stay.
+        // A leaving member's report that it has delivered its hints is valid only from one ring to
+        // the next. In a ring that this node skipped, the member may not have been leaving, and may
+        // have taken new hints.
         let holds = |report: &Report| {
             report.is_awaited(ring) && (next || report.stage != steps::Stage::Delivered)
         };

@@ -366,8 +366,9 @@ impl Succession {
         }
         self.calls_for_founding = true;
         if core.me.now >= self.next_vote_request {
-            // Name the previous lineage, so that a founder that already has the ring answers with
-            // it. In the same lineage it would take this for a fork.
+            // The request names the previous lineage, so that a founder that already has the new
+            // ring answers with that ring. If the request named the new lineage, that founder would
+            // report a fork.
             let after = RingId {
                 hash: ring.previous,
                 lineage: ring.lineage.saturating_sub(1),

@@ -247,7 +247,7 @@ impl OutgoingSlots {
     }
 
     /// Marks a slot as outgoing, because this node left its replica set, or a repaired log brought
-    /// back a dropped copy. copy.
+    /// back a dropped copy.
     pub(super) fn add(&mut self, view: &View, slot: Slot) {
         self.slots.insert(slot, OutgoingSlot::new(view.ring.partition(slot).since));
     }

@@ -34,8 +34,8 @@ use crate::wire::{Fetch, Fetched, PeerMessage};
 pub(super) struct Scrub {
     /// The slot, and the last key in it that was read.
     at: Option<(Slot, Position)>,
-    /// When the next scan begins. `None` before the first round. The first scan waits for a whole
-    /// interval, because everything was read at the start.
+    /// When the next scan begins. `None` before the first round. The first scan begins a whole
+    /// interval after that.
     next_walk: Option<Duration>,
     /// The keys that are being read or repaired, so that none is handled twice at once.
     busy: BTreeSet<Key>,

@@ -2,7 +2,7 @@
 //! at a time, without decoding them.
 //!
 //! Invariant: a shed request has no effect, and gets one reply. Not here: when a shard is
-//! overloaded (`overload.rs` in `shard`).
+//! overloaded (`shard::flow_control::load_shedding`).
 
 use std::time::Duration;
 

@@ -417,7 +417,8 @@ impl Membership {
         }
         self.changed |= known.unreachable || known.doubted;
         (known.unreachable, known.doubted) = (false, false);
-        // Only the answer to a probe of this process is surely about this process.
+        // The flag `rolled_back` is believed only in an ack. A member's own probe may have been
+        // meant for an earlier process of this node.
         self.changed |= beat.rolled_back && !self.rolled_back;
         self.rolled_back |= beat.rolled_back;
         if let Some(sent) = self.detector.relayed.remove(&beat.seq) {

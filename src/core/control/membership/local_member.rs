@@ -283,8 +283,8 @@ impl Membership {
             self.others.iter().filter(|(_, known)| known.state() == Some(MemberState::Alive));
         let mut told = Vec::from_iter(there.map(|(of, known)| (*of, known.id)));
         told.shuffle(&mut self.random);
-        // This process cannot retransmit, so it sends at once as many copies as a rumour gets in
-        // all.
+        // This process cannot retransmit, so it tells several times as many members at once as it
+        // would tell of an ordinary rumour.
         told.truncate(
             rumours::FANOUT * rumours::retransmit_limit(self.ring.members.len()) as usize,
         );

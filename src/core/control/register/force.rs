@@ -92,8 +92,8 @@ pub(super) fn restricted_to(
             (0..members.len()).map(|place| members[(index + place) % members.len()].number);
         let replica_set =
             if replica_set.is_empty() { places.take(copies).collect() } else { replica_set };
-        // Other members with a copy, or a part of one, let the replicas pull it before they drop
-        // it.
+        // Other members with a full or partial copy become former replicas, so that they keep it
+        // until the replicas have pulled it.
         let lingers = |number: &MemberNumber| here(number) && !replica_set.contains(number);
         let former = old.parties().into_iter().filter(lingers).collect();
         // A step in progress is dropped, because it may wait for a member that is gone.

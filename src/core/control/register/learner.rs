@@ -215,8 +215,8 @@ impl Register {
         let Some(mine) = self.mark.filter(|mine| mine.cluster == cluster) else { return };
         match theirs {
             Some(theirs) if theirs == mine => {
-                // A node that has left pulls to learn whether a quorum has the ring, so the ack is
-                // enough.
+                // The sender already has this ring, so an ack is enough. A node that has left pulls
+                // in this way to learn whether a quorum has the ring.
                 self.on_have(from, theirs, out);
                 self.announce_ring(Output::Tell(from, ControlMessage::Have(mine)), out);
                 self.flush(out);

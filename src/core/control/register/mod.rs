@@ -168,8 +168,8 @@ pub struct Register {
 }
 
 impl Register {
-    /// Creates the register of node `me` from its saved state. The second argument is a random ID
-    /// of the process.
+    /// Creates the register of node `me` from its saved state. `run_id` is a random ID of the
+    /// process.
     pub fn new(me: NodeId, run_id: u64, kept: Kept) -> Self {
         let mark = kept.ring.as_deref().map(RingId::of);
         let promised = kept.votes.promised.map_or(0, |ballot| ballot.round);

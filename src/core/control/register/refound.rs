@@ -9,8 +9,9 @@
 //!
 //! - No member's place is given to two nodes.
 //! - If each member has its own successor, partitions stay in their current step.
-//! - Retired actor IDs that no founder's data knows of are not listed. A replica that is older than
-//!   the list is reset and copied again, and here no node has a newer one to copy from.
+//! - Retired actor IDs that no founder's data knows of are not listed. A replica whose data is
+//!   older than the list would be reset and copied again, but no founder has newer data to copy
+//!   from.
 //!
 //! `control::succession` decides which nodes may found the ring, and when.
 

@@ -106,13 +106,15 @@ pub fn apply_changes(
     if next.members.iter().all(|member| member.leaving) {
         return refused("no member would be left", "keep one member, or stop the cluster");
     }
-    // Repeating an earlier request changes nothing.
+    // A request that repeats an earlier one leaves the members and settings as they are, and needs
+    // no new plan. Only a rebalance or an abort plans again regardless.
     let same = (&next.members, &next.settings) == (&ring.members, &ring.settings);
     let asked =
         |ring_change: &RingChange| matches!(ring_change, RingChange::Rebalance | RingChange::Abort);
     let anew = !same || ring_changes.iter().any(asked);
     if anew && ring_changes.iter().any(|ring_change| needs_new_plan(ring_change, &next)) {
-        // A joining node has said that it is ready.
+        // A new member may get partitions before gossip calls it up, because it has just said that
+        // it is ready.
         let may_own = |number| ring.member(number).is_none() || is_up(number);
         set_goals(&mut next, may_own);
         // An abort needs goals for the members that still leave, but must start no other move.
@@ -299,7 +301,8 @@ fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
         return refused("all 65535 member numbers have been given", "found a new cluster");
     };
     next.highest = number;
-    // The member that left has rejoined with its data.
+    // If the newcomer has the name and address of a member that was removed while it was down, that
+    // member has rejoined, and the ring need not remember it any more.
     next.away.retain(|away| (&away.name, away.addr) != (&newcomer.name, newcomer.addr));
     next.members.push(Member {
         number: MemberNumber(number),

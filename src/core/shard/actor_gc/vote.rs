@@ -3,7 +3,7 @@
 //! A clock names the actors whose dots it holds, and residual contexts may name others. From time
 //! to time a shard reports those that the ring does not list ([`Effect::Seen`]). Only an actor's
 //! own member can tell that the ID is out of use, and no node can once that member is gone. Before
-//! the ring lists an actor, each shard is asked twice or more
+//! the ring lists an actor, each shard is asked repeatedly
 //! ([`Event::Refuse`](crate::shard::Event::Refuse)), until it agrees. It answers only once
 //! everything that its vote rests on is durable: the fence, and the removal of the last hint.
 //!

@@ -214,8 +214,8 @@ impl Scan {
             self.unconfirmed.push(gap.unwrap_or_else(|| Damage::new(name, at, missing())));
         }
         self.unconfirmed.extend(broken);
-        // This batch was written after the first bad one had been synced, so no torn write explains
-        // it.
+        // This batch was written after the first bad one had been synced, so the bad one is damage
+        // and not a torn write.
         if header.synced > self.whole.last.batch {
             self.damage.append(&mut self.unconfirmed);
         }

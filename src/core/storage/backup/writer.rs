@@ -210,7 +210,8 @@ impl BackupWriter {
             self.held = None;
         } else {
             fs::rename(&self.unfinished, &self.dir).map_err(failed(&self.dir))?;
-            // The backup is in place. Without the lock, `drop` does not try to remove it.
+            // The backup is in place. `drop` cleans up only while `held` is set, so it must be
+            // cleared before the fsync, which may fail.
             self.held = None;
             fsync_directory(self.dir.parent().unwrap_or(Path::new("/")))?;
         }

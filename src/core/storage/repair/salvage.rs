@@ -14,7 +14,7 @@
 //! - The delete log and the low-water mark are dropped with the clock. Keys that were in the delete
 //!   log stay, without a value and with all dots that they had seen. The shard announces them again
 //!   under a new dot, because anti-entropy does not compare slots whose clocks are equal
-//!   (`shard::recovery`).
+//!   (`shard::local_replica::recovery`).
 //!
 //! The salvaged replica catches up with the other replicas before it counts for reads.
 //!
