@@ -1,9 +1,10 @@
-//! Three shards in one thread, which serve requests as three nodes would: a request comes in as bytes, frames travel as
-//! bytes, and every reply is checked. There are no sockets, and the disks are in memory.
+//! Three shards in one thread, which serve requests as three nodes would. Requests and frames
+//! travel as bytes, and every request must get a reply. There are no sockets, and the disks are in
+//! memory.
 //!
-//! Requests are written before they are served, so that only [`Nodes::serve`] must be measured.
+//! Requests are encoded before they are served, so only [`Nodes::serve`] needs to be measured.
 //!
-//! Invariant: the same numbers of requests cause the same steps in every run.
+//! Invariant: the same number of requests causes the same steps in every run.
 
 mod disk;
 #[path = "../../../src/core/rings.rs"]
@@ -23,16 +24,16 @@ use ringdove::wire::{self, Basis, Frame, Get, Level, Outcome, Put, Request, Resp
 
 use disk::QuickDisk;
 
-/// Requests under way at a time.
+/// How many requests are in flight at a time.
 pub const BATCH: usize = 256;
 const NODES: u16 = 3;
 
 /// Three shards, one for each node.
 pub struct Nodes {
     shards: Vec<Shard<QuickDisk>>,
-    /// Bytes on their way to each, with the sender.
+    /// The frames in flight to each node, with their senders.
     inboxes: Vec<Vec<(MemberNumber, Vec<u8>)>>,
-    /// Buffers to be used again.
+    /// Empty buffers, for reuse.
     spare: Vec<Vec<u8>>,
     now: Duration,
     keys: u32,
@@ -41,7 +42,7 @@ pub struct Nodes {
     requests: u64,
     /// The frames of the next batch.
     batch: Vec<u8>,
-    /// The first byte of each reply to it.
+    /// The first byte of each reply to the batch.
     replies: Vec<u8>,
 }
 
@@ -90,7 +91,8 @@ impl Nodes {
             batch: Vec::new(),
             replies: Vec::new(),
         };
-        // The first write of a slot is not usual, nor is the first of an actor.
+        // Every key is written once beforehand, because the first write of a slot or of an actor
+        // takes the slow path.
         for first in (0..keys).step_by(BATCH) {
             nodes.write_batch(Kind::Put, |place, _| (first + place) % keys);
             nodes.serve();
@@ -104,7 +106,8 @@ impl Nodes {
         self.write_batch(kind, |_, random| random.random_range(0..keys));
     }
 
-    /// The counters of all shards, added.
+    /// The frames that all shards have handled on each path. The other counters are those of the
+    /// last shard.
     pub fn metrics(&self) -> Metrics {
         let all = self.shards.iter().map(Shard::metrics);
         all.reduce(|sum, next| Metrics {
@@ -128,7 +131,7 @@ impl Nodes {
         }
     }
 
-    /// Sends the batch to the first node, until all requests are answered.
+    /// Sends the batch to the first node, and runs until all requests are answered.
     pub fn serve(&mut self) {
         self.now += Duration::from_millis(1);
         self.replies.clear();
@@ -150,7 +153,7 @@ impl Nodes {
         assert_eq!(self.replies.len(), BATCH, "each request has one good reply");
     }
 
-    /// Delivers all frames that are on their way. Returns whether there were any.
+    /// Delivers all frames in flight. Returns whether anything happened.
     fn deliver(&mut self) -> bool {
         let mut any = self.flush_all();
         for to in 0..self.shards.len() {
@@ -190,7 +193,7 @@ impl Nodes {
         any
     }
 
-    /// A whole frame reaches a node.
+    /// Passes a complete frame to a node, on the fast path if possible.
     fn receive(&mut self, node: usize, from: Sender, frame: &[u8]) {
         let (now, shard) = (self.now(), &mut self.shards[node]);
         let header = wire::peek(frame).expect("a frame").expect("all of it");
@@ -229,13 +232,14 @@ impl Nodes {
         }
     }
 
-    /// Sends the frames that a shard has written.
+    /// Sends the frames in a shard's send buffer.
     fn send(&mut self, node: usize) {
         let mut posts = std::mem::take(self.shards[node].posts());
         for (to, frame, _) in posts.iter() {
             match to {
                 To::Member(member) => self.put(node, member, frame),
-                // The first bytes of the body say that the write has succeeded, or how many replicas answered.
+                // The first byte of the body is the outcome of a write, or the number of replicas
+                // that answered a read.
                 To::Client(_) => self.replies.push(frame[wire::HEADER_BYTES]),
             }
         }

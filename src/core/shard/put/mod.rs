@@ -1,20 +1,27 @@
-//! Coordinating writes: refuse or mint, apply, send the same delta, count.
+//! The coordinator of a write. It mints a dot, applies the delta locally, sends the same delta to
+//! the other replicas, and counts their acknowledgements.
 //!
 //! ```text
-//! admit ── refused: Failure, no effect ──▶
-//!   │ mint a dot, join the own copy (or keep hints), send the delta
+//! checks ── refused ──▶ Failure: the write has no effect
+//!   │ mint a dot, apply locally (or keep hints), send the delta
 //!   ▼
-//! waiting ── enough have it synced: Ok ──▶     a replica is down, declines, or is late: the next
-//!   │  │                                       fallback keeps a hint in its place
-//!   │  └─ enough have it, but a replica names values that an overwrite did not cover: once more (`second`)
-//!   └─ no answer left to wait for, or the deadline: Unknown ──▶
+//! waiting ─┬─ enough nodes have it durably ──▶ Ok
+//!          ├─ a replica is down, declines or is late ──▶ a fallback is asked to keep a hint
+//!          ├─ an overwrite missed values of other replicas ──▶ a second write
+//!          └─ no answer is outstanding, or the deadline has come ──▶ Unknown
 //! ```
 //!
-//! Invariant: once a dot is minted the answer is never a `Failure`; the context returned covers what the client had
-//! seen and its own dot, nothing more; a fallback stands for one replica per write.
-//! Strict writes leave hints too, so that unreachable replicas catch up, but hints do not count for them.
-//! Not here: reasons to refuse a write (`plan`), replica sets that change meanwhile (`rows`), how acknowledgements are
-//! counted (`quorum`), when the own copy is durable (`unsynced`).
+//! Invariants:
+//!
+//! - Once a dot is minted, the reply is never a `Failure`, because the write may spread.
+//! - The context in the reply covers what the write had seen and its own dot, and nothing more.
+//! - For each write, a fallback stands in for at most one replica.
+//! - Strict writes leave hints too, so that unreachable replicas catch up, but the hints do not
+//!   count toward their quorum.
+//!
+//! Not here: the reasons to refuse a write (`plan`), replica set changes (`reconfiguration`), the
+//! second write (`overwrite_round2`), the counting of acknowledgements (`quorum`), and waiting for
+//! the fsync (`local_replica::durability`).
 
 mod dedup_cache;
 mod fast_path;
@@ -59,82 +66,89 @@ pub(super) use uncovered::check_uncovered;
 /// The state of one replica in a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AckState {
-    /// It was sent the delta.
+    /// The replica was sent the delta, and has not answered yet.
     Pending,
-    /// It is late: a fallback was asked in its place, but its own answer still counts.
+    /// The replica is late. A fallback was asked in its place, but its own answer still counts.
     Late,
-    /// It is down, declined, or its lane broke.
+    /// The replica is down, has declined, or its connection broke.
     Unavailable,
-    /// It has the delta on its synced disk.
+    /// The replica has the delta durably.
     Acked,
 }
 
-/// A write that this shard coordinates.
+/// A write that this shard coordinates on the slow path.
 #[derive(Debug)]
 pub(super) struct PutRequest {
-    /// `None` once answered: it then goes on only if a test breaks a rule.
+    /// `None` once the client has been answered. The write outlives that only if a test breaks a
+    /// rule.
     reply_to: Option<ReplyTo>,
     token: Token,
     key: Key,
     delta: Delta<Value>,
     dot: Dot,
-    /// The client's ID for it.
+    /// The operation ID, which the client repeats in every attempt at this write.
     operation: u128,
-    /// Whether replicas report values that it does not cover: so for the first write of an overwrite.
+    /// Whether replicas report the values that this write does not cover. True for the first write
+    /// of an overwrite.
     overwrites: bool,
-    /// Uncovered values named by the replicas that count, this node included.
+    /// The uncovered values that the counted replicas have reported, including this one.
     uncovered: DotSet,
-    /// Own values that the write does not cover are being read: until then the own copy does not count.
+    /// Whether local siblings are being read to find uncovered values. Until that ends, the local
+    /// replica does not count.
     checking_uncovered: bool,
-    /// The own copy was catching up when the overwrite was joined: it may since have copied values that were not
-    /// covered.
+    /// Whether the local replica was still copying the slot when it applied the overwrite. It may
+    /// since have received values that it did not report, so it does not count as a replica.
     applied_while_copying: bool,
-    /// The token for the client.
+    /// The sealed causal context that the reply will carry.
     context: Bytes,
+    /// How many live values the key has on this node after the write.
     siblings: u16,
     acks: Acks,
     level: Level,
-    /// The epoch of the replica set that `seats` describes.
+    /// The epoch of the replica set that `ack_states` describes.
     replica_set_epoch: Epoch,
-    /// Whether the write was minted as a replica, not kept as hints.
+    /// Whether this node coordinates as a replica. If not, it keeps the write as hints.
     as_replica: bool,
-    /// Members that know another replica set or ring than this node; they are asked again.
+    /// The replicas to ask again, because they had another epoch or did not count yet.
     to_retry: BTreeSet<MemberNumber>,
     /// When replicas that have not answered count as late.
     hedge_at: Duration,
     deadline: Duration,
     /// When the write arrived.
     began: Duration,
-    /// The own copy, or the own hints, are not synced yet.
+    /// Whether this node's own acknowledgement, as a replica or for its hints, is outstanding.
     local_pending: bool,
-    /// The other replicas.
+    /// The state of each of the other replicas.
     ack_states: BTreeMap<MemberNumber, AckState>,
-    /// Fallbacks not asked yet, in the ring's order.
+    /// The fallbacks that have not been asked yet, in the order that all coordinators use.
     unused_fallbacks: VecDeque<MemberNumber>,
-    /// Fallbacks asked, and the replica that each stands for.
+    /// The fallbacks that were asked and have not answered, each with the replica that it stands in
+    /// for.
     pending_hints: BTreeMap<MemberNumber, MemberNumber>,
 }
 
 /// The writes that a shard coordinates.
 #[derive(Debug, Default)]
 pub(super) struct Puts {
+    /// The writes in flight on the slow path.
     pub(super) waiting: Waiting<PutRequest>,
-    /// Those that are usual so far.
+    /// The writes in flight on the fast path.
     pub(super) fast: Window<fast_path::FastPut>,
-    /// Buffers of ended ones.
+    /// Buffers of finished fast-path writes, for reuse.
     buffers: Vec<Vec<u8>>,
-    /// The latest ones, so that a retry is recognized.
+    /// The latest writes, by which a retry is recognized.
     pub(super) dedup_cache: DedupCache,
-    /// Writes whose earlier attempts are being searched for.
+    /// Retried writes whose earlier attempts are being looked up.
     pub(super) retry_lookups: Waiting<RetryLookup>,
 }
 
 impl PutRequest {
-    /// The slot of its key.
+    /// The slot of the write's key.
     pub(super) fn slot(&self) -> Slot {
         self.token.slot()
     }
 
+    /// Whether no acknowledgement can arrive any more.
     fn has_nothing_pending(&self) -> bool {
         let asked = |seat: &AckState| matches!(seat, AckState::Pending | AckState::Late);
         !self.local_pending && self.pending_hints.is_empty() && !self.ack_states.values().any(asked)
@@ -142,7 +156,7 @@ impl PutRequest {
 }
 
 impl Puts {
-    /// Writes something new, or repeats the write of an earlier attempt.
+    /// Makes a new write, or resends `earlier`, the delta of an earlier attempt.
     pub(super) fn write<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -153,7 +167,6 @@ impl Puts {
     ) {
         let put = &write.put;
         let token = Token::of(&put.key);
-        // No node accepts a write of a retired actor any more, unless it has it already.
         let slot = token.slot();
         let replica = core.view.as_ref().is_some_and(|view| view.is_replica(slot));
         let taken = |delta: &Delta<Value>| {
@@ -163,6 +176,8 @@ impl Puts {
                 !core.has_retired_dot(delta)
             }
         };
+        // The earlier attempt may carry an actor that has been fenced since. No node accepts such a
+        // delta unless it has it already, so the retry gets a new dot instead.
         let earlier = earlier.filter(taken);
         match plan_put(core, hints, put, earlier) {
             Ok(plan) => self.execute(core, hints, reply_to, write, plan),
@@ -170,7 +185,8 @@ impl Puts {
         }
     }
 
-    /// Writes renewals, each under a dot of its own. `put` is a blind delete that has their key, level and timeout.
+    /// Writes renewals of a TTL, each under a dot of its own. `put` is a blind delete that only
+    /// supplies the key, the level and the timeout.
     pub(super) fn renew<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -180,9 +196,13 @@ impl Puts {
         renewals: Vec<Renewal>,
     ) {
         let token = Token::of(&put.key);
+        // `plan_put` takes this for a delete, which may use the disk's reserve. A renewal frees
+        // nothing, so it is checked like a value.
         let room = core.check_disk(put.key.as_bytes().len() as u64, true);
         match room.and_then(|()| plan_put(core, hints, &put, None)) {
             Ok(plan) => {
+                // Dots are minted only after all checks have passed. An unused dot would leave a
+                // gap in every clock.
                 let minted = renewals.into_iter().map(|renewal| (core.mint(token.slot()), renewal));
                 let earlier = Some(Delta::renew(minted.collect()));
                 self.execute(core, hints, reply_to, put.into(), Plan { earlier, ..plan });
@@ -191,7 +211,8 @@ impl Puts {
         }
     }
 
-    /// From here on there are effects: the answer is `Ok` or `Unknown`.
+    /// Applies and sends a write that has passed all checks. From here on it has effects, so the
+    /// outcome is `Ok` or `Unknown`.
     fn execute<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -202,6 +223,8 @@ impl Puts {
     ) {
         let Plan { token, needed, seen, earlier } = plan;
         let slot = token.slot();
+        // A retry that found the second write of an overwrite resends it as it is. Its siblings may
+        // be newer by now, so they must not be reported and replaced.
         let ended = earlier.as_ref().is_some_and(is_second_write) && holds(Rule::SecondIsLast);
         let overwrites = put.basis == Basis::Overwrite && !ended;
         let timeout = core.config.timeout(put.timeout_ms);
@@ -212,9 +235,12 @@ impl Puts {
             (None, Some(bytes)) => {
                 let (stamp, writer) = (core.now.wall_ms, put.writer);
                 let ttl_ms = ttl.map(|ttl| ttl.ms_from(stamp));
+                // The context is stored with the value, so that read repair and retries can rebuild
+                // this exact delta.
                 let meta = Meta { operation, stamp, writer, ttl_ms, context: seen.clone() };
                 Delta::put(core.mint(slot), Value { meta, bytes }, seen.clone())
             }
+            // A delete gets a dot too. That dot in the clock is what replaces a tombstone.
             (None, None) => Delta::delete(core.mint(slot), seen.clone()),
         };
         let dot = delta.dots().next().expect("a write has a dot");
@@ -225,12 +251,15 @@ impl Puts {
         let live = if replica {
             core.apply(slot, &put.key, delta.clone())
         } else {
+            // This node is a fallback, so it must not apply the write. It keeps a hint for every
+            // replica, because it cannot know which will be back first.
             for replica in view.ring.replica_set(slot) {
                 hints.keep(core, *replica, slot, &put.key, delta.clone());
             }
             LiveValues { values: hints.joined(core, &put.key).values.len(), others: false }
         };
-        // Only a retry of an overwrite can leave values here uncovered.
+        // A new overwrite covers all local values. Only a retry, which has the context of its first
+        // attempt, can leave some uncovered.
         let looking = overwrites && live.others;
         let beside = looking.then(|| put.key.clone());
         let id = core.ids.draw();
@@ -264,32 +293,37 @@ impl Puts {
             pending_hints: BTreeMap::new(),
         };
         core.metrics.puts += 1;
+        // The delta leaves before the local fsync, so that all replicas write in parallel.
         replicate(core, &view, id, &mut request, replica);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
         self.waiting.insert(id, patience_at, bytes, request);
+        // The local replica counts like any other: only when the write is durable, and after it has
+        // reported any uncovered values.
         match beside {
             Some(key) => check_uncovered(core, slot, key, dot, Coordinator::Own(id)),
             None => core.when_synced(AfterFsync::LocalAck(id)),
         }
     }
 
-    /// The own copy, or the own hints, are durable.
+    /// Counts this node for a write that is now durable here, in the local replica or as hints.
     pub(super) fn on_local_durable<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         let Some(mut put) = self.waiting.take(id) else { return };
         count_local_ack(core, &mut put);
+        // If the local replica does not count yet, it must be checked again soon.
         self.rearm(core, id, &put);
         self.advance(core, id, put);
     }
 
-    /// The own copy never will be durable.
+    /// Continues a write for which this node cannot count, because its disk has failed.
     pub(super) fn on_local_failed<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         let Some(mut put) = self.waiting.take(id) else { return };
+        // The other replicas may still meet the level, so the write goes on.
         (put.local_pending, put.checking_uncovered) = (false, false);
         self.advance(core, id, put);
     }
 
-    /// A replica has the delta on its synced disk. One that has just settled may not count for such a level yet: the
-    /// ring will end its step in a moment.
+    /// Handles a replica's acknowledgement. `uncovered` holds the values that it reports for an
+    /// overwrite.
     pub(super) fn on_stored<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -298,9 +332,12 @@ impl Puts {
         from: MemberNumber,
         uncovered: Option<DotSet>,
     ) {
+        // A replica that has just settled counts for a quorum, but for a higher level only when the
+        // ring has ended its step. That takes a moment, so it is asked again.
         if !ack_counts(core, &put, from) {
             return self.on_unsettled(core, id, put, from);
         }
+        // A member that is not in `ack_states` is no replica any more, and does not count.
         if let Some(seat) = put.ack_states.get_mut(&from) {
             *seat = AckState::Acked;
             put.acks.add_replica(from);
@@ -311,8 +348,7 @@ impl Puts {
         self.advance(core, id, put);
     }
 
-    /// A fallback has a hint of the write on its synced disk. One that is now a replica of the slot stands for no
-    /// other: it is asked for its own copy.
+    /// Handles a fallback's confirmation that it has stored a hint of the write durably.
     pub(super) fn on_hint_kept<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -320,13 +356,16 @@ impl Puts {
         mut put: PutRequest,
         from: MemberNumber,
     ) {
+        // A fallback that has become a replica meanwhile is no longer in `pending_hints`. It was
+        // sent the write, and counts by that answer.
         if let Some(replica) = put.pending_hints.remove(&from) {
             put.acks.add_fallback(from, Some(replica));
         }
         self.advance(core, id, put);
     }
 
-    /// A member declined, or its lane broke: another node must take its place.
+    /// Handles a member that declined the write, or whose connection broke, by asking a fallback in
+    /// its place.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -338,9 +377,12 @@ impl Puts {
             send_hint(core, id, &mut put, owed_to);
         } else if let Some(seat) = put.ack_states.get_mut(&from) {
             let before = *seat;
+            // An acknowledgement stays valid: the write is on that disk whether or not the replica
+            // can be reached.
             if before != AckState::Acked {
                 *seat = AckState::Unavailable;
             }
+            // For a late replica, a fallback has been asked already.
             if before == AckState::Pending {
                 send_hint(core, id, &mut put, from);
             }
@@ -348,9 +390,10 @@ impl Puts {
         self.advance(core, id, put);
     }
 
-    /// The patience or the whole timeout has run out.
+    /// Handles a write's timer, which fires for the deadline, for late replicas and for retries.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut put: PutRequest) {
         if core.now.elapsed >= put.deadline {
+            // Some replicas may have the write and spread it, so it has not failed.
             return self.finish(core, id, put, Outcome::Unknown);
         }
         retry_replicas(core, id, &mut put);
@@ -361,28 +404,34 @@ impl Puts {
         self.advance(core, id, put);
     }
 
-    /// Sets when the write is checked again.
+    /// Sets a write's timer to the next time at which there is something to do.
     fn rearm<D: Disk>(&mut self, core: &Core<D>, id: u64, put: &PutRequest) {
         let now = core.now.elapsed;
-        // Patience that has run out does not wake the request again.
+        // A hedge time in the past would make the timer fire for ever.
         let patience = (now < put.hedge_at).then_some(put.hedge_at);
         let again = (!put.to_retry.is_empty()).then_some(now + core.config.replica_set_retry);
         let next = patience.into_iter().chain(again).fold(put.deadline, Duration::min);
         self.waiting.rearm(id, next);
     }
 
+    /// Takes the next step of a write: starts its second write, answers the client, or lets it
+    /// wait.
     fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, put: PutRequest) {
+        // The second write waits for the full quorum, so that it covers everything that the quorum
+        // reports.
         if put.acks.is_met() && !put.uncovered.is_empty() {
             self.write_second(core, id, put);
         } else if put.acks.is_met() {
             self.finish(core, id, put, Outcome::Ok);
         } else if put.has_nothing_pending() {
+            // The level cannot be met any more, so the client need not wait for the deadline.
             self.finish(core, id, put, Outcome::Unknown);
         } else {
             self.waiting.restore(id, put);
         }
     }
 
+    /// Answers the client, and ends the write.
     fn finish<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -416,11 +465,14 @@ impl Puts {
             siblings: put.siblings,
         };
         core.reply(reply_to, put.token, Response::PutReply(reply));
+        // Nothing waits for the remaining replicas. If one misses the write, read repair or
+        // anti-entropy brings it.
         self.end(core, id, put, outcome);
     }
 }
 
-/// The context for the client's next write.
+/// Returns the sealed context for the client's next write. It covers `seen` and the write's own
+/// dot, but no sibling that the client was not shown.
 fn context_after<D: Disk>(
     core: &Core<D>,
     view: &View,
@@ -434,8 +486,10 @@ fn context_after<D: Disk>(
     seal_context(&view.ring.secret, key, &context).into()
 }
 
-/// Counts what is durable here. The own copy waits until this node has settled, like those of other replicas.
+/// Counts this node for a write that is durable here. Like any replica, it counts only after it has
+/// settled.
 fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
+    // `on_local_uncovered` schedules this again when the siblings have been read.
     if put.checking_uncovered {
         return;
     }
@@ -445,16 +499,18 @@ fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
         put.acks.add_fallback(me, None);
     } else if view.is_replica(slot) {
         if core.is_unsettled(slot) || put.applied_while_copying || !ack_counts(core, put, me) {
-            // It counts as a hint until then.
+            // The write is on this disk, which is as good as a hint until the replica counts.
             put.acks.add_fallback(me, Some(me));
             put.to_retry.insert(me);
             return;
         }
         put.acks.add_replica(me);
     }
+    // A node that has left the replica set meanwhile gets here without being counted.
     put.local_pending = false;
 }
 
+/// Whether a replica's acknowledgement counts for the level of this write.
 fn ack_counts<D: Disk>(core: &Core<D>, put: &PutRequest, replica: MemberNumber) -> bool {
     core.counts_for_level(put.token.slot(), replica, put.level, put.acks.needed().into())
 }
