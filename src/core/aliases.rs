@@ -205,6 +205,10 @@ impl<D: Disk> Shard<D> {
         self.prefetch(bytes)
     }
 
+    pub fn posts(&mut self) -> &mut crate::shard::SendBuffer {
+        self.send_buffer()
+    }
+
     pub fn turn_away(&mut self, request: &Header, out: &mut Vec<u8>) {
         self.shed_request(request, crate::wire::PROTOCOL_MIN, out)
     }

@@ -17,8 +17,8 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let Some(view) = self.core.view.clone() else { return };
-        let held_back = self.outgoing.covered_slots(&self.core, &view);
-        self.drop_old_copies(&view, held_back);
+        let covered = self.outgoing.covered_slots(&self.core, &view);
+        self.drop_old_copies(&view, covered);
         let Some(peer) = self.round_peer(&view) else { return };
         // A full node compares and copies nothing. It still hands off its outgoing slots, because
         // dropping them makes room.

@@ -178,7 +178,7 @@ impl ShardConfig {
     pub(super) fn check(&self) {
         assert!(self.shards.is_power_of_two(), "a node's shards are a power of two");
         assert!(self.shard < self.shards, "a shard is one of the node's shards");
-        assert!(self.hedge_divisor > 0, "patience is a part of the timeout");
+        assert!(self.hedge_divisor > 0, "the hedge delay is a part of the timeout");
         assert!(self.siblings_warn <= self.siblings_max, "a warning comes before the limit");
     }
 }

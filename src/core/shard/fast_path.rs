@@ -72,7 +72,7 @@ thread_local! {
 
 impl<D: Disk> Shard<D> {
     /// Handles a frame on the fast path if it qualifies. The caller must have verified its
-    /// checksum. The resulting frames are in [`Shard::posts`].
+    /// checksum. The resulting frames are in [`Shard::send_buffer`].
     ///
     /// Returns `false` if the frame needs the slow path. It has had no effect then, and the caller
     /// must decode it and pass it to [`Shard::handle`].
@@ -100,8 +100,8 @@ impl<D: Disk> Shard<D> {
     /// cache misses overlap. Returns how many bytes those frames have.
     pub fn prefetch(&self, bytes: &[u8]) -> usize {
         let (mut end, mut keys) = (0, 0);
-        let (mut tokens, mut places) = ([Token(0); PREFETCH_FRAMES], [None; PREFETCH_FRAMES]);
-        for place in &mut places {
+        let (mut tokens, mut pointers) = ([Token(0); PREFETCH_FRAMES], [None; PREFETCH_FRAMES]);
+        for pointer in &mut pointers {
             let whole = |header: &Header| header.frame_bytes() <= bytes.len() - end;
             let Some(header) = wire::peek(&bytes[end..]).ok().flatten().filter(whole) else {
                 break;
@@ -111,7 +111,8 @@ impl<D: Disk> Shard<D> {
                 // An acknowledgement touches no key.
                 Kind::Stored => {}
                 Kind::Fetched => {
-                    *place = self.gets.fast.get(header.request).and_then(|get| get.value_pointer())
+                    *pointer =
+                        self.gets.fast.get(header.request).and_then(|get| get.value_pointer())
                 }
                 // The token in a client's frame is not verified. A wrong one only wastes a
                 // prefetch.
@@ -119,7 +120,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.core.store.prefetch(&tokens[..keys]);
-        self.core.store.prefetch_values(&places);
+        self.core.store.prefetch_values(&pointers);
         end
     }
 
@@ -160,7 +161,7 @@ impl<D: Disk> Shard<D> {
         if !self.core.is_peer(from) || !self.core.is_in_shard(slot) || !fits {
             return false;
         }
-        self.core.silent.on_message(from);
+        self.core.slow_peers.on_message(from);
         let newest = self.newest_ring_of(from, slot, epoch);
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
         match message {
@@ -216,20 +217,20 @@ impl<D: Disk> Shard<D> {
     /// This is for drivers that have messages instead of bytes, such as the simulator. It costs
     /// more than [`Shard::try_fast_path`] and [`Shard::handle`].
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
-        let mut general = Vec::new();
+        let mut slow = Vec::new();
         if !self.take_event(now, &event) {
-            self.handle(now, event, &mut general);
+            self.handle(now, event, &mut slow);
         }
         // Encoded frames and effects are merged in the order in which they were made.
-        let posts = std::mem::take(&mut self.core.posts);
-        let mut posted = posts.iter().peekable();
-        for (index, effect) in general.into_iter().enumerate() {
-            while let Some((to, frame, _)) = posted.next_if(|(_, _, after)| *after <= index) {
+        let buffer = std::mem::take(&mut self.core.send_buffer);
+        let mut encoded = buffer.iter().peekable();
+        for (index, effect) in slow.into_iter().enumerate() {
+            while let Some((to, frame, _)) = encoded.next_if(|(_, _, after)| *after <= index) {
                 effects.push(self.as_effect(to, frame));
             }
             effects.push(effect);
         }
-        effects.extend(posted.map(|(to, frame, _)| self.as_effect(to, frame)));
+        effects.extend(encoded.map(|(to, frame, _)| self.as_effect(to, frame)));
     }
 
     /// Like [`Shard::try_fast_path`], but for an event with a decoded message.

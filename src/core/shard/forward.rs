@@ -92,8 +92,8 @@ impl Forwards {
             .copied()
             .filter(|replica| view.is_up(*replica));
         let now = core.now.elapsed;
-        let has_slow = up.clone().any(|replica| core.silent.is_slow(replica, now));
-        let mut replicas: VecDeque<MemberNumber> = core.silent.slow_last(now, up);
+        let has_slow = up.clone().any(|replica| core.slow_peers.is_slow(replica, now));
+        let mut replicas: VecDeque<MemberNumber> = core.slow_peers.slow_last(now, up);
         let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
         // A replica that has just become slow may still hold an earlier request for this key. This
         // one follows it there, however long that takes, so that they take effect in order.
@@ -115,7 +115,7 @@ impl Forwards {
             if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
                 let message = forwarded_message(core, &forward);
                 core.send(replica, Head::key(forward.token, id), message);
-                core.silent.on_request_sent(replica, core.now.elapsed);
+                core.slow_peers.on_request_sent(replica, core.now.elapsed);
                 forward.pending.insert(replica);
                 self.waiting.restore(id, forward);
                 return;
@@ -179,7 +179,7 @@ impl Forwards {
 
     /// Handles the end of the hedge delay, or of the whole timeout.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
-        core.silent.mark_late(&forward.pending);
+        core.slow_peers.mark_late(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
         match (forward.is_safe_to_retry, over) {
             (false, true) => self.reply_unknown(core, id, forward),

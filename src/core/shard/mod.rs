@@ -134,7 +134,7 @@ pub struct Shard<D: Disk> {
     /// The background search for corrupt values.
     scrub: Scrub,
     /// The search for actor IDs to retire, and this shard's votes on them.
-    listing: ActorVotes,
+    actor_votes: ActorVotes,
     /// The compaction of the log.
     compactor: Compactor,
     /// The removal of expired values.
@@ -157,7 +157,7 @@ impl<D: Disk> Shard<D> {
             outgoing: OutgoingSlots::default(),
             anti_entropy: AntiEntropy::default(),
             scrub: Scrub::default(),
-            listing: ActorVotes::default(),
+            actor_votes: ActorVotes::default(),
             compactor: Compactor::default(),
             removals: Removals::default(),
             core: Core::new(store, config),
@@ -166,8 +166,8 @@ impl<D: Disk> Shard<D> {
 
     /// The frames that [`Shard::try_fast_path`] and [`Shard::handle`] have encoded. The caller
     /// clears the buffer after sending them.
-    pub fn posts(&mut self) -> &mut SendBuffer {
-        &mut self.core.posts
+    pub fn send_buffer(&mut self) -> &mut SendBuffer {
+        &mut self.core.send_buffer
     }
 
     /// Appends everything staged since the last flush to the log, as one batch (group commit). The
@@ -189,7 +189,7 @@ impl<D: Disk> Shard<D> {
         let pull = self.anti_entropy.next_pull(&self.core);
         let (round, look) = (
             self.anti_entropy.next_round(self.outgoing.has_outgoing()),
-            self.listing.next_deadline(),
+            self.actor_votes.next_deadline(),
         );
         let wake = self.next_wake().map(|(wake, _)| wake);
         let compaction = self.compactor.next_deadline(&self.core);

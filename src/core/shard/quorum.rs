@@ -152,16 +152,16 @@ mod tests {
     }
 
     #[test]
-    fn two_who_stand_for_one_owner_count_once() {
+    fn two_fallbacks_for_one_replica_count_once() {
         let mut acks = Acks::new(3, false);
         acks.add_replica(A);
         acks.add_fallback(F, Some(B));
         acks.add_fallback(MemberNumber(8), Some(B));
-        assert!(!acks.is_met(), "both let go of their hints once the owner has it");
+        assert!(!acks.is_met(), "both let go of their hints once the replica has it");
     }
 
     #[test]
-    fn an_owner_and_who_stands_for_it_count_once() {
+    fn a_replica_and_its_fallback_count_once() {
         for late in [false, true] {
             let mut acks = Acks::new(3, false);
             acks.add_replica(A);
@@ -172,7 +172,7 @@ mod tests {
                 acks.add_replica(B);
                 acks.add_fallback(F, Some(B));
             }
-            assert!(!acks.is_met(), "the fallback lets go of its hint once the owner has it");
+            assert!(!acks.is_met(), "the fallback lets go of its hint once the replica has it");
         }
     }
 }

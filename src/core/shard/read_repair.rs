@@ -30,7 +30,7 @@ pub(super) fn repair<D: Disk>(
     token: Token,
     key: Key,
     answers: BTreeMap<MemberNumber, Seen<()>>,
-    own: Entry<ValuePointer>,
+    local: Entry<ValuePointer>,
     values: Values,
 ) {
     let joined = join(&answers.values().cloned().collect::<Vec<_>>());
@@ -53,7 +53,7 @@ pub(super) fn repair<D: Disk>(
     }
     // Local values are loaded only if some replica lacks them and the read has not got them yet.
     let lacked = |dot: &Dot| lacking.iter().any(|(_, dots)| dots.contains(dot));
-    let wanted = own.values().iter().copied();
+    let wanted = local.values().iter().copied();
     let wanted = wanted.filter(|(dot, _)| lacked(dot) && !values.contains_key(dot)).collect();
     let covered = joined.covered;
     core.load(
@@ -63,12 +63,8 @@ pub(super) fn repair<D: Disk>(
 }
 
 /// Sends the repairs once their values are loaded.
-pub(super) fn send_repairs<D: Disk>(
-    core: &mut Core<D>,
-    send_repairs: PendingRepair,
-    loaded: Values,
-) {
-    let PendingRepair { token, key, lacking, covered, mut values } = send_repairs;
+pub(super) fn send_repairs<D: Disk>(core: &mut Core<D>, repair: PendingRepair, loaded: Values) {
+    let PendingRepair { token, key, lacking, covered, mut values } = repair;
     values.extend(loaded);
     for (member, dots) in lacking {
         // A value whose bytes are not at hand is left to anti-entropy.

@@ -27,18 +27,18 @@ impl<D: Disk> Shard<D> {
         while let Some(ready) = self.core.ready.pop_front() {
             match ready {
                 Ready::Loaded(load) => self.after_read(load),
-                Ready::Durable(due, durable) => self.after_fsync(due, durable),
-                Ready::AllDurable(dues, durable) => {
-                    dues.into_iter().for_each(|due| self.after_fsync(due, durable));
+                Ready::Durable(then, durable) => self.after_fsync(then, durable),
+                Ready::AllDurable(continuations, durable) => {
+                    continuations.into_iter().for_each(|then| self.after_fsync(then, durable));
                 }
                 Ready::Corrupt(slot, key) => self.scrub.verify_key(&mut self.core, slot, &key),
                 Ready::NoReplica(reply_to, request, failure) => {
                     self.on_no_replica(reply_to, request, failure);
                 }
                 Ready::HintRemoved => self.outgoing.report_delivered(&mut self.core, &self.hints),
-                Ready::Expired(hidden) => {
+                Ready::Expired(expired) => {
                     let (core, puts, hints) = (&mut self.core, &mut self.puts, &mut self.hints);
-                    self.removals.remove_hidden(core, puts, hints, hidden);
+                    self.removals.remove_hidden(core, puts, hints, expired);
                 }
                 Ready::InternalRequestEnded(id, is_met) => {
                     if let Some(read) = self.removals.on_finished(id) {
@@ -68,20 +68,22 @@ impl<D: Disk> Shard<D> {
             AfterRead::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
             AfterRead::ReadRepair(lacking) => send_repairs(core, lacking, values),
             AfterRead::DeliverHint(id) => self.hints.deliver(core, id, values, whole),
-            AfterRead::Page(drafted) => send_page(core, drafted, values, whole),
-            AfterRead::Push(pushed) => push_values(core, pushed, values),
-            AfterRead::Scrub(slot, key, places) => self.on_scrubbed(slot, key, places, &values),
+            AfterRead::Page(page) => send_page(core, page, values, whole),
+            AfterRead::Push(push) => push_values(core, push, values),
+            AfterRead::Scrub(slot, key, pointers) => self.on_scrubbed(slot, key, pointers, &values),
             AfterRead::Reapply(slot, key) => self.replay_values(slot, &key, values),
-            AfterRead::Inspect(looked) => self.gathers.on_values_loaded(core, looked, values),
-            AfterRead::Uncovered(beside) => self.puts.report_uncovered(core, beside, values, whole),
+            AfterRead::Inspect(inspection) => {
+                self.gathers.on_values_loaded(core, inspection, values)
+            }
+            AfterRead::Uncovered(check) => self.puts.report_uncovered(core, check, values, whole),
         }
     }
 
     /// Runs the continuation of an fsync. If the data is not durable, it never will be.
-    pub(super) fn after_fsync(&mut self, due: AfterFsync, after_fsync: bool) {
-        let durable = after_fsync || !holds(Rule::FailureIsSaid);
+    pub(super) fn after_fsync(&mut self, then: AfterFsync, durable: bool) {
+        let durable = durable || !holds(Rule::FailureIsSaid);
         let core = &mut self.core;
-        match due {
+        match then {
             AfterFsync::Stored(member, head)
             | AfterFsync::HintKept(member, head)
             | AfterFsync::Voted(member, head)
@@ -113,7 +115,7 @@ impl<D: Disk> Shard<D> {
             AfterFsync::FoldReport(id) => {
                 self.anti_entropy.folding.send_fold_report(core, id, durable)
             }
-            AfterFsync::FenceVerdict(id) => self.listing.send_verdicts(core, id, durable),
+            AfterFsync::FenceVerdict(id) => self.actor_votes.send_verdicts(core, id, durable),
             AfterFsync::Clocks(id) => self.outgoing.on_clocks_durable(core, id, durable),
             AfterFsync::Report(report) if durable => core.on_report_durable(report),
             // A step that is not durable must not be reported, because the ring would rely on it.
@@ -157,12 +159,12 @@ impl<D: Disk> Shard<D> {
         &mut self,
         slot: Slot,
         key: Key,
-        places: Vec<(Dot, ValuePointer)>,
+        pointers: Vec<(Dot, ValuePointer)>,
         values: &Values,
     ) {
         self.core.metrics.scrubbed += values.len() as u64;
         note_expiries(&mut self.core, slot, &key, values);
-        let corrupt = places.into_iter().filter(|(dot, _)| !values.contains_key(dot));
+        let corrupt = pointers.into_iter().filter(|(dot, _)| !values.contains_key(dot));
         let corrupt: BTreeMap<Dot, ValuePointer> = corrupt.collect();
         let view = self.core.view.clone().filter(|_| !corrupt.is_empty());
         if let Some(view) = view.filter(|_| self.outgoing.is_stray(&self.core, slot)) {

@@ -54,7 +54,7 @@ impl<D: Disk> Shard<D> {
             Event::SyncFailed(why) => self.core.on_sync_failed(why),
             Event::Refuse(actors) => {
                 let strays = self.outgoing.stray_actors(&self.core);
-                self.listing.on_refuse(&mut self.core, &self.hints, &strays, actors);
+                self.actor_votes.on_refuse(&mut self.core, &self.hints, &strays, actors);
             }
             Event::Retire(old, new) => self.core.on_retire(old, new),
             Event::Read(ticket, result) => {
@@ -102,7 +102,7 @@ impl<D: Disk> Shard<D> {
             log::debug!("shard {}: a misplaced frame of member {from}", self.core.config.shard);
             return;
         }
-        self.core.silent.on_message(from);
+        self.core.slow_peers.on_message(from);
         if !self.resolve_frame(from, &mut frame) {
             return;
         }

@@ -49,7 +49,9 @@ impl SendBuffer {
     /// of the step's effects that come before it.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (To, &[u8], usize)> {
-        self.frames.iter().map(|post| (post.to, &self.bytes[post.frame.clone()], post.after))
+        self.frames
+            .iter()
+            .map(|queued| (queued.to, &self.bytes[queued.frame.clone()], queued.after))
     }
 
     /// Removes all frames, and keeps their memory for reuse.

@@ -82,14 +82,14 @@ impl<D: Disk> Driver<D> {
 
     /// Copies the frames in the shard's send buffer to the output buffers of their sockets.
     pub(in crate::server) fn flush_send_buffer(&mut self) {
-        if self.shard.posts().is_empty() {
+        if self.shard.send_buffer().is_empty() {
             return;
         }
         // The buffer is taken out and put back, so that its allocation is reused.
-        let mut send_buffer = std::mem::take(self.shard.posts());
+        let mut send_buffer = std::mem::take(self.shard.send_buffer());
         send_buffer.iter().for_each(|(to, frame, _)| self.deliver_frame(to, frame));
         send_buffer.clear();
-        *self.shard.posts() = send_buffer;
+        *self.shard.send_buffer() = send_buffer;
     }
 
     fn deliver_frame(&mut self, to: To, frame: &[u8]) {
@@ -149,7 +149,7 @@ impl<D: Disk> Driver<D> {
         self.flush_send_buffer();
         let mut effects = std::mem::take(&mut self.effects);
         self.shard.handle(self.now, event, &mut effects);
-        let mut send_buffer = std::mem::take(self.shard.posts());
+        let mut send_buffer = std::mem::take(self.shard.send_buffer());
         let mut encoded = send_buffer.iter().peekable();
         // A step yields both effects and encoded frames. They are merged in the order in which the
         // shard produced them.
@@ -163,9 +163,9 @@ impl<D: Disk> Driver<D> {
         send_buffer.clear();
         // `reply` and `send` only queue bytes and never step the shard, so both buffers are still
         // empty.
-        assert!(self.effects.is_empty() && self.shard.posts().is_empty());
+        assert!(self.effects.is_empty() && self.shard.send_buffer().is_empty());
         self.effects = effects;
-        *self.shard.posts() = send_buffer;
+        *self.shard.send_buffer() = send_buffer;
     }
 
     /// Gives the shard a client's request that is already decoded. It may still take the fast path.

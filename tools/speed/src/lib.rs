@@ -234,8 +234,8 @@ impl Nodes {
 
     /// Sends the frames in a shard's send buffer.
     fn send(&mut self, node: usize) {
-        let mut posts = std::mem::take(self.shards[node].posts());
-        for (to, frame, _) in posts.iter() {
+        let mut buffer = std::mem::take(self.shards[node].send_buffer());
+        for (to, frame, _) in buffer.iter() {
             match to {
                 To::Member(member) => self.put(node, member, frame),
                 // The first byte of the body is the outcome of a write, or the number of replicas
@@ -243,8 +243,8 @@ impl Nodes {
                 To::Client(_) => self.replies.push(frame[wire::HEADER_BYTES]),
             }
         }
-        posts.clear();
-        *self.shards[node].posts() = posts;
+        buffer.clear();
+        *self.shards[node].send_buffer() = buffer;
     }
 
     fn put(&mut self, from: usize, to: MemberNumber, frame: &[u8]) {

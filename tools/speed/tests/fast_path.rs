@@ -9,7 +9,7 @@ const MOST: [(Kind, f64); 2] = [(Kind::Put, 0.3), (Kind::Get, 0.1)];
 const BATCHES: u64 = 40;
 
 #[test]
-fn a_usual_request_builds_no_message_and_allocates_next_to_nothing() {
+fn a_plain_request_builds_no_message_and_allocates_next_to_nothing() {
     let mut nodes = Nodes::new(20_000, 100);
     for (kind, most) in MOST {
         // Buffers grow to their size first.

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_doubted_slots_are_looked_at_until_their_clocks_are_whole() {
+    fn only_slots_with_a_possible_gap_are_checked_until_it_closes() {
         let [whole, lacking, sure] = [1, 2, 3].map(|number| Slot::new(number).expect("a slot"));
         let mut counters = DotCounters::of([(whole, 5), (lacking, 6)].into());
         counters.increment(sure);

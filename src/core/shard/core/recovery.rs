@@ -40,11 +40,13 @@ impl Recovery {
         classes: u16,
     ) -> BTreeSet<MemberNumber> {
         let mut missed = BTreeSet::new();
-        for (slot, heard) in self.slots.iter().filter(|(slot, _)| slot.shard(classes) == class) {
+        for (slot, copied_from) in
+            self.slots.iter().filter(|(slot, _)| slot.shard(classes) == class)
+        {
             // Assume the best of members that are up: they will be copied from, and be complete.
             let answers =
-                |replica: &MemberNumber| view.is_up(*replica) && !heard.contains_key(replica);
-            let mut hoped = heard.clone();
+                |replica: &MemberNumber| view.is_up(*replica) && !copied_from.contains_key(replica);
+            let mut hoped = copied_from.clone();
             for set in source_sets(view.ring.partition(*slot)) {
                 hoped.extend(set.iter().copied().filter(answers).map(|replica| (replica, true)));
                 if !suffices(&hoped, set, view) {
@@ -73,9 +75,14 @@ fn others(set: &[MemberNumber], view: &View) -> impl Iterator<Item = MemberNumbe
 
 /// Whether the members that were copied from hold everything that a quorum of this set can have
 /// acknowledged.
-pub(in crate::shard) fn suffices(heard: &CopiedFrom, set: &[MemberNumber], view: &View) -> bool {
-    let whole = others(set, view).filter(|replica| heard.get(replica) == Some(&true)).count();
+pub(in crate::shard) fn suffices(
+    copied_from: &CopiedFrom,
+    set: &[MemberNumber],
+    view: &View,
+) -> bool {
+    let whole = others(set, view).filter(|replica| copied_from.get(replica) == Some(&true)).count();
     // Every write quorum includes one of `enough` complete replicas. Failing that, once all others
     // have been copied from there is no more to be had.
-    whole >= enough(set.len()) || others(set, view).all(|replica| heard.contains_key(&replica))
+    whole >= enough(set.len())
+        || others(set, view).all(|replica| copied_from.contains_key(&replica))
 }

@@ -43,7 +43,7 @@ impl OtherReplicas {
             return None;
         }
         let mut members = [view.me; OTHER_REPLICAS_MAX];
-        members.iter_mut().zip(others).for_each(|(place, other)| *place = other);
+        members.iter_mut().zip(others).for_each(|(member, other)| *member = other);
         members[..count].sort_by_key(|member| !view.is_up(*member));
         let up = members[..count].iter().filter(|member| view.is_up(**member)).count();
         let is_fallback =
@@ -89,14 +89,14 @@ impl OtherReplicas {
     /// Sorts the replicas into the order in which a read asks them. Slow ones come last, and a
     /// settling one just before those.
     #[inline]
-    pub(in crate::shard) fn in_read_order(mut self, silent: &SlowPeers, now: Duration) -> Self {
+    pub(in crate::shard) fn in_read_order(mut self, slow_peers: &SlowPeers, now: Duration) -> Self {
         if let Some(settling) = self.settling {
             self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
         }
         // Normally the first replica is fine, and nothing needs sorting.
-        if self.up().first().is_some_and(|first| silent.rank(*first, now) > 0) {
+        if self.up().first().is_some_and(|first| slow_peers.rank(*first, now) > 0) {
             // The sort is stable, so a settling replica stays behind others of the same rank.
-            self.members[..usize::from(self.up)].sort_by_key(|it| silent.rank(*it, now));
+            self.members[..usize::from(self.up)].sort_by_key(|it| slow_peers.rank(*it, now));
         }
         self
     }

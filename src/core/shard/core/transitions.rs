@@ -31,18 +31,18 @@ pub(in crate::shard) struct IncomingSlot {
 impl IncomingSlot {
     /// Whether `me` has copied from enough members to complete the step.
     pub(in crate::shard) fn suffices(&self, ring: &Ring, slot: Slot, me: MemberNumber) -> bool {
-        let heard =
+        let copied =
             |set: &[MemberNumber]| set.iter().filter(|o| self.copied_from.contains(o)).count();
         let wanted =
             |set: &[MemberNumber]| if holds(Rule::Enough) { ring.needed_by(me, set) } else { 1 };
-        let all_of = |set: &[MemberNumber]| heard(set) >= wanted(set);
+        let all_of = |set: &[MemberNumber]| copied(set) >= wanted(set);
         let partition = ring.partition(slot);
         match &partition.change {
             Some(Change::Prepare { .. }) => all_of(&partition.row),
             // The replica that left is enough by itself. Otherwise this node counts as one of the
             // old replicas, because it was one.
             Some(Change::Cover { lost, before }) => {
-                self.copied_from.contains(lost) || heard(before) + 1 >= ring.needed(before)
+                self.copied_from.contains(lost) || copied(before) + 1 >= ring.needed(before)
             }
             Some(Change::Settle { before, .. }) => {
                 // An acknowledged write may be on a quorum of any set since the last settled one.

@@ -41,25 +41,26 @@ impl Unsynced {
         self.count
     }
 
-    /// Removes and returns the continuations of the batches up to `upto` for which `ripe` is true.
+    /// Removes and returns the continuations of the batches up to `upto` for which `is_ready` is
+    /// true.
     pub(in crate::shard) fn take(
         &mut self,
         upto: Batch,
-        ripe: impl Fn(AfterFsync) -> bool,
+        is_ready: impl Fn(AfterFsync) -> bool,
     ) -> Vec<AfterFsync> {
         let mut taken = Vec::new();
-        for (_, dues) in self.waiting.iter_mut().take_while(|(batch, _)| *batch <= upto) {
-            if !dues.is_empty() {
-                self.capacity_hint = dues.len();
+        for (_, continuations) in self.waiting.iter_mut().take_while(|(batch, _)| *batch <= upto) {
+            if !continuations.is_empty() {
+                self.capacity_hint = continuations.len();
             }
             // Normally the whole list is ready, and can be moved instead of copied.
-            if taken.is_empty() && dues.iter().all(|due| ripe(*due)) {
-                taken = std::mem::take(dues);
+            if taken.is_empty() && continuations.iter().all(|then| is_ready(*then)) {
+                taken = std::mem::take(continuations);
             } else {
-                taken.extend(dues.extract_if(.., |due| ripe(*due)));
+                taken.extend(continuations.extract_if(.., |then| is_ready(*then)));
             }
         }
-        while self.waiting.front().is_some_and(|(_, dues)| dues.is_empty()) {
+        while self.waiting.front().is_some_and(|(_, continuations)| continuations.is_empty()) {
             self.waiting.pop_front();
         }
         self.count -= taken.len();

@@ -56,9 +56,9 @@ pub(in crate::shard) struct Pacer {
 }
 
 impl Pacer {
-    /// Creates a pacer whose rate stays between `least` and `most` bytes per second.
-    pub(in crate::shard) fn new(least: u64, most: u64) -> Self {
-        let bounds = (least as f64, most as f64);
+    /// Creates a pacer whose rate stays between `min` and `max` bytes per second.
+    pub(in crate::shard) fn new(min: u64, max: u64) -> Self {
+        let bounds = (min as f64, max as f64);
         let rate = bounds.1 / 4.0;
         Pacer {
             bounds,
@@ -98,22 +98,22 @@ impl Pacer {
     }
 
     /// How long a read waits for a replica before it asks another one as well. That is a few times
-    /// the typical read latency, more if many reads are in flight, and at most `patience`.
+    /// the typical read latency, more if many reads are in flight, and at most `delay_max`.
     #[inline]
-    pub(in crate::shard) fn hedge_delay(&self, in_flight: usize, patience: Duration) -> Duration {
-        let crowd = HEDGE_DELAY_PER_READS
+    pub(in crate::shard) fn hedge_delay(&self, in_flight: usize, delay_max: Duration) -> Duration {
+        let extra = HEDGE_DELAY_PER_READS
             .1
             .saturating_mul(u32::try_from(in_flight / HEDGE_DELAY_PER_READS.0).unwrap_or(u32::MAX));
         let typical = self
             .read_latency
             .map(|typical| Duration::from_secs_f64(typical * HEDGE_DELAY.0).max(HEDGE_DELAY.1));
-        typical.map_or(patience, |typical| (typical + crowd).min(patience))
+        typical.map_or(delay_max, |typical| (typical + extra).min(delay_max))
     }
 
-    /// Whether another page may be requested while `coming` bytes are already in flight.
-    pub(in crate::shard) fn may_pull(&mut self, now: Duration, coming: u64) -> bool {
+    /// Whether another page may be requested while `in_flight` bytes are already in flight.
+    pub(in crate::shard) fn may_pull(&mut self, now: Duration, in_flight: u64) -> bool {
         self.refill(now);
-        self.budget > coming as f64
+        self.budget > in_flight as f64
     }
 
     /// Charges copied bytes to the budget.
@@ -146,7 +146,7 @@ impl Pacer {
             self.typical.map(|typical| typical * TOLERATED_SLOWDOWN.0 + TOLERATED_SLOWDOWN.1);
         // Without requests, or without a baseline, there is no sign of harm, so the rate grows.
         let noticed =
-            self.copying_latency.take().zip(bearable).is_some_and(|(lately, most)| lately > most);
+            self.copying_latency.take().zip(bearable).is_some_and(|(lately, max)| lately > max);
         let step = if noticed { RATE_FACTORS.0 } else { RATE_FACTORS.1 };
         self.rate = (self.rate * step).clamp(self.bounds.0, self.bounds.1);
     }
@@ -160,64 +160,64 @@ mod tests {
 
     /// Copies pages as fast as the pacer allows, while each client request takes `wait`. Returns
     /// the bytes per second.
-    fn pull(pace: &mut Pacer, from: Duration, seconds: u64, wait: Duration) -> f64 {
+    fn pull(pacer: &mut Pacer, from: Duration, seconds: u64, wait: Duration) -> f64 {
         let (end, mut pulled) = (from + Duration::from_secs(seconds), 0);
         let mut now = from;
         while now < end {
-            pace.copying = true;
-            pace.record_latency(wait);
-            if pace.may_pull(now, 0) {
-                pace.record_pulled(now, MB / 4);
+            pacer.copying = true;
+            pacer.record_latency(wait);
+            if pacer.may_pull(now, 0) {
+                pacer.record_pulled(now, MB / 4);
                 pulled += MB / 4;
             }
-            now = (now + Duration::from_millis(10)).max(pace.next_pull_at().min(end));
+            now = (now + Duration::from_millis(10)).max(pacer.next_pull_at().min(end));
         }
         pulled as f64 / seconds as f64
     }
 
     #[test]
     fn copies_make_way_for_clients_and_take_what_is_left() {
-        let mut pace = Pacer::new(MB, 64 * MB);
+        let mut pacer = Pacer::new(MB, 64 * MB);
         let typical = Duration::from_millis(3);
-        (0..200).for_each(|_| pace.record_latency(typical));
-        let free = pull(&mut pace, Duration::ZERO, 20, typical);
+        (0..200).for_each(|_| pacer.record_latency(typical));
+        let free = pull(&mut pacer, Duration::ZERO, 20, typical);
         assert!(free > 20e6, "{free}");
-        let noticed = pull(&mut pace, Duration::from_secs(20), 20, typical * 10);
+        let noticed = pull(&mut pacer, Duration::from_secs(20), 20, typical * 10);
         assert!(noticed < free / 5.0 && noticed > 0.5e6, "{noticed} of {free}");
-        let again = pull(&mut pace, Duration::from_secs(40), 20, typical);
+        let again = pull(&mut pacer, Duration::from_secs(40), 20, typical);
         assert!(again > noticed * 3.0, "{again} after {noticed}");
     }
 
     #[test]
-    fn who_takes_many_times_as_long_as_usual_is_late() {
-        let patience = Duration::from_secs(2);
+    fn a_read_is_hedged_after_a_few_times_the_typical_latency() {
+        let delay_max = Duration::from_secs(2);
         let after = |typical: Duration| {
-            let mut pace = Pacer::new(MB, MB);
-            (0..200).for_each(|_| pace.record_read_latency(typical));
-            pace.hedge_delay(0, patience)
+            let mut pacer = Pacer::new(MB, MB);
+            (0..200).for_each(|_| pacer.record_read_latency(typical));
+            pacer.hedge_delay(0, delay_max)
         };
-        assert_eq!(Pacer::new(MB, MB).hedge_delay(0, patience), patience, "nothing is known yet");
+        assert_eq!(Pacer::new(MB, MB).hedge_delay(0, delay_max), delay_max, "nothing is known yet");
         assert_eq!(after(Duration::from_millis(1)), Duration::from_millis(5));
         let slow = after(Duration::from_millis(20));
         assert!(slow > Duration::from_millis(75) && slow < Duration::from_millis(85), "{slow:?}");
-        assert_eq!(after(Duration::from_secs(1)), patience);
+        assert_eq!(after(Duration::from_secs(1)), delay_max);
     }
 
     #[test]
-    fn many_reads_under_way_wait_longer_before_others_are_asked() {
-        let (ms, mut pace) = (Duration::from_millis, Pacer::new(MB, MB));
-        pace.record_read_latency(ms(1));
-        let late = [7, 80, 2_000, 60_000].map(|in_flight| pace.hedge_delay(in_flight, ms(2_000)));
+    fn the_hedge_delay_grows_with_the_reads_in_flight() {
+        let (ms, mut pacer) = (Duration::from_millis, Pacer::new(MB, MB));
+        pacer.record_read_latency(ms(1));
+        let late = [7, 80, 2_000, 60_000].map(|in_flight| pacer.hedge_delay(in_flight, ms(2_000)));
         assert_eq!(late, [5, 15, 255, 2_000].map(ms));
     }
 
     #[test]
     fn a_page_beyond_the_budget_is_paid_for() {
-        let mut pace = Pacer::new(MB, MB);
-        assert!(pace.may_pull(Duration::ZERO, 0));
-        pace.record_pulled(Duration::ZERO, 5 * MB);
-        assert!(!pace.may_pull(Duration::from_secs(4), 0));
-        assert!(pace.next_pull_at() > Duration::from_secs(4));
-        assert!(pace.may_pull(Duration::from_secs(6), 0));
+        let mut pacer = Pacer::new(MB, MB);
+        assert!(pacer.may_pull(Duration::ZERO, 0));
+        pacer.record_pulled(Duration::ZERO, 5 * MB);
+        assert!(!pacer.may_pull(Duration::from_secs(4), 0));
+        assert!(pacer.next_pull_at() > Duration::from_secs(4));
+        assert!(pacer.may_pull(Duration::from_secs(6), 0));
     }
 }

@@ -52,8 +52,8 @@ impl SlowPeers {
     /// Records that a message from a peer has arrived.
     #[inline]
     pub(in crate::shard) fn on_message(&mut self, member: MemberNumber) {
-        if let Some(place) = self.awaited.iter().position(|(other, _)| *other == member) {
-            self.awaited.swap_remove(place);
+        if let Some(index) = self.awaited.iter().position(|(other, _)| *other == member) {
+            self.awaited.swap_remove(index);
         }
     }
 
@@ -105,9 +105,9 @@ impl SlowPeers {
         now: Duration,
         members: impl Iterator<Item = MemberNumber>,
     ) -> C {
-        let (silent, heard): (Vec<_>, Vec<_>) =
+        let (slow, others): (Vec<_>, Vec<_>) =
             members.partition(|member| self.is_slow(*member, now));
-        heard.into_iter().chain(silent).collect()
+        others.into_iter().chain(slow).collect()
     }
 }
 
@@ -116,38 +116,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_asked_last_from_when_it_is_silent_until_it_is_heard() {
+    fn a_slow_peer_is_asked_last_until_it_sends_a_message() {
         let members = [1, 2, 3].map(MemberNumber);
         let [first, second, _] = members;
-        let order = |silent: &SlowPeers, now| silent.slow_last::<Vec<_>>(now, members.into_iter());
-        let mut silent = SlowPeers::default();
-        silent.on_request_sent(first, SLOW_AFTER);
-        silent.on_request_sent(first, SLOW_AFTER * 2);
-        assert_eq!(order(&silent, SLOW_AFTER), members, "it has some time");
-        assert_eq!(order(&silent, SLOW_AFTER * 2), [2, 3, 1].map(MemberNumber));
-        silent.mark_late(&BTreeSet::from([second]));
-        assert_eq!(order(&silent, SLOW_AFTER * 2), [3, 1, 2].map(MemberNumber));
-        silent.on_message(first);
-        assert_eq!(order(&silent, SLOW_AFTER * 9), [1, 3, 2].map(MemberNumber));
-        silent.on_message(second);
-        assert_eq!(order(&silent, SLOW_AFTER * 9), members);
+        let order = |slow: &SlowPeers, now| slow.slow_last::<Vec<_>>(now, members.into_iter());
+        let mut slow = SlowPeers::default();
+        slow.on_request_sent(first, SLOW_AFTER);
+        slow.on_request_sent(first, SLOW_AFTER * 2);
+        assert_eq!(order(&slow, SLOW_AFTER), members, "it has some time");
+        assert_eq!(order(&slow, SLOW_AFTER * 2), [2, 3, 1].map(MemberNumber));
+        slow.mark_late(&BTreeSet::from([second]));
+        assert_eq!(order(&slow, SLOW_AFTER * 2), [3, 1, 2].map(MemberNumber));
+        slow.on_message(first);
+        assert_eq!(order(&slow, SLOW_AFTER * 9), [1, 3, 2].map(MemberNumber));
+        slow.on_message(second);
+        assert_eq!(order(&slow, SLOW_AFTER * 9), members);
     }
 
     #[test]
-    fn a_member_that_is_behind_is_spared_for_a_while_unless_the_other_one_is_late() {
+    fn a_lagging_peer_is_avoided_for_a_while_unless_the_other_one_is_late() {
         let [behind, other] = [1, 2].map(MemberNumber);
         let first =
-            |silent: &SlowPeers, now| silent.ranked::<Vec<_>>(now, [behind, other].into_iter())[0];
-        let mut silent = SlowPeers::default();
-        silent.mark_lagging(behind, SLOW_AFTER);
-        silent.on_message(behind);
+            |slow: &SlowPeers, now| slow.ranked::<Vec<_>>(now, [behind, other].into_iter())[0];
+        let mut slow = SlowPeers::default();
+        slow.mark_lagging(behind, SLOW_AFTER);
+        slow.on_message(behind);
         assert_eq!(
-            [LAGGING_FOR, LAGGING_FOR + SLOW_AFTER].map(|now| first(&silent, now)),
+            [LAGGING_FOR, LAGGING_FOR + SLOW_AFTER].map(|now| first(&slow, now)),
             [other, behind]
         );
-        silent.on_request_sent(other, SLOW_AFTER);
-        assert_eq!(first(&silent, LAGGING_FOR), other);
-        silent.mark_late(&BTreeSet::from([other]));
-        assert_eq!(first(&silent, LAGGING_FOR), behind);
+        slow.on_request_sent(other, SLOW_AFTER);
+        assert_eq!(first(&slow, LAGGING_FOR), other);
+        slow.mark_late(&BTreeSet::from([other]));
+        assert_eq!(first(&slow, LAGGING_FOR), behind);
     }
 }

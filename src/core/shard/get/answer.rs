@@ -28,15 +28,15 @@ pub(super) enum Readiness {
 
 /// Determines which of the joined values can be shown now, or which bytes must be obtained first.
 pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen<()>) -> Readiness {
-    let own = |dot: &Dot| get.local.value(*dot).filter(|_| !get.unreadable.contains(dot));
+    let local = |dot: &Dot| get.local.value(*dot).filter(|_| !get.unreadable.contains(dot));
     let (mut room, mut shown, mut wanted) = (core.config.frame_values_max, vec![], vec![]);
     let dots = get.values_to_load(core, joined);
     for (index, dot) in dots.iter().copied().enumerate() {
-        let size = match (get.values.get(&dot), own(&dot)) {
+        let size = match (get.values.get(&dot), local(&dot)) {
             (Some(value), _) => value.bytes.len() as u64,
-            (None, Some(place)) => {
-                wanted.push((dot, *place));
-                u64::from(place.len)
+            (None, Some(pointer)) => {
+                wanted.push((dot, *pointer));
+                u64::from(pointer.len)
             }
             (None, None) => {
                 // The bytes are neither here nor on the local disk. The value is live, so the

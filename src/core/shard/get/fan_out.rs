@@ -39,7 +39,7 @@ pub(super) fn fetch_from<D: Disk>(
     let fetch = Fetch { key: get.key.clone(), have, synced };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
     // If the replica stays silent, later reads ask it last.
-    core.silent.on_request_sent(replica, core.now.elapsed);
+    core.slow_peers.on_request_sent(replica, core.now.elapsed);
     get.pending.insert(replica);
 }
 
@@ -50,8 +50,8 @@ pub(super) fn read_local<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
     // The local replica is subject to the same rules as any other: it may not count yet.
-    let vouches = core.counts_for_level(slot, me, get.level, get.needed);
-    get.set_recovering(me, core.is_catching_up(slot) || !vouches);
+    let counts = core.counts_for_level(slot, me, get.level, get.needed);
+    get.set_recovering(me, core.is_catching_up(slot) || !counts);
 }
 
 /// Returns the local values to load before the deadline, in case they become the answer.

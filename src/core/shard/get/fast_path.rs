@@ -70,12 +70,12 @@ impl FastGet {
 
     /// The location in the log of the value that the reply will carry.
     pub(in crate::shard) fn value_pointer(&self) -> Option<ValuePointer> {
-        self.read.value.map(|(_, place)| place)
+        self.read.value.map(|(_, pointer)| pointer)
     }
 
     /// Whether the value must be read from one of these segments.
-    pub(in crate::shard) fn needs_segments(&self, going: &VictimSegments) -> bool {
-        self.value_pointer().is_some_and(|place| going.has(place.segment))
+    pub(in crate::shard) fn needs_segments(&self, victims: &VictimSegments) -> bool {
+        self.value_pointer().is_some_and(|pointer| victims.has(pointer.segment))
     }
 }
 
@@ -97,7 +97,7 @@ impl Gets {
         if !(1..=2).contains(&needed) || needed > others.up().len() + 1 || core.is_recovering() {
             return false;
         }
-        let others = others.in_read_order(&core.silent, core.now.elapsed);
+        let others = others.in_read_order(&core.slow_peers, core.now.elapsed);
         // `find` gives up on siblings and on residual contexts, which need a real join.
         let Some(found) = core.store.find(slot, token, get.key) else { return false };
         let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
@@ -157,22 +157,22 @@ impl Gets {
         let renewal = read.renewal.as_ref().map(|renewal| renewal.0);
         let (slot, epoch) = (token.slot(), others.replica_set_epoch);
         let header = Header { slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
-        let frame = core.posts.write(header, |out| {
+        let frame = core.send_buffer.write(header, |out| {
             FetchRef { key, have, renewal }.put(out);
             Some(())
         });
         let first = others.up()[0];
         core.send_encoded(To::Member(first), frame.expect("a key fits into a frame"));
-        core.silent.on_request_sent(first, core.now.elapsed);
+        core.slow_peers.on_request_sent(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
-        let late = self.hedge_delay(core, timeout / core.config.hedge_divisor);
+        let hedge_delay = self.hedge_delay(core, timeout / core.config.hedge_divisor);
         // The window spans a bounded range of IDs, so very old reads must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
-        let (level, key, wake) = (get.level, key.len() as u32, read.began + late);
-        let fast = FastGet { read, level, timeout, others, hedge_delay: late, bytes, key_len: key };
+        let (level, key, wake) = (get.level, key.len() as u32, read.began + hedge_delay);
+        let fast = FastGet { read, level, timeout, others, hedge_delay, bytes, key_len: key };
         self.fast.insert(id, wake, key, fast);
     }
 
@@ -225,8 +225,8 @@ impl Gets {
         // An encoded clock only counts the retired actors that it covers. The list names them.
         clock.resolve(core.store.retired()).expect("the list of retired actors only grows");
         // The entry is rebuilt as it was when the read began, so that it matches the saved clock.
-        let own = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
-        let own = own.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
+        let local = Entry::from_parts(value.into_iter().collect(), DotSet::EMPTY);
+        let local = local.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
         // Only the first of the other replicas has been asked.
         let (asked, others) = get.others.up().split_at(1);
         let replica_set =
@@ -249,8 +249,8 @@ impl Gets {
             began_ms,
             hedge_delay_max: get.timeout / core.config.hedge_divisor,
             hedge_delay: get.hedge_delay,
-            answers: BTreeMap::from([(me, Seen::of(&own.clone().map(|_, _| ()), &clock))]),
-            local: own,
+            answers: BTreeMap::from([(me, Seen::of(&local.clone().map(|_, _| ()), &clock))]),
+            local,
             unreadable: BTreeSet::new(),
             pending: asked.iter().copied().collect(),
             untried: others.iter().copied().collect(),
@@ -275,19 +275,21 @@ fn answer<D: Disk>(
     context.clear();
     let whole = put_sealed_context(core.secret(), key, &mut context, put_seen);
     let (to, header) = core.reply_header(read.reply_to, read.token, Kind::GetReply);
-    let frame = core.posts.write(header, |out| {
+    let frame = core.send_buffer.write(header, |out| {
         // The fields of `GetReply`: replicas that answered, replicas needed, no omitted values (two
         // bytes), and replicas as the source.
         out.extend_from_slice(&[read.answered, read.answered, 0, 0, 0]);
         out.put_run(&context);
         out.put_byte(u8::from(read.value.is_some()));
-        let Some((dot, place)) = read.value else { return whole.then_some(()) };
+        let Some((dot, pointer)) = read.value else { return whole.then_some(()) };
         out.put_u64_le(dot.actor.bits());
         out.put_u64_le(dot.counter);
         // The value goes from the log straight into the frame, without being decoded.
         let is_copied = match &read.renewal {
-            None => core.store.copy_value(place, read.began_ms, out),
-            Some(renewal) => core.store.copy_renewed(place, renewal.1.deadline, read.began_ms, out),
+            None => core.store.copy_value(pointer, read.began_ms, out),
+            Some(renewal) => {
+                core.store.copy_renewed(pointer, renewal.1.deadline, read.began_ms, out)
+            }
         };
         (whole && is_copied).then_some(())
     });

@@ -39,15 +39,15 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     let clock = core.store.clock(head.slot).clone();
     let mut room = core.config.frame_values_max;
     let mut wanted = Vec::new();
-    for (dot, place) in entry.values() {
+    for (dot, pointer) in entry.values() {
         if !fetch.have.contains(dot) {
             // Values that do not fit are listed without their bytes, and the coordinator asks
             // again. The first is always sent, so that each round makes progress.
-            if u64::from(place.len) > room && !wanted.is_empty() {
+            if u64::from(pointer.len) > room && !wanted.is_empty() {
                 break;
             }
-            room = room.saturating_sub(place.len.into());
-            wanted.push((*dot, *place));
+            room = room.saturating_sub(pointer.len.into());
+            wanted.push((*dot, *pointer));
         }
     }
     let recovering = core.is_catching_up(head.slot);
@@ -80,7 +80,7 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
         return false;
     }
     let header = Header { slot, epoch: core.epoch(), request, token, ..Header::new(Kind::Fetched) };
-    let frame = core.posts.write(header, |out| {
+    let frame = core.send_buffer.write(header, |out| {
         FetchedRef::put(out, fetch.have, |out| core.store.clock(slot).put_without_gaps(out))
     });
     // A clock with a gap needs the full encoding of the slow path.

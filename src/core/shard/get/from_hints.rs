@@ -24,13 +24,13 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
     get: Get,
 ) {
     let token = Token::of(&get.key);
-    let hinted = hints.joined(core, &get.key);
+    let joined = hints.joined(core, &get.key);
     // No replica can be asked for the missing writes, so the read does not wait for its floor.
-    let within = core.floor_of(&get).is_ok_and(|floor| floor.is_within(&hinted.context));
+    let within = core.floor_of(&get).is_ok_and(|floor| floor.is_within(&joined.context));
     if !within && holds(Rule::Floor) {
         return core.refuse(reply_to, token, FailureReason::FloorNotInHints);
     }
-    let JoinedHints { values, context, renewals } = hinted;
+    let JoinedHints { values, context, renewals } = joined;
     let from_hints = PendingHintRead { reply_to, token, key: get.key, context, renewals };
     core.metrics.gets += 1;
     core.load(values, AfterRead::FromHints(from_hints));

@@ -230,11 +230,11 @@ impl Gets {
         let answering = readers(view.ring.partition(slot));
         let others = answering.iter().copied().filter(|replica| *replica != me);
         // Slow and lagging replicas are asked last.
-        let spare =
-            core.silent.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
+        let untried =
+            core.slow_peers.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
         let timeout = core.config.timeout(get.timeout_ms);
-        let patience = timeout / core.config.hedge_divisor;
-        let late = self.hedge_delay(core, patience);
+        let hedge_delay_max = timeout / core.config.hedge_divisor;
+        let late = self.hedge_delay(core, hedge_delay_max);
         // Reads that only remove expired values are no client traffic.
         core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
@@ -252,12 +252,12 @@ impl Gets {
             deadline: core.now.elapsed + timeout,
             began: core.now.elapsed,
             began_ms: core.now.wall_ms,
-            hedge_delay_max: patience,
+            hedge_delay_max,
             hedge_delay: late,
             local: Entry::default(),
             unreadable: BTreeSet::new(),
             pending: BTreeSet::new(),
-            untried: spare,
+            untried,
             answers: BTreeMap::new(),
             recovering: BTreeSet::new(),
             values: Values::new(),
@@ -277,8 +277,8 @@ impl Gets {
     }
 
     /// How long a new read waits for a replica before it asks another one as well.
-    fn hedge_delay<D: Disk>(&self, core: &Core<D>, patience: Duration) -> Duration {
-        core.pacer.hedge_delay(self.fast.len() + self.waiting.len(), patience)
+    fn hedge_delay<D: Disk>(&self, core: &Core<D>, hedge_delay_max: Duration) -> Duration {
+        core.pacer.hedge_delay(self.fast.len() + self.waiting.len(), hedge_delay_max)
     }
 
     /// Handles a replica's answer.
@@ -298,7 +298,7 @@ impl Gets {
         // A gap shows that the replica has missed writes. Later reads avoid it for a while, because
         // each of its stale answers would cost a repair.
         if clock.has_gap_in(core.store.clock(get.slot())) {
-            core.silent.mark_lagging(from, core.now.elapsed);
+            core.slow_peers.mark_lagging(from, core.now.elapsed);
         }
         let recovering =
             recovering || !core.counts_for_level(get.slot(), from, get.level, get.needed);
@@ -330,10 +330,11 @@ impl Gets {
 
     /// Whether a read in flight may still need a value from these segments, which compaction must
     /// keep until then.
-    pub(super) fn needs_segments(&self, going: &VictimSegments) -> bool {
-        let old =
-            |get: &GetRequest| get.local.values().iter().any(|(_, place)| going.has(place.segment));
-        self.fast.any(|get| get.needs_segments(going)) || !self.waiting.ids(old).is_empty()
+    pub(super) fn needs_segments(&self, victims: &VictimSegments) -> bool {
+        let old = |get: &GetRequest| {
+            get.local.values().iter().any(|(_, pointer)| victims.has(pointer.segment))
+        };
+        self.fast.any(|get| get.needs_segments(victims)) || !self.waiting.ids(old).is_empty()
     }
 
     /// Fails the reads in a slot that is being reset, because the local entries that they hold are
@@ -388,7 +389,7 @@ impl Gets {
     /// Handles a read's timer, which fires for the deadline, for late replicas and for retries.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut get: GetRequest) {
         // Later reads ask these replicas last, instead of each waiting for them again.
-        core.silent.mark_late(&get.pending);
+        core.slow_peers.mark_late(&get.pending);
         if core.now.elapsed >= get.deadline {
             // With nothing left to wait for, `advance` answers with what it has, or fails.
             get.pending.clear();

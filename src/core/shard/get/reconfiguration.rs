@@ -103,9 +103,9 @@ pub(super) fn awaits_settling_replica<D: Disk>(core: &Core<D>, get: &GetRequest)
 /// Prepares to ask the replicas again that had another epoch or did not count yet. The local
 /// replica is read again at once.
 pub(super) fn retry_replicas<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
-    let elsewhere = std::mem::take(&mut get.to_retry);
+    let to_retry = std::mem::take(&mut get.to_retry);
     let (here, others): (Vec<_>, Vec<_>) =
-        elsewhere.into_iter().partition(|replica| core.is_me(*replica));
+        to_retry.into_iter().partition(|replica| core.is_me(*replica));
     // The local entry must not be replaced while its values are being loaded.
     if !here.is_empty() && !get.loading {
         read_local(core, get);

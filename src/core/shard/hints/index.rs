@@ -79,7 +79,7 @@ impl HintQueue {
     /// Ends the delivery of a hint. Returns whether the hint was in flight or unreadable.
     fn end_delivery(&mut self, id: HintId) -> bool {
         let before = self.in_flight.len();
-        self.in_flight.retain(|_, on_its_way| *on_its_way != id);
+        self.in_flight.retain(|_, sent| *sent != id);
         self.unreadable.remove(&id) || self.in_flight.len() < before
     }
 }
@@ -109,8 +109,8 @@ impl Hints {
 
     /// The members that still need a hint.
     fn recipients(&self, id: HintId, head: &HintHead) -> BTreeSet<MemberNumber> {
-        let heirs = self.redirected.get(&id).cloned();
-        heirs.unwrap_or_else(|| BTreeSet::from([MemberNumber(head.owed_to)]))
+        let recipients = self.redirected.get(&id).cloned();
+        recipients.unwrap_or_else(|| BTreeSet::from([MemberNumber(head.owed_to)]))
     }
 
     /// The replicas that still need a redirected hint, or `None` if the hint was never redirected.
@@ -119,34 +119,39 @@ impl Hints {
     }
 
     /// Replaces the set of members that need a hint.
-    pub(super) fn redirect(&mut self, id: HintId, head: &HintHead, heirs: BTreeSet<MemberNumber>) {
+    pub(super) fn redirect(
+        &mut self,
+        id: HintId,
+        head: &HintHead,
+        recipients: BTreeSet<MemberNumber>,
+    ) {
         let before = self.recipients(id, head);
         // Members in both sets are left alone, so that a delivery in flight is not disturbed.
-        for member in before.difference(&heirs) {
+        for member in before.difference(&recipients) {
             self.dequeue(*member, id);
         }
-        for member in heirs.difference(&before) {
+        for member in recipients.difference(&before) {
             self.by_member.entry(*member).or_default().idle.insert((false, id));
         }
-        self.redirected.insert(id, heirs);
+        self.redirected.insert(id, recipients);
     }
 
     /// Takes a hint out of a member's queue, whatever its state.
     fn dequeue(&mut self, member: MemberNumber, id: HintId) {
-        if let Some(owed) = self.by_member.get_mut(&member) {
+        if let Some(queue) = self.by_member.get_mut(&member) {
             for late in [false, true] {
-                owed.idle.remove(&(late, id));
+                queue.idle.remove(&(late, id));
             }
-            owed.end_delivery(id);
+            queue.end_delivery(id);
         }
     }
 
     /// Records that a member has stored a hint durably. Returns whether no other member needs it.
     pub(super) fn mark_delivered(&mut self, id: HintId, member: MemberNumber) -> bool {
         self.dequeue(member, id);
-        self.redirected.get_mut(&id).is_none_or(|heirs| {
-            heirs.remove(&member);
-            heirs.is_empty()
+        self.redirected.get_mut(&id).is_none_or(|recipients| {
+            recipients.remove(&member);
+            recipients.is_empty()
         })
     }
 
@@ -179,53 +184,53 @@ impl Hints {
         now: Duration,
         store: &Log<D>,
     ) -> Option<HintId> {
-        let owed = self.by_member.get_mut(&member)?;
+        let queue = self.by_member.get_mut(&member)?;
         // Unreadable hints count toward the limit, so that a bad disk is not asked for all of them
         // at once.
-        if owed.in_flight.len() + owed.unreadable.len() >= most || now < owed.not_before {
+        if queue.in_flight.len() + queue.unreadable.len() >= most || now < queue.not_before {
             return None;
         }
-        let under_way =
-            owed.in_flight.values().filter_map(|id| store.hint(*id)).map(stored_hint_bytes);
-        if under_way.sum::<u64>() >= IN_FLIGHT_BYTES_MAX {
+        let in_flight =
+            queue.in_flight.values().filter_map(|id| store.hint(*id)).map(stored_hint_bytes);
+        if in_flight.sum::<u64>() >= IN_FLIGHT_BYTES_MAX {
             return None;
         }
         // Hints of one key must arrive in order, so a key with a hint in flight is skipped. The
         // search is bounded, because one hot key may fill the whole queue.
-        let first = owed.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
+        let first = queue.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
             let key = &store.hint(idle.1)?.key;
-            (!owed.in_flight.contains_key(key)).then(|| (key.clone(), *idle))
+            (!queue.in_flight.contains_key(key)).then(|| (key.clone(), *idle))
         });
         let (key, idle) = first?;
-        owed.idle.remove(&idle);
+        queue.idle.remove(&idle);
         let (_, id) = idle;
-        owed.in_flight.insert(key, id);
+        queue.in_flight.insert(key, id);
         Some(id)
     }
 
     /// Records that a hint could not be read, so that later hints of its key do not wait for it.
     pub(super) fn mark_unreadable(&mut self, member: MemberNumber, id: HintId) {
-        if let Some(owed) = self.by_member.get_mut(&member)
-            && owed.end_delivery(id)
+        if let Some(queue) = self.by_member.get_mut(&member)
+            && queue.end_delivery(id)
         {
-            owed.unreadable.insert(id);
+            queue.unreadable.insert(id);
         }
     }
 
     /// Pauses the delivery of hints to a member until `not_before`.
     pub(super) fn back_off(&mut self, member: MemberNumber, not_before: Duration) {
-        if let Some(owed) = self.by_member.get_mut(&member) {
-            owed.not_before = not_before;
+        if let Some(queue) = self.by_member.get_mut(&member) {
+            queue.not_before = not_before;
         }
     }
 
     /// Queues a hint again whose delivery failed. Returns whether it was never sent, because it
     /// could not be read.
     pub(super) fn requeue(&mut self, member: MemberNumber, id: HintId) -> bool {
-        let Some(owed) = self.by_member.get_mut(&member) else { return false };
-        let unread = owed.unreadable.contains(&id);
-        if owed.end_delivery(id) {
-            owed.idle.insert((unread, id));
+        let Some(queue) = self.by_member.get_mut(&member) else { return false };
+        let unread = queue.unreadable.contains(&id);
+        if queue.end_delivery(id) {
+            queue.idle.insert((unread, id));
         }
         unread
     }
@@ -279,8 +284,8 @@ impl Hints {
     pub(in crate::shard) fn next_retry(&self, view: &View, now: Duration) -> Option<Duration> {
         self.by_member
             .iter()
-            .filter(|(member, owed)| view.is_up(**member) && !owed.idle.is_empty())
-            .map(|(_, owed)| owed.not_before)
+            .filter(|(member, queue)| view.is_up(**member) && !queue.idle.is_empty())
+            .map(|(_, queue)| queue.not_before)
             .filter(|at| *at > now)
             .min()
     }
@@ -309,7 +314,7 @@ pub(super) fn hint_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
 
 /// How many bytes a stored hint counts toward `hint_bytes_max`.
 fn stored_hint_bytes(head: &HintHead) -> u64 {
-    let values = head.delta.values.iter().map(|(_, place)| u64::from(place.len));
+    let values = head.delta.values.iter().map(|(_, pointer)| u64::from(pointer.len));
     let others = REPLACED_BYTES * head.delta.replaced.len() as u64 + head.delta.renewals.bytes();
     HINT_OVERHEAD + head.key.as_bytes().len() as u64 + values.sum::<u64>() + others
 }

@@ -148,7 +148,7 @@ impl Hints {
         key: &Key,
         mut delta: Delta<Value>,
     ) {
-        assert!(!core.is_me(owed_to), "nobody owes itself");
+        assert!(!core.is_me(owed_to), "a node keeps no hints for itself");
         if self.is_duplicate(core, owed_to, key, &delta) {
             return;
         }
@@ -213,12 +213,12 @@ impl Hints {
             // or the replicas' clocks would have a gap for ever. Dots of other nodes are on other
             // disks: a replica has its own writes, and any other coordinator keeps hints for every
             // replica.
-            let theirs = delta.dots().filter(|dot| core.is_me(MemberNumber(dot.actor.member())));
-            let theirs = Vec::from_iter(theirs.chain(delta.replaced.iter().copied()));
+            let carried = delta.dots().filter(|dot| core.is_me(MemberNumber(dot.actor.member())));
+            let carried = Vec::from_iter(carried.chain(delta.replaced.iter().copied()));
             // If its dots do not fit, the older hint stays and is delivered by itself.
-            let fit = dots.len() + theirs.len() <= REPLACED_DOTS_MAX;
+            let fit = dots.len() + carried.len() <= REPLACED_DOTS_MAX;
             if (all_seen || !holds(Rule::SupersedeSeen)) && fit {
-                dots.extend(theirs);
+                dots.extend(carried);
                 older.push(id);
             }
         }
@@ -229,9 +229,10 @@ impl Hints {
     ///
     /// No member held such a hint when the actors were listed, so these come from a restored disk
     /// or a salvaged log.
-    pub(super) fn drop_retired<D: Disk>(&mut self, core: &mut Core<D>, dead: &[Actor]) {
-        let of_theirs = |head: &HintHead| head.delta.dots().any(|dot| dead.contains(&dot.actor));
-        let hints = core.store.hints().filter(|(_, head)| of_theirs(head));
+    pub(super) fn drop_retired<D: Disk>(&mut self, core: &mut Core<D>, retired: &[Actor]) {
+        let has_retired_dot =
+            |head: &HintHead| head.delta.dots().any(|dot| retired.contains(&dot.actor));
+        let hints = core.store.hints().filter(|(_, head)| has_retired_dot(head));
         for id in hints.map(|(id, _)| id).collect::<Vec<_>>() {
             self.delete(core, id);
             self.superseded += 1;
@@ -332,23 +333,25 @@ impl Hints {
         let wanting = core.store.hints().filter_map(|(id, head)| {
             let partition = view.ring.partition(head.slot);
             let owed_to = MemberNumber(head.owed_to);
-            let seated = partition.is_sent(owed_to);
-            let heirs = self.redirected_to(id);
-            let is_replica = |heir: &MemberNumber| partition.row.contains(heir);
+            let is_target_current = partition.is_sent(owed_to);
+            let recipients = self.redirected_to(id);
+            let is_replica = |recipient: &MemberNumber| partition.row.contains(recipient);
             // Nothing changes if the target still gets the slot's writes, or if the hint was
             // redirected before and all its recipients are still replicas.
-            if seated && heirs.is_none() || heirs.is_some_and(|heirs| heirs.iter().all(is_replica))
+            if is_target_current && recipients.is_none()
+                || recipients.is_some_and(|recipients| recipients.iter().all(is_replica))
             {
                 return None;
             }
             let replica_set = partition.row.iter().copied();
             // If the original target is back, it alone needs the hint. Otherwise it is not known
             // which replica took its place, so all of them get it.
-            let heirs = if seated { BTreeSet::from([owed_to]) } else { replica_set.collect() };
-            Some((id, head.clone(), heirs))
+            let recipients =
+                if is_target_current { BTreeSet::from([owed_to]) } else { replica_set.collect() };
+            Some((id, head.clone(), recipients))
         });
-        for (id, head, heirs) in wanting.collect::<Vec<_>>() {
-            self.redirect(id, &head, heirs);
+        for (id, head, recipients) in wanting.collect::<Vec<_>>() {
+            self.redirect(id, &head, recipients);
         }
     }
 
@@ -393,8 +396,8 @@ impl Hints {
             return self.deliver_to(core, to);
         }
         let HintHead { slot, key, delta, .. } = head;
-        let Delta { values: places, deleted, replaced, renewals, context } = delta;
-        let values = places.into_iter().filter_map(|(dot, _)| Some((dot, values.remove(&dot)?)));
+        let Delta { values: pointers, deleted, replaced, renewals, context } = delta;
+        let values = pointers.into_iter().filter_map(|(dot, _)| Some((dot, values.remove(&dot)?)));
         let delta = Delta { values: values.collect(), deleted, replaced, renewals, context };
         let token = Token::of(&key);
         assert_eq!(token.slot(), slot, "a hint's slot is its key's");

@@ -54,8 +54,8 @@ impl<T> Loads<T> {
         let (missing, values, failed) = (0, Values::new(), None);
         let mut load = Load { missing, values, failed, then };
         self.next += 1;
-        for (dot, place) in wanted {
-            match store.read(place) {
+        for (dot, pointer) in wanted {
+            match store.read(pointer) {
                 Ok(ReadResult::Now(value)) => {
                     load.values.insert(dot, value);
                 }

@@ -71,42 +71,42 @@ impl<T> Waiting<T> {
 
     /// Puts back a request that was taken.
     pub(in crate::shard) fn restore(&mut self, id: u64, request: T) {
-        let place = self.waiters.get_mut(&id).expect("a request that was taken keeps its place");
-        assert!(place.request.is_none(), "a request is worked on once at a time");
-        place.request = Some(request);
+        let waiter = self.waiters.get_mut(&id).expect("a request that was taken keeps its place");
+        assert!(waiter.request.is_none(), "a request is worked on once at a time");
+        waiter.request = Some(request);
     }
 
     /// Gives a request that was taken a new ID, and returns it. Answers under the old ID then match
     /// nothing.
     pub(in crate::shard) fn change_id(&mut self, id: u64, new: u64) -> u64 {
-        let place = self.waiters.remove(&id).expect("a request that was taken keeps its place");
-        self.wakes.remove(&(place.wake, id));
-        self.wakes.insert((place.wake, new));
-        self.waiters.insert(new, place);
+        let waiter = self.waiters.remove(&id).expect("a request that was taken keeps its place");
+        self.wakes.remove(&(waiter.wake, id));
+        self.wakes.insert((waiter.wake, new));
+        self.waiters.insert(new, waiter);
         new
     }
 
     /// Removes a request and its timer.
     pub(in crate::shard) fn remove(&mut self, id: u64) {
-        if let Some(place) = self.waiters.remove(&id) {
-            self.wakes.remove(&(place.wake, id));
-            self.bytes -= place.bytes;
+        if let Some(waiter) = self.waiters.remove(&id) {
+            self.wakes.remove(&(waiter.wake, id));
+            self.bytes -= waiter.bytes;
         }
     }
 
     /// Changes when a request's timer fires.
     pub(in crate::shard) fn rearm(&mut self, id: u64, wake: Duration) {
-        if let Some(place) = self.waiters.get_mut(&id) {
-            self.wakes.remove(&(place.wake, id));
-            place.wake = wake;
+        if let Some(waiter) = self.waiters.get_mut(&id) {
+            self.wakes.remove(&(waiter.wake, id));
+            waiter.wake = wake;
             self.wakes.insert((wake, id));
         }
     }
 
     /// Adds to the bytes that a request is counted as holding.
     pub(in crate::shard) fn grow(&mut self, id: u64, bytes: u64) {
-        if let Some(place) = self.waiters.get_mut(&id) {
-            place.bytes += bytes;
+        if let Some(waiter) = self.waiters.get_mut(&id) {
+            waiter.bytes += bytes;
             self.bytes += bytes;
         }
     }
@@ -119,18 +119,18 @@ impl<T> Waiting<T> {
     /// The IDs of the requests that meet a condition, oldest first. Requests that are taken are
     /// skipped.
     pub(in crate::shard) fn ids(&self, is: impl Fn(&T) -> bool) -> Vec<u64> {
-        let meets = |place: &Waiter<T>| place.request.as_ref().is_some_and(&is);
-        self.waiters.iter().filter(|(_, place)| meets(place)).map(|(id, _)| *id).collect()
+        let meets = |waiter: &Waiter<T>| waiter.request.as_ref().is_some_and(&is);
+        self.waiters.iter().filter(|(_, waiter)| meets(waiter)).map(|(id, _)| *id).collect()
     }
 
     /// The result of `pick` for the newest request for which it gives one.
-    pub(in crate::shard) fn latest<R>(&self, told: impl Fn(&T) -> Option<R>) -> Option<R> {
-        self.waiters.values().rev().filter_map(|place| place.request.as_ref()).find_map(told)
+    pub(in crate::shard) fn latest<R>(&self, pick: impl Fn(&T) -> Option<R>) -> Option<R> {
+        self.waiters.values().rev().filter_map(|waiter| waiter.request.as_ref()).find_map(pick)
     }
 
     /// Whether any request meets a condition. Requests that are taken are skipped.
     pub(in crate::shard) fn any(&self, is: impl Fn(&T) -> bool) -> bool {
-        self.waiters.values().filter_map(|place| place.request.as_ref()).any(is)
+        self.waiters.values().filter_map(|waiter| waiter.request.as_ref()).any(is)
     }
 
     /// How many requests are on the list.

@@ -38,8 +38,8 @@ pub(in crate::shard) struct Window<T> {
 
 impl<T> Default for Window<T> {
     fn default() -> Self {
-        let places = VecDeque::new();
-        Window { first: 0, waiters: places, len: 0, bytes: 0, earliest: Duration::MAX }
+        let waiters = VecDeque::new();
+        Window { first: 0, waiters, len: 0, bytes: 0, earliest: Duration::MAX }
     }
 }
 

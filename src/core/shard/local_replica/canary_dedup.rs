@@ -36,7 +36,7 @@ impl<D: Disk> Core<D> {
             // Compaction moves entries as they are.
             Body::Moved(_) => true,
             Body::New(value) => kept.insert(alike(value)),
-            Body::Kept(place) => match self.store.read(*place) {
+            Body::Kept(pointer) => match self.store.read(*pointer) {
                 Ok(ReadResult::Now(value)) => kept.insert(alike(&value)),
                 Ok(ReadResult::Later(_)) | Err(_) => true,
             },

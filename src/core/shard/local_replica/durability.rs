@@ -24,24 +24,24 @@ impl<D: Disk> Core<D> {
 
     /// Runs a continuation once everything staged so far is durable, or once it is known that it
     /// never will be.
-    pub(in crate::shard) fn when_synced(&mut self, due: AfterFsync) {
+    pub(in crate::shard) fn when_synced(&mut self, then: AfterFsync) {
         let batch = self.unsynced.last_staged;
-        let acknowledged = due.is_acknowledgement() && batch <= self.unsynced.appended;
+        let acknowledged = then.is_acknowledgement() && batch <= self.unsynced.appended;
         if batch <= self.store.synced() || acknowledged || !holds(Rule::AckAfterSync) {
             // Even then it goes through the queue, so that the caller is not re-entered.
-            return self.ready.push_back(Ready::Durable(due, true));
+            return self.ready.push_back(Ready::Durable(then, true));
         }
         // After a failed fsync no other follows, so waiting would never end.
         if self.store.poisoned().is_some() {
-            return self.ready.push_back(Ready::Durable(due, false));
+            return self.ready.push_back(Ready::Durable(then, false));
         }
         let waiting = &mut self.unsynced.waiting;
         match waiting.back_mut() {
-            Some((last, dues)) if *last == batch => dues.push(due),
+            Some((last, continuations)) if *last == batch => continuations.push(then),
             _ => {
-                let mut dues = Vec::with_capacity(self.unsynced.capacity_hint);
-                dues.push(due);
-                waiting.push_back((batch, dues));
+                let mut continuations = Vec::with_capacity(self.unsynced.capacity_hint);
+                continuations.push(then);
+                waiting.push_back((batch, continuations));
             }
         }
         self.unsynced.count += 1;
@@ -88,15 +88,15 @@ impl<D: Disk> Core<D> {
     /// fsync.
     pub(in crate::shard) fn on_appended(&mut self, upto: Batch) {
         self.unsynced.appended = upto;
-        let ripe = self.unsynced.take(upto, AfterFsync::is_acknowledgement);
-        self.ready.push_back(Ready::AllDurable(ripe, true));
+        let ready = self.unsynced.take(upto, AfterFsync::is_acknowledgement);
+        self.ready.push_back(Ready::AllDurable(ready, true));
     }
 
     /// Releases all continuations of batches that are durable.
     pub(in crate::shard) fn on_synced(&mut self, upto: Batch) {
         self.store.on_synced(upto);
-        let ripe = self.unsynced.take(self.store.synced(), |_| true);
-        self.ready.push_back(Ready::AllDurable(ripe, true));
+        let ready = self.unsynced.take(self.store.synced(), |_| true);
+        self.ready.push_back(Ready::AllDurable(ready, true));
     }
 
     /// Makes the shard read-only after a failed fsync, and fails all waiting continuations.

@@ -73,7 +73,7 @@ impl<D: Disk> Core<D> {
         let before = self.local_entry(slot, key);
         let count = before.values().len();
         let mut clock = self.store.clock(slot).clone();
-        let mut entry = before.map(|_, place| Body::Kept(place));
+        let mut entry = before.map(|_, pointer| Body::Kept(pointer));
         let mut emptied: Vec<Dot> = delta.emptied().collect();
         let applied = entry.apply(&mut clock, delta.map(|_, value| Body::New(value)));
         #[cfg(any(test, feature = "canaries"))]
@@ -135,7 +135,7 @@ impl<D: Disk> Core<D> {
         entry: Entry<ValuePointer>,
     ) {
         let count = entry.values().len();
-        self.put_entry(slot, key, count, &[], &[], entry.map(|_, place| Body::Kept(place)));
+        self.put_entry(slot, key, count, &[], &[], entry.map(|_, pointer| Body::Kept(pointer)));
     }
 
     /// Drops the part of a key's residual context, and the waiting renewals, that the clock now
@@ -143,7 +143,7 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn strip_residual(&mut self, slot: Slot, key: &Key) -> bool {
         let before = self.local_entry(slot, key);
         let count = before.values().len();
-        let mut entry = before.map(|_, place| Body::Kept(place));
+        let mut entry = before.map(|_, pointer| Body::Kept(pointer));
         let strips = holds(Rule::StripResidual) && entry.strip(self.store.clock(slot));
         if strips {
             self.put_entry(slot, key, count, &[], &[], entry);
@@ -157,9 +157,9 @@ impl<D: Disk> Core<D> {
         lacking: Vec<(Dot, ValuePointer)>,
     ) -> Vec<(Dot, ValuePointer)> {
         let mut room = 2 * self.config.frame_values_max;
-        let fits = lacking.into_iter().enumerate().take_while(|(index, (_, place))| {
-            let fits = *index == 0 || u64::from(place.len) <= room;
-            room = room.saturating_sub(place.len.into());
+        let fits = lacking.into_iter().enumerate().take_while(|(index, (_, pointer))| {
+            let fits = *index == 0 || u64::from(pointer.len) <= room;
+            room = room.saturating_sub(pointer.len.into());
             fits
         });
         fits.map(|(_, value)| value).collect()

@@ -61,8 +61,8 @@ impl<D: Disk> Core<D> {
     /// most once in a process.
     pub(in crate::shard) fn start_recovery_if_needed(&mut self) {
         let Some(view) = self.view.clone() else { return };
-        let doubted = self.store.recovering() || view.rolled_back;
-        if self.recovery.begun || !doubted {
+        let lost_data = self.store.recovering() || view.rolled_back;
+        if self.recovery.begun || !lost_data {
             return;
         }
         self.recovery.begun = true;
@@ -74,9 +74,9 @@ impl<D: Disk> Core<D> {
         // A former replica is included: it copies nothing, but others copy from it and must know
         // that it lacks data. A joining replica is left out, because it has acknowledged nothing
         // yet, and copies everything before it counts. So is a sole replica, which has no source.
-        let comes = |slot: &Slot| view.ring.partition(*slot).incoming() == Some(view.me);
+        let is_joining = |slot: &Slot| view.ring.partition(*slot).incoming() == Some(view.me);
         let shared = |slot: &Slot| {
-            is_party(&view, *slot) && !comes(slot) && view.ring.replica_set(*slot) != [view.me]
+            is_party(&view, *slot) && !is_joining(slot) && view.ring.replica_set(*slot) != [view.me]
         };
         let slots = Slot::all().filter(|slot| self.is_in_shard(*slot) && shared(slot));
         self.recovery.slots = slots.map(|slot| (slot, BTreeMap::new())).collect();
@@ -98,11 +98,12 @@ impl<D: Disk> Core<D> {
         if !self.is_recovering() {
             return;
         }
-        let waits = |slot: &Slot, heard: &CopiedFrom| {
+        let waits = |slot: &Slot, copied_from: &CopiedFrom| {
             is_party(view, *slot)
-                && !source_sets(view.ring.partition(*slot)).all(|set| suffices(heard, set, view))
+                && !source_sets(view.ring.partition(*slot))
+                    .all(|set| suffices(copied_from, set, view))
         };
-        self.recovery.slots.retain(|slot, heard| waits(slot, heard));
+        self.recovery.slots.retain(|slot, copied_from| waits(slot, copied_from));
         self.end_recovery();
     }
 
@@ -146,12 +147,12 @@ impl<D: Disk> Core<D> {
         recovers: bool,
     ) {
         let Some(view) = &self.view else { return };
-        let Some(heard) = self.recovery.slots.get_mut(&slot) else { return };
+        let Some(copied_from) = self.recovery.slots.get_mut(&slot) else { return };
         let partition = view.ring.partition(slot);
         // A settling replica may lack acknowledged writes too, so it is no complete source either.
         let settles = partition.settling().is_some_and(|(settling, _)| settling == with);
-        heard.insert(with, !recovers && !settles);
-        if source_sets(partition).all(|set| suffices(heard, set, view)) {
+        copied_from.insert(with, !recovers && !settles);
+        if source_sets(partition).all(|set| suffices(copied_from, set, view)) {
             self.recovery.slots.remove(&slot);
             self.end_recovery();
         }

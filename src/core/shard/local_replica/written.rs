@@ -62,12 +62,12 @@ pub(in crate::shard) fn without_hidden(
 }
 
 /// Decodes the key and the delta from a [`Store`] frame that this node has encoded.
-pub(in crate::shard) fn decode_store(frame: &[u8], dead: &RetiredActors) -> (Key, Delta<Value>) {
+pub(in crate::shard) fn decode_store(frame: &[u8], retired: &RetiredActors) -> (Key, Delta<Value>) {
     let frame = Frame::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
     let PeerMessage::Store(Store { key, mut delta, .. }) = frame.message else {
         unreachable!("it was written as a store");
     };
-    delta.resolve(dead).expect("the list of retired actors only grows");
+    delta.resolve(retired).expect("the list of retired actors only grows");
     (key, delta)
 }
 

@@ -49,10 +49,10 @@ enum FirstWrite {
 }
 
 impl FirstWrite {
-    fn delta(&self, dead: &RetiredActors) -> (Key, Delta<Value>) {
+    fn delta(&self, retired: &RetiredActors) -> (Key, Delta<Value>) {
         match self {
             FirstWrite::Delta(both) => (**both).clone(),
-            FirstWrite::Frame(frame) => decode_store(frame, dead),
+            FirstWrite::Frame(frame) => decode_store(frame, retired),
         }
     }
 }
@@ -149,12 +149,12 @@ impl DedupCache {
         &mut self,
         (operation, first): (u128, Dot),
         second: &Delta<Value>,
-        dead: &RetiredActors,
+        retired: &RetiredActors,
     ) {
-        let Some(place) = self.positions.get(&operation) else { return };
-        let written = &mut self.recent[(place - self.evicted) as usize];
+        let Some(position) = self.positions.get(&operation) else { return };
+        let written = &mut self.recent[(position - self.evicted) as usize];
         // Another write may be cached under the same operation ID.
-        if written.first.delta(dead).1.dots().any(|dot| dot == first) {
+        if written.first.delta(retired).1.dots().any(|dot| dot == first) {
             written.second = Some(Box::new(second.clone()));
         }
     }
@@ -163,10 +163,10 @@ impl DedupCache {
     pub(in crate::shard) fn writes_in(
         &self,
         slots: &BTreeSet<Slot>,
-        dead: &RetiredActors,
+        retired: &RetiredActors,
     ) -> Vec<(Key, Delta<Value>)> {
         let deltas = self.recent.iter().flat_map(|written| {
-            let (key, first) = written.first.delta(dead);
+            let (key, first) = written.first.delta(retired);
             let second = written.second.clone().map(|second| (key.clone(), *second));
             [Some((key, first)), second].into_iter().flatten()
         });
@@ -174,12 +174,12 @@ impl DedupCache {
     }
 
     /// Looks for an earlier attempt at this write.
-    pub(super) fn find(&self, put: &Put, dead: &RetiredActors) -> EarlierAttempt {
-        let Some(place) = self.positions.get(&put.operation) else {
+    pub(super) fn find(&self, put: &Put, retired: &RetiredActors) -> EarlierAttempt {
+        let Some(position) = self.positions.get(&put.operation) else {
             return EarlierAttempt::Nothing;
         };
-        let written = &self.recent[(place - self.evicted) as usize];
-        let (key, first) = written.first.delta(dead);
+        let written = &self.recent[(position - self.evicted) as usize];
+        let (key, first) = written.first.delta(retired);
         // Operation IDs are compared within a key, so another key's write is no conflict.
         if key != put.key {
             return EarlierAttempt::Nothing;

@@ -118,7 +118,7 @@ fn store<D: Disk>(
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
     let (mut value_at, mut expires_at, stamp) = (0, None, core.now.wall_ms);
     let ttl_ms = put.ttl.map(|ttl| ttl.ms_from(stamp));
-    let frame = core.posts.write(header, |out| {
+    let frame = core.send_buffer.write(header, |out| {
         StoreRef::put_head(out, put.key, seen, *dot);
         value_at = out.len();
         expires_at =
@@ -127,7 +127,8 @@ fn store<D: Disk>(
     });
     let frame = frame.expect("a small value fits into a frame");
     // A value has the same encoding in a frame and in the log, so it is encoded only once.
-    let value = ValueRef::appended(&core.posts.bytes(&frame)[value_at - frame.start..], expires_at);
+    let value =
+        ValueRef::appended(&core.send_buffer.bytes(&frame)[value_at - frame.start..], expires_at);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
     core.staged();
     frame
@@ -138,7 +139,7 @@ fn store<D: Disk>(
 #[cold]
 fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u8]) {
     let header = wire::peek(frame).ok().flatten().expect("it was written just now");
-    let frame = core.posts.write(Header { request: core.ids.draw(), ..header }, |out| {
+    let frame = core.send_buffer.write(Header { request: core.ids.draw(), ..header }, |out| {
         out.extend_from_slice(&frame[wire::HEADER_BYTES..]);
         Some(())
     });
@@ -184,7 +185,7 @@ impl Puts {
         assert_eq!(core.minted(slot), dot.counter);
         let id = core.ids.draw();
         let frame = store(core, (id, token), put, plan, seen);
-        let (written, size) = (core.posts.bytes(&frame), put.key.len() + put.value.len());
+        let (written, size) = (core.send_buffer.bytes(&frame), put.key.len() + put.value.len());
         let room = (core.config.operations_max, core.config.operation_bytes_max);
         self.dedup_cache.insert_frame(put.operation, written, size as u64, room);
 
@@ -262,7 +263,7 @@ impl Puts {
     ) -> bool {
         let Some(put) = self.fast.get_mut(id) else { return false };
         // Each replica counts once. A member that was not asked gets no bit, and never counts.
-        let bit = put.others.position(from).map_or(0, |place| 1 << place);
+        let bit = put.others.position(from).map_or(0, |index| 1 << index);
         if put.acked_mask & bit != bit {
             put.acked_mask |= bit;
             put.ack_count += 1;
@@ -279,7 +280,7 @@ impl Puts {
         let Some((mut put, _)) = self.fast.remove(id) else { return };
         core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
         let (to, header) = core.reply_header(put.reply_to, put.token, Kind::PutReply);
-        let frame = core.posts.write(header, |out| {
+        let frame = core.send_buffer.write(header, |out| {
             // The fields of `PutReply`: the outcome `Ok`, replicas, no fallbacks, and nodes needed.
             out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
             // The key has one value (two bytes), and a dot follows.
@@ -301,24 +302,25 @@ impl Puts {
     /// Turns a write on the fast path into a [`PutRequest`]. Does nothing if there is no such
     /// write.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
-        let Some((put, patience_at)) = self.fast.remove(id) else { return };
+        let Some((put, hedge_at)) = self.fast.remove(id) else { return };
         // All writes leave the fast path before a new view is installed, so this is the view under
         // which the write began.
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame_len as usize);
         let (key, delta) = decode_store(frame, core.store.retired());
         let mut acks = Acks::new(put.needed.into(), put.strict);
-        let seat = |(place, member): (usize, &MemberNumber)| {
-            let done = put.acked_mask & (1 << place) != 0;
+        let state = |(index, member): (usize, &MemberNumber)| {
+            let done = put.acked_mask & (1 << index) != 0;
             (*member, if done { AckState::Acked } else { AckState::Pending })
         };
         let down = put.others.down().iter().map(|member| (*member, AckState::Unavailable));
-        let seats: BTreeMap<MemberNumber, AckState> =
-            put.others.up().iter().enumerate().map(seat).chain(down).collect();
+        let ack_states: BTreeMap<MemberNumber, AckState> =
+            put.others.up().iter().enumerate().map(state).chain(down).collect();
         put.local_durable.then(|| acks.add_replica(view.me));
-        let done = seats.iter().filter(|(_, seat)| **seat == AckState::Acked);
+        let done = ack_states.iter().filter(|(_, state)| **state == AckState::Acked);
         done.for_each(|(member, _)| acks.add_replica(*member));
-        let spare = view.ring.fallbacks(put.token).into_iter().filter(|other| *other != view.me);
+        let fallbacks =
+            view.ring.fallbacks(put.token).into_iter().filter(|other| *other != view.me);
         let bytes = (key.as_bytes().len() + super::delta_bytes(&delta)) as u64;
         let request = PutRequest {
             reply_to: Some(put.reply_to),
@@ -338,14 +340,14 @@ impl Puts {
             replica_set_epoch: put.others.replica_set_epoch,
             as_replica: true,
             to_retry: BTreeSet::new(),
-            hedge_at: patience_at,
+            hedge_at,
             deadline: put.began + put.timeout,
             began: put.began,
             local_pending: !put.local_durable,
-            ack_states: seats,
-            unused_fallbacks: spare.collect(),
+            ack_states,
+            unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
         };
-        self.waiting.insert(id, patience_at, bytes, request);
+        self.waiting.insert(id, hedge_at, bytes, request);
     }
 }

@@ -150,7 +150,7 @@ impl PutRequest {
 
     /// Whether no acknowledgement can arrive any more.
     fn has_nothing_pending(&self) -> bool {
-        let asked = |seat: &AckState| matches!(seat, AckState::Pending | AckState::Late);
+        let asked = |state: &AckState| matches!(state, AckState::Pending | AckState::Late);
         !self.local_pending && self.pending_hints.is_empty() && !self.ack_states.values().any(asked)
     }
 }
@@ -260,25 +260,25 @@ impl Puts {
         };
         // A new overwrite covers all local values. Only a retry, which has the context of its first
         // attempt, can leave some uncovered.
-        let looking = overwrites && live.others;
-        let beside = looking.then(|| put.key.clone());
+        let checking_uncovered = overwrites && live.others;
+        let key_to_check = checking_uncovered.then(|| put.key.clone());
         let id = core.ids.draw();
         let deadline = core.now.elapsed + timeout;
-        let spare = view.ring.fallbacks(token).into_iter().filter(|other| *other != view.me);
-        let patience_at = core.now.elapsed + timeout / core.config.hedge_divisor;
+        let fallbacks = view.ring.fallbacks(token).into_iter().filter(|other| *other != view.me);
+        let hedge_at = core.now.elapsed + timeout / core.config.hedge_divisor;
         let mut request = PutRequest {
             reply_to: Some(reply_to),
             token,
             operation,
             overwrites,
             uncovered: DotSet::EMPTY,
-            checking_uncovered: looking,
+            checking_uncovered,
             applied_while_copying: overwrites && core.is_still_copying(slot),
             level: put.level,
             replica_set_epoch: core.replica_set_epoch(slot),
             as_replica: replica,
             to_retry: BTreeSet::new(),
-            hedge_at: patience_at,
+            hedge_at,
             context: context_after(core, &view, &put.key, token, &seen, dot),
             key: put.key,
             delta,
@@ -289,17 +289,17 @@ impl Puts {
             began: core.now.elapsed,
             local_pending: true,
             ack_states: BTreeMap::new(),
-            unused_fallbacks: spare.collect(),
+            unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
         };
         core.metrics.puts += 1;
         // The delta leaves before the local fsync, so that all replicas write in parallel.
         replicate(core, &view, id, &mut request, replica);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
-        self.waiting.insert(id, patience_at, bytes, request);
+        self.waiting.insert(id, hedge_at, bytes, request);
         // The local replica counts like any other: only when the write is durable, and after it has
         // reported any uncovered values.
-        match beside {
+        match key_to_check {
             Some(key) => check_uncovered(core, slot, key, dot, Coordinator::Own(id)),
             None => core.when_synced(AfterFsync::LocalAck(id)),
         }
@@ -338,8 +338,8 @@ impl Puts {
             return self.on_unsettled(core, id, put, from);
         }
         // A member that is not in `ack_states` is no replica any more, and does not count.
-        if let Some(seat) = put.ack_states.get_mut(&from) {
-            *seat = AckState::Acked;
+        if let Some(state) = put.ack_states.get_mut(&from) {
+            *state = AckState::Acked;
             put.acks.add_replica(from);
             if let Some(uncovered) = uncovered.filter(|_| put.overwrites) {
                 put.uncovered.union(&uncovered);
@@ -375,12 +375,12 @@ impl Puts {
     ) {
         if let Some(owed_to) = put.pending_hints.remove(&from) {
             send_hint(core, id, &mut put, owed_to);
-        } else if let Some(seat) = put.ack_states.get_mut(&from) {
-            let before = *seat;
+        } else if let Some(state) = put.ack_states.get_mut(&from) {
+            let before = *state;
             // An acknowledgement stays valid: the write is on that disk whether or not the replica
             // can be reached.
             if before != AckState::Acked {
-                *seat = AckState::Unavailable;
+                *state = AckState::Unavailable;
             }
             // For a late replica, a fallback has been asked already.
             if before == AckState::Pending {
@@ -408,9 +408,9 @@ impl Puts {
     fn rearm<D: Disk>(&mut self, core: &Core<D>, id: u64, put: &PutRequest) {
         let now = core.now.elapsed;
         // A hedge time in the past would make the timer fire for ever.
-        let patience = (now < put.hedge_at).then_some(put.hedge_at);
+        let hedge = (now < put.hedge_at).then_some(put.hedge_at);
         let again = (!put.to_retry.is_empty()).then_some(now + core.config.replica_set_retry);
-        let next = patience.into_iter().chain(again).fold(put.deadline, Duration::min);
+        let next = hedge.into_iter().chain(again).fold(put.deadline, Duration::min);
         self.waiting.rearm(id, next);
     }
 
@@ -443,9 +443,9 @@ impl Puts {
         core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
         if outcome == Outcome::Unknown {
             core.metrics.unknowns += 1;
-            let PutRequest { dot, token, acks, ack_states: seats, .. } = &put;
+            let PutRequest { dot, token, acks, ack_states, .. } = &put;
             log::debug!(
-                "{dot} in slot {}: its outcome is unknown: {acks:?} {seats:?}",
+                "{dot} in slot {}: its outcome is unknown: {acks:?} {ack_states:?}",
                 token.slot()
             );
             if !holds(Rule::UnknownIsSaid) {

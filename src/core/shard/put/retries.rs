@@ -133,9 +133,9 @@ impl Puts {
         let view = core.view.clone().expect("admitted only with a ring");
         let (token, id) = (Token::of(&put.key), core.ids.draw());
         let others = view.ring.replica_set(token.slot()).iter().copied();
-        let asked: BTreeSet<MemberNumber> =
+        let pending: BTreeSet<MemberNumber> =
             others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
-        for replica in &asked {
+        for replica in &pending {
             // `have` is empty because the operation ID is stored with the bytes of a value.
             let fetch = Fetch { key: put.key.clone(), have: Vec::new(), synced: false };
             core.send(*replica, Head::key(token, id), PeerMessage::Fetch(fetch));
@@ -148,18 +148,18 @@ impl Puts {
         let timeout = core.config.timeout(put.timeout_ms);
         let bytes = put.key.as_bytes().len() + put.value.as_ref().map_or(0, |value| value.len());
         let deadline = core.now.elapsed + timeout;
-        let seek = RetryLookup {
+        let lookup = RetryLookup {
             reply_to,
             write,
             deadline,
-            pending: asked,
+            pending,
             loading: true,
             found: EarlierAttempt::Nothing,
         };
         // A missed attempt does no harm, so the lookup may use only a part of the timeout. The rest
         // is left for the write.
         let wake = core.now.elapsed + timeout / core.config.hedge_divisor;
-        self.retry_lookups.insert(id, wake, bytes as u64, seek);
+        self.retry_lookups.insert(id, wake, bytes as u64, lookup);
         core.load(here, AfterRead::RetryLookup(id));
     }
 
@@ -171,10 +171,10 @@ impl Puts {
         id: u64,
         values: Values,
     ) {
-        let Some(mut seek) = self.retry_lookups.take(id) else { return };
-        seek.loading = false;
-        seek.examine(values);
-        self.advance_lookup(core, hints, id, seek);
+        let Some(mut lookup) = self.retry_lookups.take(id) else { return };
+        lookup.loading = false;
+        lookup.examine(values);
+        self.advance_lookup(core, hints, id, lookup);
     }
 
     /// Continues a lookup with a replica's entry.
@@ -183,16 +183,16 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        mut seek: RetryLookup,
+        mut lookup: RetryLookup,
         from: MemberNumber,
         fetched: Fetched,
     ) {
-        if seek.pending.remove(&from) {
+        if lookup.pending.remove(&from) {
             let mut values = Vec::new();
             fetched.entry.map(|dot, value| values.extend(value.map(|value| (dot, value))));
-            seek.examine(values);
+            lookup.examine(values);
         }
-        self.advance_lookup(core, hints, id, seek);
+        self.advance_lookup(core, hints, id, lookup);
     }
 
     /// Continues a lookup without a replica that will not answer.
@@ -201,11 +201,11 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        mut seek: RetryLookup,
+        mut lookup: RetryLookup,
         from: MemberNumber,
     ) {
-        seek.pending.remove(&from);
-        self.advance_lookup(core, hints, id, seek);
+        lookup.pending.remove(&from);
+        self.advance_lookup(core, hints, id, lookup);
     }
 
     /// Finishes a lookup if no answer is outstanding, and otherwise lets it wait.
@@ -214,12 +214,12 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        seek: RetryLookup,
+        lookup: RetryLookup,
     ) {
-        if seek.pending.is_empty() && !seek.loading {
-            self.finish_lookup(core, hints, id, seek);
+        if lookup.pending.is_empty() && !lookup.loading {
+            self.finish_lookup(core, hints, id, lookup);
         } else {
-            self.retry_lookups.restore(id, seek);
+            self.retry_lookups.restore(id, lookup);
         }
     }
 
@@ -229,10 +229,10 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         id: u64,
-        seek: RetryLookup,
+        lookup: RetryLookup,
     ) {
         self.retry_lookups.remove(id);
-        let RetryLookup { reply_to, mut write, deadline, found, .. } = seek;
+        let RetryLookup { reply_to, mut write, deadline, found, .. } = lookup;
         // The lookup has used some of the client's time. The write gets at least 1 ms, because 0
         // would select the default timeout.
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();

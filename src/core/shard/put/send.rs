@@ -34,10 +34,10 @@ pub(super) fn replicate<D: Disk>(
     // A coordinating fallback already keeps a hint for every replica. It asks other fallbacks only
     // for as many more disks as the level needs.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
-    let away = replica_set
+    let unavailable = replica_set
         .iter()
         .filter(|member| put.ack_states.get(member) == Some(&AckState::Unavailable));
-    for member in away.take(wanted).copied().collect::<Vec<_>>() {
+    for member in unavailable.take(wanted).copied().collect::<Vec<_>>() {
         send_hint(core, id, put, member);
     }
 }
@@ -81,10 +81,10 @@ pub(super) fn send_hints_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mu
     let late: Vec<MemberNumber> = put
         .ack_states
         .iter_mut()
-        .filter(|(_, seat)| **seat == AckState::Pending)
-        .map(|(member, seat)| {
+        .filter(|(_, state)| **state == AckState::Pending)
+        .map(|(member, state)| {
             // A late replica's own answer still counts, but it gets no second fallback.
-            *seat = AckState::Late;
+            *state = AckState::Late;
             *member
         })
         .collect();
@@ -101,7 +101,7 @@ pub(super) fn send_incoming<D: Disk>(core: &mut Core<D>, view: &View, put: &PutR
     if let Some(incoming) = incoming.filter(|_| put.as_replica) {
         // The member may also be asked for a hint, under the write's own ID. With a separate ID,
         // its answer to this frame cannot be mistaken for the answer about the hint.
-        let unheard = core.ids.draw();
-        send_delta(core, unheard, put, incoming);
+        let unawaited = core.ids.draw();
+        send_delta(core, unawaited, put, incoming);
     }
 }

@@ -46,11 +46,11 @@ impl Puts {
     pub(in crate::shard) fn report_uncovered<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        beside: UncoveredCheck,
+        check: UncoveredCheck,
         values: Values,
         whole: bool,
     ) {
-        let UncoveredCheck { slot, key, dot, to } = beside;
+        let UncoveredCheck { slot, key, dot, to } = check;
         if !whole {
             // An unreadable value cannot be reported properly, so this replica does not count.
             core.report_corrupt(slot, &key);

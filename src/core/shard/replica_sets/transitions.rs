@@ -39,12 +39,12 @@ use crate::storage::Disk;
 impl<D: Disk> Core<D> {
     /// Whether this shard must still copy anything to complete a step.
     pub(in crate::shard) fn has_incoming(&self) -> bool {
-        self.transitions.incoming.values().any(|coming| !coming.done)
+        self.transitions.incoming.values().any(|incoming| !incoming.done)
     }
 
     /// Whether a slot must still be copied to complete a step.
     pub(in crate::shard) fn is_incoming(&self, slot: Slot) -> bool {
-        self.transitions.incoming.get(&slot).is_some_and(|coming| !coming.done)
+        self.transitions.incoming.get(&slot).is_some_and(|incoming| !incoming.done)
     }
 
     /// Whether the current step requires this node to copy a slot, whether or not it has done so.
@@ -55,15 +55,18 @@ impl<D: Disk> Core<D> {
     /// The members from which this node must still copy to complete a step.
     pub(in crate::shard) fn pending_sources(&self, view: &View) -> BTreeSet<MemberNumber> {
         let (mut peers, mut last) = (BTreeSet::new(), None);
-        for (slot, coming) in self.transitions.incoming.iter().filter(|(_, coming)| !coming.done) {
+        for (slot, incoming) in
+            self.transitions.incoming.iter().filter(|(_, incoming)| !incoming.done)
+        {
             let index = view.ring.partition_index(*slot);
             // The slots of a partition are copied in order, so most wait for the same members as
             // the slot before them.
-            if last.replace((index, &coming.copied_from)) == Some((index, &coming.copied_from)) {
+            if last.replace((index, &incoming.copied_from)) == Some((index, &incoming.copied_from))
+            {
                 continue;
             }
             let partition = &view.ring.partitions[index];
-            let waits = |peer: &&MemberNumber| !coming.copied_from.contains(peer);
+            let waits = |peer: &&MemberNumber| !incoming.copied_from.contains(peer);
             match &partition.change {
                 Some(Change::Settle { before, .. }) => {
                     peers.extend(before.iter().flatten().filter(waits));
@@ -97,19 +100,20 @@ impl<D: Disk> Core<D> {
             {
                 // Progress carries over only within the same step. Data copied for an earlier one
                 // was read before this step's fence.
-                let known = before.remove(&slot).filter(|coming| coming.since == since);
+                let known = before.remove(&slot).filter(|incoming| incoming.since == since);
                 let new = || IncomingSlot { since, copied_from: BTreeSet::new(), done: false };
-                let mut coming = known.unwrap_or_else(new);
+                let mut incoming = known.unwrap_or_else(new);
                 // The new ring may have declared a member lost, so that fewer sources suffice.
-                coming.done |= coming.suffices(&view.ring, slot, view.me);
-                self.transitions.incoming.insert(slot, coming);
+                incoming.done |= incoming.suffices(&view.ring, slot, view.me);
+                self.transitions.incoming.insert(slot, incoming);
             }
         }
         self.transitions.ring = Some(Arc::clone(&view.ring));
         // `Delivered` is reported again for each ring. In a ring in between, which this node
         // missed, it may not have been leaving.
-        let stands = |told: &Report| {
-            told.stage != Stage::Delivered && view.ring.partition(told.first).since == told.since
+        let stands = |report: &Report| {
+            report.stage != Stage::Delivered
+                && view.ring.partition(report.first).since == report.since
         };
         self.transitions.reported.retain(stands);
         true
@@ -122,17 +126,17 @@ impl<D: Disk> Core<D> {
         from: MemberNumber,
         epoch: Epoch,
     ) {
-        let Some(coming) = self.transitions.incoming.get_mut(&slot) else { return };
+        let Some(incoming) = self.transitions.incoming.get_mut(&slot) else { return };
         // A peer that did not know of the step could still accept writes under the old set after it
         // was copied from.
-        let fenced = epoch >= coming.since || !holds(Rule::AfterFence);
-        if coming.done || !fenced {
+        let fenced = epoch >= incoming.since || !holds(Rule::AfterFence);
+        if incoming.done || !fenced {
             return;
         }
         let Some(view) = self.view.clone() else { return };
-        coming.copied_from.insert(from);
-        if coming.suffices(&view.ring, slot, view.me) {
-            coming.done = true;
+        incoming.copied_from.insert(from);
+        if incoming.suffices(&view.ring, slot, view.me) {
+            incoming.done = true;
             // Slots are copied in order, so an unfinished one is normally the very next. That saves
             // a scan of the partition for each slot.
             let index = view.ring.partition_index(slot);
@@ -151,8 +155,9 @@ impl<D: Disk> Core<D> {
         let partition = &view.ring.partitions[index];
         let mut slots = view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot));
         let stage = if must_copy(partition, view.me) {
-            let done =
-                |slot: Slot| self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
+            let done = |slot: Slot| {
+                self.transitions.incoming.get(&slot).is_some_and(|incoming| incoming.done)
+            };
             let stage = match &partition.change {
                 Some(Change::Prepare { .. }) | None => Stage::Copied,
                 Some(Change::Settle { .. }) => Stage::Settled,

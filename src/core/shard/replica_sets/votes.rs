@@ -12,7 +12,7 @@ impl<D: Disk> Core<D> {
     /// Whether this node has just joined the replica set of a slot, and has not copied enough to
     /// count.
     pub(in crate::shard) fn is_unsettled(&self, slot: Slot) -> bool {
-        let done = || self.transitions.incoming.get(&slot).is_some_and(|coming| coming.done);
+        let done = || self.transitions.incoming.get(&slot).is_some_and(|incoming| incoming.done);
         self.view.as_ref().is_some_and(|view| {
             let settling = view.ring.partition(slot).settling();
             settling.is_some_and(|(member, _)| member == view.me)

@@ -14,7 +14,7 @@ use crate::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};
 impl<D: Disk> Core<D> {
     /// Queues a frame that is in the send buffer. The same frame may go to several receivers.
     pub(in crate::shard) fn send_encoded(&mut self, to: To, frame: Range<usize>) {
-        self.posts.send(to, frame, self.effects.len());
+        self.send_buffer.send(to, frame, self.effects.len());
     }
 
     /// Returns the receiver of a reply, and the header for its frame.
@@ -27,7 +27,7 @@ impl<D: Disk> Core<D> {
         let (to, request) = match reply_to {
             ReplyTo::Client(origin) => (To::Client(origin), origin.request),
             ReplyTo::Member(member, request) => (To::Member(member), request),
-            ReplyTo::Shard(_) => unreachable!("the shard's own requests are not usual"),
+            ReplyTo::Shard(_) => unreachable!("the shard's own requests never take the fast path"),
         };
         let (slot, epoch) = (token.slot(), self.epoch());
         (to, Header { slot, epoch, request, token, ..Header::new(kind) })
@@ -51,7 +51,7 @@ impl<D: Disk> Core<D> {
             To::Client(_) => PROTOCOL_MAX,
         };
         let body = self.rejection.body(reason, protocol);
-        let frame = self.posts.write(header, |out| {
+        let frame = self.send_buffer.write(header, |out| {
             out.extend_from_slice(body);
             Some(())
         });
@@ -63,7 +63,8 @@ impl<D: Disk> Core<D> {
         let Head { slot, token, request, epoch: _ } = head;
         let epoch = self.epoch();
         let header = Header { slot, epoch, request, token, ..Header::new(Kind::Stored) };
-        let frame = self.posts.write(header, |_| Some(())).expect("it is nothing but a header");
+        let frame =
+            self.send_buffer.write(header, |_| Some(())).expect("it is nothing but a header");
         self.send_encoded(To::Member(member), frame);
     }
 }
