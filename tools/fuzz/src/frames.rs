@@ -89,7 +89,7 @@ fn check_failure(frame: &Frame<Response>) {
     assert_eq!(stripped, older);
 }
 
-/// The frame with its length and checksum set right.
+/// The frame with a corrected length and checksum.
 pub(crate) fn sealed(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut sealed = bytes.to_vec();
     let length = u32::try_from(sealed.len().checked_sub(HEADER_BYTES)?).ok()?;

@@ -1,5 +1,5 @@
-//! The body of an operation, and the old encoding of a renewal. The input is a MessagePack body, and is
-//! also tried as the context of a delete.
+//! The body of an operation, and the old encoding of a renewal. The input is a MessagePack body,
+//! and is also tried as the context of a delete.
 
 use bytes::{Bytes, BytesMut};
 use ringdove::key::Key;

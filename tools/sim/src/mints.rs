@@ -1,8 +1,13 @@
-//! Which operation minted which dot, and what it could see: noted from outside, as shards are stepped.
+//! Observes each step of a shard, to learn which operation minted which dot and what it had seen.
 //!
-//! Most writes are minted in the step in which their request arrives. Some wait: for the lookup of an earlier attempt,
-//! or for another node that should coordinate them and does not. Invariant: every dot belongs to one operation, and
-//! what an overwrite had seen is what its coordinator had just before. Not here: how this is used (`checkers`).
+//! Most writes are minted in the step in which their request arrives. Some are minted later: after
+//! the lookup of an earlier attempt, or after the node that they were forwarded to has failed to
+//! coordinate them.
+//!
+//! Invariant: every dot belongs to one operation, and an overwrite has seen what its coordinator
+//! had just before.
+//!
+//! Not here: how these observations are used (`checkers`).
 
 use std::collections::BTreeSet;
 
@@ -23,8 +28,8 @@ use crate::watch::{Sight, Watch};
 pub(crate) fn may_mint_late(event: &Event) -> bool {
     match event {
         Event::Peer(_, frame) => {
-            // A failure: the node that should coordinate does not, and this one may have become a replica of the key
-            // meanwhile.
+            // A failure means that a forwarded write was not coordinated. This node may have become
+            // a replica meanwhile, and then coordinates the write itself.
             let Frame { message, .. } = frame;
             matches!(
                 message,
@@ -43,7 +48,7 @@ pub(crate) fn may_mint_late(event: &Event) -> bool {
     }
 }
 
-/// Whether an overwrite may be written a second time because of an event: enough nodes have the first write.
+/// Whether an event may trigger an overwrite's second write, by acknowledging its first.
 pub(crate) fn may_write_second(event: &Event) -> bool {
     match event {
         Event::Peer(_, Frame { message, .. }) => {
@@ -59,15 +64,15 @@ pub(crate) fn may_write_second(event: &Event) -> bool {
     }
 }
 
-/// What could be seen of a key just before a write may have been minted.
+/// A replica's state of a key just before a step that may mint a dot for it.
 pub(crate) struct Glimpse {
     key: usize,
     slot: Slot,
     /// The live dots at this node.
     visible: Vec<Dot>,
-    /// What is covered there and not in the clock.
+    /// The key's residual context: the dots that are covered but not in the slot's clock.
     residual: DotSet,
-    /// The last counter that the shard minted there.
+    /// The last counter that the shard minted in the slot.
     highest: u64,
 }
 
@@ -81,7 +86,7 @@ impl Glimpse {
     }
 }
 
-/// A delete that may yet be minted, or written a second time.
+/// Whether `op` is a delete that may yet be minted, or written a second time.
 fn awaited_delete(op: &Op) -> bool {
     op.kind == Kind::Delete
         && op.may_go_on()
@@ -89,8 +94,8 @@ fn awaited_delete(op: &Op) -> bool {
 }
 
 impl Watch {
-    /// Notes the dots of writes that were minted long after their request, because an earlier attempt was looked for
-    /// first.
+    /// Notes the dots of writes that were minted long after their request, because an earlier
+    /// attempt was looked for first.
     pub(crate) fn note_late_mints(&mut self, history: &mut History, node: &mut Node, shard: usize) {
         for (slot, dot, op, context) in self.new_values(history, node, shard, |_, _| true) {
             self.note_seen(history, slot, dot, op, &context);
@@ -98,8 +103,8 @@ impl Watch {
         }
     }
 
-    /// Notes what the second writes of overwrites cover that this step staged: of one that is sent to nobody no frame
-    /// tells it.
+    /// Records the contexts of the second writes that this step staged. A second write that is sent
+    /// to no other node appears in no frame, so it must be read from the store.
     pub(crate) fn note_second_puts(
         &mut self,
         history: &mut History,
@@ -114,7 +119,8 @@ impl Watch {
         }
     }
 
-    /// Values that a shard has written under dots of which no write is known, the write of each, and what it had seen.
+    /// The values that a shard wrote under dots which are not attributed to an operation yet, each
+    /// with its slot, dot, operation and context.
     fn new_values(
         &self,
         history: &History,
@@ -144,8 +150,9 @@ impl Watch {
         known.collect()
     }
 
-    /// Notes the dots of new hints that a node made as a coordinator, because of the request of this step, or of one
-    /// that came in long before, when all replicas had been tried. `deletes` finds the deletes that may have a dot.
+    /// Records the dots of the new hints that a node made as a coordinator. Their request is either
+    /// that of this step, or an earlier one for which all replicas have been tried. `deletes` finds
+    /// the deletes that a dot may belong to.
     pub(crate) fn note_hints(
         &mut self,
         history: &mut History,
@@ -180,7 +187,7 @@ impl Watch {
                     self.note_seen(history, slot, dot, *op, &delta.context);
                     history.op_mut(*op).may_be_minted = true;
                 }
-                // If two are alike, only the reply tells which it was.
+                // If several deletes fit, only the response tells which one it was.
                 if let [op] = may_be[..] {
                     self.minted(history, slot, dot, op);
                 }
@@ -188,8 +195,8 @@ impl Watch {
         }
     }
 
-    /// Notes what the second writes of overwrites cover, as they are sent. For a delete, only the reply may tell which
-    /// one it was.
+    /// Records the contexts of the second writes among these effects. For a delete, only the
+    /// response may tell which operation it was.
     pub(crate) fn note_seconds(&mut self, history: &mut History, effects: &[Effect]) {
         for effect in effects {
             let Effect::Send(_, Frame { slot, message, .. }) = effect else { continue };
@@ -237,8 +244,8 @@ impl Watch {
         }
     }
 
-    /// Looks again at what overwrites had seen: a write that was minted and replaced in one step is known only once it
-    /// is answered.
+    /// Recomputes what overwrites had seen. The operation of a dot that was minted and replaced in
+    /// one step is known only once it is answered.
     pub(crate) fn complete_sights(&mut self, history: &mut History) {
         for sight in std::mem::take(&mut self.sights) {
             self.see(history, &sight);
@@ -257,7 +264,7 @@ impl Watch {
         let running = &process.shards[shard].shard;
         let actor = running.actor().unwrap_or(process.actor);
         let Glimpse { key, slot, mut visible, highest, .. } = before;
-        // A retry leaves values that came after its first attempt.
+        // A retry does not replace values that were written after its first attempt.
         let now = running.store().entry(slot, &history.keys[key].key).unwrap_or_default();
         visible.retain(|dot| now.value(*dot).is_none());
         let minted = highest + 1..=running.store().clock(slot).highest(actor);
@@ -272,8 +279,8 @@ impl Watch {
         }
     }
 
-    /// Notes what deletes could see that may have been minted long after their request: the new dot belongs to no known
-    /// write.
+    /// Records what pending deletes had seen, if the step minted a dot that belongs to no known
+    /// write. Such a delete may have been minted long after its request.
     pub(crate) fn note_late_deletes(
         &self,
         history: &mut History,
@@ -295,7 +302,7 @@ impl Watch {
             seen.extend(newly.filter(|op| history.op(*op).key == key && !known.contains(op)));
             let minted = highest + 1..=running.minted(slot);
             let minted = minted.map(|counter| Dot::new(actor, counter));
-            // A second write that was sent tells what it covers itself.
+            // The frame of a second write that was sent has already shown what it covers.
             let is_noted = |history: &History, dot: Dot| {
                 let ops = history.ops.iter().filter(|op| op.key == key);
                 ops.flat_map(|op| &op.attempts).any(|(noted, _)| *noted == dot)
@@ -332,7 +339,7 @@ impl Watch {
     }
 }
 
-/// Looks at a key before an event that may mint a dot for it. Returns the operation that the event asks for, too.
+/// If the event is a write request, returns its operation and the state of its key before the step.
 pub(crate) fn before_mint(
     history: &History,
     node: &Node,
@@ -349,7 +356,7 @@ pub(crate) fn before_mint(
     Some((op, Glimpse::of(history, running, history.op(op).key)))
 }
 
-/// Looks at the keys of pending deletes.
+/// The state of each key of this shard that has a pending delete.
 pub(crate) fn before_late_deletes(history: &History, node: &Node, shard: usize) -> Vec<Glimpse> {
     let Some(process) = &node.process else { return Vec::new() };
     let (shards, running) = (process.shards.len() as u16, &process.shards[shard].shard);

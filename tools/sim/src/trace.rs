@@ -1,6 +1,7 @@
-//! What happened in a run, one line per event, for people.
+//! The human-readable trace of a run, with one line per event.
 //!
-//! Invariant: the same seed gives the same lines, byte for byte. Nothing is formatted unless the lines are kept.
+//! Invariant: the same seed gives the same lines, byte for byte. Nothing is formatted unless the
+//! lines are kept.
 
 use std::fmt::Write;
 use std::time::Duration;

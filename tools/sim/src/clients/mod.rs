@@ -1,7 +1,8 @@
-//! The clients: their operations, tokens and floors.
+//! The simulated clients, which choose operations and keep causal contexts for writes and floors.
 //!
-//! Invariant: a session has one operation at a time. A token is sent only with its own key. Not here: how requests and
-//! answers travel, and how answers are judged (`requests`).
+//! Invariant: a session has one operation at a time, and sends a context only with its own key.
+//!
+//! Not here: how requests and responses travel, and how responses are checked (`requests`).
 
 mod requests;
 
@@ -20,7 +21,7 @@ use crate::mix::Workload;
 use crate::node::Node;
 use crate::value::{self, compose};
 
-/// A token, and the writes shown by the response that gave it.
+/// A causal context, and the writes shown by the response that gave it.
 #[derive(Debug, Clone)]
 pub(crate) struct Token {
     pub(crate) bytes: Bytes,
@@ -30,11 +31,11 @@ pub(crate) struct Token {
 /// One client.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// The node it prefers.
+    /// The node that the client prefers.
     home: usize,
-    /// Whether its reads name a floor, and go to any node.
+    /// Whether the client's reads carry a floor, and so may go to any node.
     guarded: bool,
-    /// By key: the tokens it got, oldest first, only the last few.
+    /// The last few contexts that the client received for each key, oldest first.
     tokens: BTreeMap<usize, Vec<Token>>,
 }
 
@@ -43,12 +44,13 @@ pub(crate) struct Session {
 pub(crate) struct Waiting {
     pub(crate) op: OpId,
     pub(crate) node: usize,
-    /// Which of the node's processes was asked, and how often it had been stopped before.
+    /// The start number of the node's process, and the node's count of pauses, at the time of
+    /// sending.
     pub(crate) start: u64,
     pub(crate) pauses: u64,
     /// Whether the node was a replica of the key when the request came.
     pub(crate) replica: bool,
-    /// What its clock said then, and the error of that clock.
+    /// The node's wall clock and its skew when the request arrived.
     pub(crate) wall_ms: u64,
     pub(crate) skew_ms: i64,
 }
@@ -77,13 +79,13 @@ pub(crate) struct Clients {
     issued: usize,
 }
 
-/// Tokens that a session remembers for a key.
+/// How many contexts a session remembers for a key.
 const TOKENS_KEPT: usize = 4;
-/// How long values live that expire, in milliseconds, from and to.
+/// The least and greatest TTL, in milliseconds.
 const TTL_MS: (u64, u64) = (100, 10_000);
 /// How likely a renewal takes the TTL away.
 const PERSISTS: f64 = 0.1;
-/// How often a write is tried again.
+/// The most attempts at one write.
 const TRIES_MAX: u32 = 4;
 
 impl Clients {
@@ -111,7 +113,7 @@ impl Clients {
         }
     }
 
-    /// How long a client thinks.
+    /// Draws the time that a client waits before its next operation.
     pub(crate) fn think(&mut self) -> Duration {
         self.dice.around(self.workload.think)
     }
@@ -121,7 +123,7 @@ impl Clients {
         self.waiting.is_empty()
     }
 
-    /// Whether everything was asked and answered, or given up.
+    /// Whether all operations have been issued and have ended.
     pub(crate) fn done(&self) -> bool {
         self.issued_all() && self.idle()
     }
@@ -147,8 +149,9 @@ impl Clients {
         self.sent.get(&op).map(|sent| sent.strict)
     }
 
-    /// The deletes of this key that a node may have coordinated with this context: a delete has no operation ID of its
-    /// own. `doing`, the operation of this step, goes first, and no other may get a second dot.
+    /// The deletes of this key that a node may have coordinated with this context. A stored delete
+    /// carries no operation ID, so there may be several candidates. `doing`, the operation of the
+    /// current step, takes precedence, and is the only one that may get a second dot.
     pub(crate) fn deleting(
         &self,
         history: &History,
@@ -178,7 +181,8 @@ impl Clients {
         doing.filter(|op| may_be.contains(op)).map_or(may_be, |op| vec![op])
     }
 
-    /// A token for this key: mostly the session's last, sometimes an older one or another session's.
+    /// Chooses a context for this key: mostly the session's last, sometimes an older one or another
+    /// session's.
     fn choose_token(&mut self, session: usize, key: usize) -> Option<Token> {
         let whose = if self.dice.chance(self.workload.borrowed) {
             self.dice.index(self.sessions.len())
@@ -196,7 +200,8 @@ impl Clients {
         self.issued >= self.workload.ops
     }
 
-    /// A session's next operation. `None` if the node that it would ask is down: next time it may try another.
+    /// Draws a session's next operation. Returns `None` if the chosen node is down, and the session
+    /// then prefers another.
     pub(crate) fn next(
         &mut self,
         session: usize,
@@ -229,7 +234,7 @@ impl Clients {
             }
             (2, _) => (Basis::Blind, wire::Basis::Blind, Vec::new()),
             (3 | 5, _) => (Basis::Overwrite, wire::Basis::Overwrite, Vec::new()),
-            // Also when there is no token to write with yet.
+            // A write that needs a context becomes a read while the session has none.
             (_, _) => return Some(self.with_floor(op, nodes)),
         };
         let kind = if kind > 3 {
@@ -246,8 +251,8 @@ impl Clients {
         Some(Op { kind, basis, seen, strict, ttl_ms, ..op })
     }
 
-    /// Makes a read one at level one, at any running node, that must have seen what the session has, if the session
-    /// uses floors.
+    /// If the session uses floors, turns `read` into a read at level `one` and at any running node,
+    /// with the session's last context as its floor.
     fn with_floor(&mut self, read: Op, nodes: &[Node]) -> Op {
         let Some(floor) = self.floor(read.session, read.key) else { return read };
         let any = self.floor_dice.index(nodes.len());
@@ -256,7 +261,7 @@ impl Clients {
         Op { node, level: Level::One, basis: Basis::Context, seen: floor.shown, ..read }
     }
 
-    /// The request for an operation, for the first time or again, and the time that the node has for it.
+    /// Builds the request for an attempt at an operation, and returns it with its timeout.
     pub(crate) fn request(
         &mut self,
         history: &History,
@@ -311,7 +316,7 @@ impl Clients {
         (frame, Duration::from_millis(timeout))
     }
 
-    /// Whether a client tries a write again whose effect is unknown.
+    /// Decides whether a client retries a write whose outcome is unknown.
     pub(crate) fn tries_again(&mut self, id: OpId) -> bool {
         let tries = self.sent.get(&id).map_or(TRIES_MAX, |sent| sent.tries);
         tries < TRIES_MAX && self.dice.chance(self.workload.retry)
