@@ -66,7 +66,7 @@ impl Batch {
         }
         let mut missing = self.counts.missing();
         if self.runs < ENOUGH_FOR_ALL || options.profile != Profile::Mixed {
-            missing.retain(|name| !Counts::SELDOM.contains(name));
+            missing.retain(|name| !Counts::RARE.contains(name));
         }
         if missing.is_empty() { Exercised::All } else { Exercised::Not(missing) }
     }
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(salvages(ENOUGH), Exercised::All, "it may be bad luck");
         assert_eq!(salvages(ENOUGH_FOR_ALL), Exercised::Not(vec!["of these salvaged"]));
         let named = Counts::default().named();
-        assert!(Counts::SELDOM.iter().all(|seldom| named.iter().any(|(name, _)| name == seldom)));
+        assert!(Counts::RARE.iter().all(|seldom| named.iter().any(|(name, _)| name == seldom)));
         let calm = Options { profile: Profile::Calm, ..mixed };
         assert_eq!(without(ENOUGH, |counts| counts.kills = 0).exercised(calm), Exercised::Part);
     }

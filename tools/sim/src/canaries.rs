@@ -92,7 +92,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
-pub const CLOSING: &[Rule] = &[
+pub const ACTOR_GC: &[Rule] = &[
     Rule::OwnLifeSpared,
     Rule::LifeFence,
     Rule::NoHintsListed,
@@ -138,7 +138,7 @@ pub const RENEWALS: &[Rule] = &[
 ];
 
 /// Rules that random histories hardly ever need. They get only a third of the runs.
-const HARDLY_MET: &[Rule] = &[
+const RARELY_NEEDED: &[Rule] = &[
     Rule::Attempts,
     Rule::EqualIsTwo,
     Rule::AnswerNonce,
@@ -182,7 +182,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
     }
     seeds.into_iter().find_map(|seed| {
         let profile = match seed % 2 {
-            _ if CLOSING.contains(&rule) => Profile::Closings,
+            _ if ACTOR_GC.contains(&rule) => Profile::Closings,
             _ if MOVES.contains(&rule) => Profile::Ring,
             _ if RENEWALS.contains(&rule) => Profile::Renewals,
             0 => Profile::Still,
@@ -227,7 +227,7 @@ impl Tried {
         checkers.into_iter().map(|(checker, _)| checker).collect()
     }
 
-    fn replica_set(&self, rule: Rule) -> String {
+    fn row(&self, rule: Rule) -> String {
         let mut by: Vec<String> = self.checkers().into_iter().map(str::to_owned).collect();
         let median = self.median();
         if median.is_none() {
@@ -250,7 +250,7 @@ fn script(rule: Rule) -> Option<&'static str> {
 pub(crate) fn limit_of(rule: Rule, limit: u64) -> u64 {
     if register::RULES.contains(&rule) {
         limit * REGISTER_TIMES
-    } else if HARDLY_MET.contains(&rule) {
+    } else if RARELY_NEEDED.contains(&rule) {
         limit.div_ceil(3)
     } else {
         limit
@@ -294,13 +294,13 @@ pub fn table(limit: u64, only: &[Rule], page: &str) -> (String, bool) {
     for ((at, rule), tried) in Rule::ALL.into_iter().enumerate().zip(&tried) {
         if !rules.contains(&at) {
             let begin = format!("| {rule:?} |");
-            let replica_set = page.lines().find(|line| line.starts_with(&begin));
-            replica_set.into_iter().for_each(|replica_set| {
-                let _ = writeln!(text, "{replica_set}");
+            let row = page.lines().find(|line| line.starts_with(&begin));
+            row.into_iter().for_each(|row| {
+                let _ = writeln!(text, "{row}");
             });
             continue;
         }
-        text.push_str(&tried.replica_set(rule));
+        text.push_str(&tried.row(rule));
         all &= tried.median().is_some() || script(rule).is_some();
     }
     let _ = writeln!(
@@ -333,9 +333,9 @@ mod tests {
         assert_eq!(tried([9, 1, 4, 300, 2]).median(), Some(4));
         assert_eq!(tried([9, 0, 4, 0, 2]).median(), Some(9));
         assert_eq!(tried([9, 0, 4, 0, 0]).median(), None);
-        let replica_set = tried([0, 0, 7, 0, 0]).replica_set(Rule::CountOnce);
+        let row = tried([0, 0, 7, 0, 0]).row(Rule::CountOnce);
         let told = "| CountOnce | lost, script `a_node_counts_once` | more than 300 | 1 of 5 |\n";
-        assert_eq!(replica_set, told);
+        assert_eq!(row, told);
     }
 
     #[test]
@@ -357,19 +357,15 @@ mod tests {
     }
 
     #[test]
-    fn the_page_tells_every_rule() {
+    fn the_readme_lists_every_rule() {
         let page = include_str!("../README.md");
         let from = page.find(BEGINS).expect("the table's place") + BEGINS.len();
         let table = &page[from..from + page[from..].find(ENDS).expect("the place's end")];
-        let replica_sets: Vec<&str> =
-            table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
-        assert_eq!(replica_sets.len(), Rule::ALL.len(), "make the table anew: canaries --write");
-        for (rule, replica_set) in Rule::ALL.into_iter().zip(replica_sets) {
-            assert!(
-                replica_set.starts_with(&format!("| {rule:?} |")),
-                "{replica_set:?} is not about {rule:?}"
-            );
-            assert!(!replica_set.contains("| nothing |"), "{replica_set}");
+        let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+        assert_eq!(rows.len(), Rule::ALL.len(), "make the table anew: canaries --write");
+        for (rule, row) in Rule::ALL.into_iter().zip(rows) {
+            assert!(row.starts_with(&format!("| {rule:?} |")), "{row:?} is not about {rule:?}");
+            assert!(!row.contains("| nothing |"), "{row}");
         }
     }
 }

@@ -65,7 +65,7 @@ counts! {
     /// Frames that repaired a replica after a read.
     repairs "read repairs",
     /// Anti-entropy pages that carried entries.
-    sync_pages "sync pages with entries",
+    anti_entropy_pages "anti-entropy pages with entries",
     /// Retries that reused the dot of an earlier attempt.
     attempts_found "attempts found again",
     /// Requests forwarded to a replica.
@@ -81,7 +81,7 @@ counts! {
     /// Reads with a floor that were answered with "not yet".
     not_yets "reads told not yet",
     /// Shards that could account for the hints that they no longer keep.
-    books "hint books balanced",
+    hint_accounts "hint accounts balanced",
     /// Hints dropped for later ones.
     superseded "hints superseded",
     /// Keys that were deleted in the end.
@@ -89,9 +89,9 @@ counts! {
     /// Residual contexts left at deleted keys, for dots that no replica will ever have.
     explained "contexts left there for a reason",
     /// Anti-entropy rounds of an idle cluster.
-    idle_rounds "idle rounds overheard",
+    idle_rounds "idle rounds observed",
     /// Bytes sent during idle anti-entropy rounds.
-    idle_bytes "bytes said meanwhile",
+    idle_bytes "bytes sent in idle rounds",
     /// Frames sent.
     frames "frames",
     /// Frames lost, on cut links too.
@@ -109,7 +109,7 @@ counts! {
     /// Nodes started again.
     restarts "restarts",
     /// Starts that kept the actor ID of the start before.
-    lives_kept "lives kept",
+    actors_kept "actor IDs kept",
     /// Nodes paused.
     pauses "pauses",
     /// Fsyncs that failed.
@@ -125,7 +125,7 @@ counts! {
     /// Writes and hints declined because a disk was full.
     full_refusals "writes a full disk refused",
     /// Bits that flipped.
-    flips "bits turned over",
+    flips "bits flipped",
     /// Answers that said a value could not be read.
     unreadable "values said to be unreadable",
     /// Nodes with logs too damaged to open.
@@ -145,9 +145,9 @@ counts! {
     /// Rollbacks that neither the restore-detection file nor the operator noticed.
     silent_restores "of these unnoticed",
     /// Rollbacks in runs whose replica sets change.
-    moving_restores "of these where seats move",
+    moving_restores "of these where replica sets change",
     /// Nodes that took a new node ID because they lost data.
-    renewed "nodes that became somebody new",
+    new_identities "nodes that took a new node ID",
     /// Nodes with a new node ID that the ring admitted.
     successors "successors taken in",
     /// Members removed after others had taken over all their partitions.
@@ -159,25 +159,25 @@ counts! {
     /// Writes whose last copy was lost in a rollback.
     excused "writes excused by that",
     /// Actor IDs that were proposed for retirement while in use.
-    spared "lives in use asked about",
+    in_use "actor IDs in use asked about",
     /// Retired actor IDs that the ring listed.
-    listed "dead actors listed",
+    listed "retired actor IDs listed",
     /// Slots that folded retired actor IDs themselves, not through anti-entropy.
     folds "slots folded",
     /// Slots that were reset because their copy was too old.
-    start_overs "slots started over",
+    slot_resets "slots reset",
     /// Own actor IDs that a shard gave up.
     retired "actors retired",
     /// Histories in which replica sets changed.
     moving_runs "histories with ring changes",
     /// Rings that changed replica sets.
-    moves "rings that moved seats",
+    moves "rings that changed replica sets",
     /// Shards that had copied the partitions that they take over.
     copied "partitions copied, by shard",
     /// Shards of new replicas that had settled.
-    settled "seats settled, by shard",
+    settled "new replicas settled, by shard",
     /// Shards that covered for a replica that was gone.
-    covered "lost seats covered, by shard",
+    covered "lost replicas covered, by shard",
     /// Shards that dropped a partition of which their node was no longer a replica.
     dropped "old copies dropped, by shard",
     /// Acknowledged quorum writes looked for at a majority of a replica set in which nothing
@@ -186,11 +186,11 @@ counts! {
     /// Shards that kept no more hints when their node was leaving.
     delivered "leavers with nothing left, by shard",
     /// Ring changes that operators asked for, and a leader accepted.
-    ring_changes "ring_changes granted",
+    ring_changes "ring changes accepted",
     /// Nodes that left, and heard of it.
     left "nodes that left and came back new",
     /// Dropped old copies, looked for on the disks of all replicas.
-    drops_checked "old copies found with all owners",
+    drops_checked "old copies found on all replicas",
     /// Anti-entropy pages that were part of a slot's full key list.
     full_pages "full lists",
     /// Disk reads that completed later.
@@ -199,7 +199,7 @@ counts! {
 
 impl Counts {
     /// Exercised by at most one in a hundred mixed runs: a thousand may miss it by bad luck.
-    pub(crate) const SELDOM: [&str; 6] = [
+    pub(crate) const RARE: [&str; 6] = [
         "contexts left there for a reason",
         "writes a full disk refused",
         "nodes with damaged logs",
@@ -211,14 +211,14 @@ impl Counts {
     /// Exercised only where a real leader drives the ring.
     pub(crate) const LED: [&str; 3] = [
         "leavers with nothing left, by shard",
-        "ring_changes granted",
+        "ring changes accepted",
         "nodes that left and came back new",
     ];
 
     /// The labels of the counters that are 0 although a batch of mixed runs must reach them. Cases
     /// that hardly occur outside their own profile, or that scrubbing quickly prevents, are exempt.
     pub fn missing(&self) -> Vec<&'static str> {
-        let rare = ["slots started over", "actors retired", "values said to be unreadable"];
+        let rare = ["slots reset", "actors retired", "values said to be unreadable"];
         let asked = self.named().into_iter().filter(|(name, _)| !rare.contains(name));
         let asked = asked.filter(|(name, _)| !Self::LED.contains(name));
         asked.filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()

@@ -43,7 +43,7 @@ impl Floors {
     pub(crate) fn note(
         &mut self,
         ring: &Ring,
-        (place, node): (usize, &Node),
+        (index, node): (usize, &Node),
         origin: Origin,
         frame: &Frame<Request>,
     ) -> bool {
@@ -54,7 +54,7 @@ impl Floors {
         if !floor.is_empty() {
             let (key, floor) = (get.key.clone(), get.floor.clone());
             let replica = node.is_replica(frame.slot);
-            let open = Open { node: place, replica, slot: frame.slot, key, floor };
+            let open = Open { node: index, replica, slot: frame.slot, key, floor };
             self.open.insert(OpId(origin.connection as u32), open);
         }
         let covered = covered(node, frame.slot, &get.key);
@@ -63,11 +63,11 @@ impl Floors {
 
     /// Records which floors a node meets before it takes a step. The step itself may bring a
     /// missing write, but too late for a read that has already timed out in it.
-    pub(crate) fn note_met(&mut self, ring: &Ring, (place, node): (usize, &Node)) {
+    pub(crate) fn note_met(&mut self, ring: &Ring, (index, node): (usize, &Node)) {
         if self.open.is_empty() {
             return;
         }
-        let here = self.open.iter().filter(|(_, open)| open.node == place && open.replica);
+        let here = self.open.iter().filter(|(_, open)| open.node == index && open.replica);
         let met = here.filter(|(_, open)| {
             // The node's clocks follow the current list of retired actor IDs, so the floor must
             // too.

@@ -37,7 +37,10 @@ fn mixed(seeds: Range<u64>) {
     }
     assert!(missing.is_empty(), "vacuous: nothing of {missing:?} happened");
     let (runs, moving) = (batch.runs, batch.counts.moving_runs);
-    assert!(moving * 10 >= runs * 4, "vacuous: seats moved in {moving} of {runs} histories");
+    assert!(
+        moving * 10 >= runs * 4,
+        "vacuous: replica sets changed in {moving} of {runs} histories"
+    );
 }
 
 #[test]
@@ -68,9 +71,9 @@ fn histories_with_restored_disks_keep_every_promise() {
 }
 
 #[test]
-fn histories_with_dead_actors_keep_every_promise() {
+fn histories_with_retired_actors_keep_every_promise() {
     let counts = clean(7_000_000..7_000_300, profile(Profile::Closings)).counts;
-    let done = [counts.listed, counts.folds, counts.start_overs];
+    let done = [counts.listed, counts.folds, counts.slot_resets];
     assert!(
         !count::all() || done.iter().all(|count| *count > 0),
         "vacuous: {done:?} were listed, folded, started over"
@@ -78,7 +81,7 @@ fn histories_with_dead_actors_keep_every_promise() {
 }
 
 #[test]
-fn histories_with_seats_that_change_hands_keep_every_promise() {
+fn histories_with_replica_set_changes_keep_every_promise() {
     let counts = clean(0..200, profile(Profile::Ring)).counts;
     let done = [counts.copied, counts.settled, counts.covered, counts.dropped];
     assert!(
@@ -98,7 +101,7 @@ fn histories_with_a_real_leader_keep_every_promise() {
     let done = [counts.ring_changes, counts.settled, counts.covered, counts.delivered];
     assert!(
         !count::all() || done.iter().all(|count| *count > 0),
-        "vacuous: {done:?} ring_changes, seats settled, seats covered, leavers with nothing left"
+        "vacuous: {done:?} ring changes, replicas settled, replicas covered, leavers with nothing left"
     );
     let done = [counts.left, counts.successors, counts.gone, counts.moving_restores];
     assert!(
@@ -108,7 +111,7 @@ fn histories_with_a_real_leader_keep_every_promise() {
 }
 
 #[test]
-fn many_machines_agree_on_who_is_there() {
+fn many_machines_agree_on_the_members() {
     let (mut kills, mut splits) = (0, 0);
     for seed in 1..if count::all() { 5 } else { 2 } {
         let (seen, violations) = crate::members::run(seed, if count::all() { 50 } else { 12 });
@@ -144,7 +147,7 @@ fn a_seed_replays_byte_for_byte() {
 
 /// Seeds that once broke a promise: `SEED [nodes N] [profile NAME] [disks stay]  # what it found`.
 #[test]
-fn what_was_found_once_stays_away() {
+fn regression_seeds_pass() {
     for line in include_str!("../seeds.txt").lines().skip(2) {
         let line = line.split('#').next().unwrap_or_default();
         let mut words = line.split_whitespace();

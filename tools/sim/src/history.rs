@@ -25,7 +25,7 @@ impl fmt::Display for OpId {
 
 /// A key of the run, with its position on the ring.
 #[derive(Debug, Clone)]
-pub(crate) struct KeyPlace {
+pub(crate) struct RunKey {
     /// The key.
     pub(crate) key: Key,
     /// The key as text, as it appears inside its values.
@@ -210,7 +210,7 @@ impl Op {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// The keys of the run.
-    pub(crate) keys: Vec<KeyPlace>,
+    pub(crate) keys: Vec<RunKey>,
     /// The operations, by number.
     pub(crate) ops: Vec<Op>,
 }
@@ -260,7 +260,7 @@ impl History {
         };
         let dots: Vec<String> = op.dots.iter().map(Dot::to_string).collect();
         format!(
-            "{id} {kind} {} via n{} {} level {} invoked {:?} {:?} owners {} dots [{}] seen {}",
+            "{id} {kind} {} via n{} {} level {} invoked {:?} {:?} replicas {} dots [{}] seen {}",
             self.keys[op.key].name,
             op.node + 1,
             if op.session == usize::MAX {

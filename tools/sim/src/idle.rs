@@ -27,7 +27,7 @@ pub(crate) struct Idle {
     /// The anti-entropy rounds that had begun before the observation.
     rounds: u64,
     /// Each shard's counters before the observation.
-    before: Vec<Ledger>,
+    before: Vec<WorkCounters>,
     bytes: u64,
     /// The first frame that was not the summary which begins a round.
     talk: Option<String>,
@@ -35,7 +35,7 @@ pub(crate) struct Idle {
 
 /// A shard's counters of all work other than beginning anti-entropy rounds.
 #[derive(Debug, PartialEq, Eq)]
-struct Ledger {
+struct WorkCounters {
     end: LogEnd,
     asks: u64,
     pages: u64,
@@ -47,12 +47,12 @@ struct Ledger {
 impl Idle {
     /// Begins to observe: nothing has been sent yet.
     pub(crate) fn new(nodes: &[Node]) -> Self {
-        let (rounds, before) = ledgers(nodes);
+        let (rounds, before) = work_counters(nodes);
         Idle { rounds, before, bytes: 0, talk: None }
     }
 
     /// Records a sent frame. Only the summary that begins an anti-entropy round is expected.
-    pub(crate) fn overhear(&mut self, from: usize, to: usize, frame: &Frame<Payload>) {
+    pub(crate) fn observe_frame(&mut self, from: usize, to: usize, frame: &Frame<Payload>) {
         let mut bytes = Vec::new();
         if encode(frame, &mut bytes).is_ok() {
             self.bytes += bytes.len() as u64;
@@ -64,7 +64,7 @@ impl Idle {
 
     /// Checks that only rounds have begun, and that these were small.
     pub(crate) fn check(self, nodes: &[Node], counts: &mut Counts) -> Option<Violation> {
-        let (rounds, after) = ledgers(nodes);
+        let (rounds, after) = work_counters(nodes);
         let (rounds, bytes) = (rounds - self.rounds, self.bytes);
         counts.idle_rounds += rounds;
         counts.idle_bytes += bytes;
@@ -114,13 +114,13 @@ pub(crate) fn residue(ring: &Ring, nodes: &[Node]) -> Option<String> {
 }
 
 /// The rounds that all shards have begun, and the other work of each.
-fn ledgers(nodes: &[Node]) -> (u64, Vec<Ledger>) {
-    let (mut rounds, mut ledgers) = (0, Vec::new());
+fn work_counters(nodes: &[Node]) -> (u64, Vec<WorkCounters>) {
+    let (mut rounds, mut work_counters) = (0, Vec::new());
     for process in nodes.iter().filter_map(|node| node.process.as_ref()) {
         for running in &process.shards {
             let metrics = running.shard.metrics();
             rounds += metrics.sync_rounds;
-            ledgers.push(Ledger {
+            work_counters.push(WorkCounters {
                 end: running.shard.store().end(),
                 asks: metrics.asks,
                 pages: metrics.pages + metrics.full_pages,
@@ -130,7 +130,7 @@ fn ledgers(nodes: &[Node]) -> (u64, Vec<Ledger>) {
             });
         }
     }
-    (rounds, ledgers)
+    (rounds, work_counters)
 }
 
 /// A key of this slot with a context that the slot's clock covers.

@@ -30,11 +30,11 @@ const FOUNDERS: usize = 3;
 /// The time in which all must join, and must agree once all is healed.
 const AGREE: Duration = Duration::from_secs(180);
 /// How long faults happen.
-const STORM: Duration = Duration::from_secs(40);
+const FAULT_PERIOD: Duration = Duration::from_secs(40);
 /// Half of the final idle period. Bytes are counted during its second half.
 const QUIET: Duration = Duration::from_secs(15);
 /// The mean time between two faults.
-const BLOWS: Duration = Duration::from_secs(2);
+const FAULT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What happened in a history.
 #[derive(Debug, Clone, Copy, Default)]
@@ -82,15 +82,15 @@ struct Checks {
     seen: Seen,
 }
 
-type Crowd = Machines<Checks>;
+type Fleet = Machines<Checks>;
 
 /// One history of this many machines.
 pub fn run(seed: u64, nodes: usize) -> (Seen, Vec<Violation>) {
     let checks = Checks { seen: Seen { nodes, ..Seen::default() }, ..Checks::default() };
-    let mut crowd = Machines::new(Dice::new(seed, "members"), checks);
-    crowd.add_all(nodes, &Vec::from_iter(0..FOUNDERS));
-    crowd.play();
-    (crowd.watch.seen, crowd.watch.bad)
+    let mut fleet = Machines::new(Dice::new(seed, "members"), checks);
+    fleet.add_all(nodes, &Vec::from_iter(0..FOUNDERS));
+    fleet.play();
+    (fleet.watch.seen, fleet.watch.bad)
 }
 
 impl Watch for Checks {
@@ -121,7 +121,7 @@ impl Watch for Checks {
     }
 }
 
-impl Crowd {
+impl Fleet {
     fn play(&mut self) {
         let count = self.nodes.len();
         (0..FOUNDERS).for_each(|at| self.start(at));
@@ -139,15 +139,15 @@ impl Crowd {
             self.start(at);
             self.run_for(Duration::from_secs(2) / count as u32);
         }
-        if !self.agree("who joined", AGREE) {
+        if !self.agree("the new members", AGREE) {
             return;
         }
         (self.watch.seen.first, self.watch.seen.joined) = (first, self.now - begun);
-        let end = self.now + STORM;
-        let mut next = BLOWS;
+        let end = self.now + FAULT_PERIOD;
+        let mut next = FAULT_INTERVAL;
         while self.run_for(next.min(end - self.now)) && self.now < end {
-            self.blow();
-            next = self.dice.around(BLOWS);
+            self.inject_fault();
+            next = self.dice.around(FAULT_INTERVAL);
         }
         self.heal();
         let healed = self.now;
@@ -204,11 +204,11 @@ impl Crowd {
 
     /// Runs for so long, or until a checker objects. Returns whether none does.
     fn run_for(&mut self, time: Duration) -> bool {
-        !self.run_until(time, |crowd| !crowd.watch.bad.is_empty())
+        !self.run_until(time, |fleet| !fleet.watch.bad.is_empty())
     }
 
     /// Injects or repairs a fault. A fault of single machines hits one machine in fifty.
-    fn blow(&mut self) {
+    fn inject_fault(&mut self) {
         let count = self.nodes.len();
         let some: Vec<usize> = (0..count.div_ceil(50)).map(|_| self.dice.index(count)).collect();
         match self.dice.range(0, 9) {

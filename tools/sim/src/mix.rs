@@ -77,7 +77,7 @@ pub(crate) enum Fault {
     /// A wall clock jumps.
     Clock,
     /// A node wrongly considers another one down for a while.
-    Slander,
+    FalseDown,
     /// The next fsync at a node fails.
     SyncFails,
     /// A copy of a node's disks is kept.
@@ -91,7 +91,7 @@ pub(crate) enum Fault {
     /// The next append, read, or making of a segment at a node fails.
     Io,
     /// A bit on a node's disks flips.
-    Rot,
+    BitFlip,
     /// A copy of a node's directory is started: first on the same machine, then on another one
     /// instead of the node.
     Clone,
@@ -113,37 +113,37 @@ impl Fault {
         Fault::Slow,
         Fault::Lanes,
         Fault::Clock,
-        Fault::Slander,
+        Fault::FalseDown,
         Fault::SyncFails,
         Fault::BackUp,
         Fault::Restore,
         Fault::Flap,
         Fault::Full,
         Fault::Io,
-        Fault::Rot,
+        Fault::BitFlip,
         Fault::Clone,
     ];
     /// How many of [`Fault::ALL`] are drawn from the mix's first random stream.
-    const OLDER: usize = 16;
+    const FIRST_STREAM: usize = 16;
 
     fn typical_weight(self) -> f64 {
         match self {
             Fault::Split | Fault::Isolate | Fault::Kill | Fault::Power => 2.0,
             Fault::Heal => 3.0,
             Fault::Restart => 5.0,
-            Fault::OneWay | Fault::Pause | Fault::Lanes | Fault::Slander => 1.0,
+            Fault::OneWay | Fault::Pause | Fault::Lanes | Fault::FalseDown => 1.0,
             Fault::Blackout | Fault::Slow | Fault::Clock => 0.5,
-            Fault::SyncFails | Fault::Restore | Fault::Rot | Fault::Clone => 0.3,
+            Fault::SyncFails | Fault::Restore | Fault::BitFlip | Fault::Clone => 0.3,
             Fault::BackUp | Fault::Flap | Fault::Full | Fault::Io => 1.0,
         }
     }
 
     fn of_network(self) -> bool {
         match self {
-            Fault::Split | Fault::OneWay | Fault::Isolate | Fault::Lanes | Fault::Slander => true,
+            Fault::Split | Fault::OneWay | Fault::Isolate | Fault::Lanes | Fault::FalseDown => true,
             Fault::Flap => true,
             Fault::Kill | Fault::Power | Fault::Blackout | Fault::SyncFails => false,
-            Fault::BackUp | Fault::Restore | Fault::Rot | Fault::Clone => false,
+            Fault::BackUp | Fault::Restore | Fault::BitFlip | Fault::Clone => false,
             Fault::Full | Fault::Io => false,
             Fault::Heal | Fault::Restart | Fault::Pause | Fault::Slow | Fault::Clock => false,
         }
@@ -157,12 +157,12 @@ impl Fault {
 
     /// Whether a disk may afterwards hold less than it did after its last fsync.
     fn of_disks(self) -> bool {
-        matches!(self, Fault::BackUp | Fault::Restore | Fault::Rot | Fault::Clone)
+        matches!(self, Fault::BackUp | Fault::Restore | Fault::BitFlip | Fault::Clone)
     }
 
     /// Whether the fault belongs to those that replace a whole disk by another.
     fn goes_back(self) -> bool {
-        self.of_disks() && self != Fault::Rot
+        self.of_disks() && self != Fault::BitFlip
     }
 
     /// Whether this repairs a fault. Repairs are never left out of a mix at random.
@@ -267,12 +267,12 @@ pub(crate) struct Mix {
     /// Whether all nodes are killed when the faults end.
     pub(crate) restart_all: bool,
     /// The mean time between rounds of retirement. `None` if no actor ID is ever retired.
-    pub(crate) closing: Option<Duration>,
+    pub(crate) retirement: Option<Duration>,
     /// The mean time between steps of the ring. `None` if replica sets never change.
     pub(crate) moves: Option<Duration>,
     /// Whether a node whose disk was rolled back takes a new node ID, as it does by default.
     /// Otherwise it behaves as with `--keep-id`.
-    pub(crate) renews: bool,
+    pub(crate) takes_new_id: bool,
     /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
     /// The limits and intervals of every shard.
@@ -304,19 +304,19 @@ impl Mix {
             faults: draw_faults(dice, &mut Dice::new(seed, "more faults"), profile),
             restart_all: profile != Profile::Calm && dice.chance(0.3),
             config: draw_config(dice, profile),
-            closing: draw_closing(seed, profile),
+            retirement: draw_retirement(seed, profile),
             moves: draw_moves(seed, profile, nodes),
-            renews: false,
+            takes_new_id: false,
             led: profile == Profile::Led,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut Dice::new(seed, "restores among moves"));
         }
-        mix.renews = mix.led || mix.moves.is_some() && mix.restores();
+        mix.takes_new_id = mix.led || mix.moves.is_some() && mix.restores();
         mix.workload.add_renewals(&mut Dice::new(seed, "renewals mix"), profile);
         let lopsided = &mut Dice::new(seed, "lopsided");
         if profile == Profile::Ring && lopsided.chance(0.5) {
-            mix.hold_apart(lopsided);
+            mix.favour_divergence(lopsided);
         }
         mix
     }
@@ -348,12 +348,12 @@ impl Mix {
             let weights = Fault::ALL.iter().zip(&mut self.faults);
             weights.filter(|(fault, _)| taken(fault)).for_each(|(_, weight)| *weight = 0.0);
         }
-        Mix { renews: self.led, ..self }
+        Mix { takes_new_id: self.led, ..self }
     }
 
     /// Makes replicas diverge for long, while replica sets change fast and clients use strict
     /// quorums.
-    fn hold_apart(&mut self, dice: &mut Dice) {
+    fn favour_divergence(&mut self, dice: &mut Dice) {
         self.moves = Some(dice.micros(30_000, 300_000));
         self.config.anti_entropy_interval = dice.micros(1_000_000, 4_000_000);
         self.weather.loss = dice.pick(&[0.1, 0.3, 0.5]);
@@ -371,7 +371,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
     let mut place = 0;
     let mut weights = Fault::ALL.map(|fault| {
         place += 1;
-        let older = place <= Fault::OLDER;
+        let older = place <= Fault::FIRST_STREAM;
         let dice = if older { &mut *dice } else { &mut *more };
         let allowed = match profile {
             Profile::Mixed | Profile::Still | Profile::Lanes => older || some_more,
@@ -404,7 +404,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
 }
 
 /// Draws the interval of retirement from a separate stream, so that the rest of a mix is unchanged.
-fn draw_closing(seed: u64, profile: Profile) -> Option<Duration> {
+fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let dice = &mut Dice::new(seed, "closing mix");
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
@@ -568,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn seats_move_in_mixed_runs_and_change_nothing_else() {
+    fn replica_set_changes_leave_the_rest_of_a_mix_unchanged() {
         let (mut moving, mut renewing) = (0, 0);
         for seed in 0..1000 {
             let mixed = Mix::draw(seed, None, Profile::Mixed);
@@ -579,15 +579,18 @@ mod tests {
                 continue;
             }
             moving += 1;
-            renewing += usize::from(mixed.renews);
-            assert_eq!(Mix { moves: None, renews: false, ..mixed.clone() }, still);
+            renewing += usize::from(mixed.takes_new_id);
+            assert_eq!(Mix { moves: None, takes_new_id: false, ..mixed.clone() }, still);
             let stay = mixed.with_disks_that_stay(Profile::Mixed);
             for fault in Fault::ALL {
                 let expected = if fault.goes_back() { 0.0 } else { weight(&still, fault) };
                 assert_eq!(weight(&stay, fault), expected, "{fault:?}");
             }
         }
-        assert!((450..=550).contains(&moving), "seats move in {moving} of 1000 mixed runs");
+        assert!(
+            (450..=550).contains(&moving),
+            "replica sets change in {moving} of 1000 mixed runs"
+        );
         assert!(renewing * 2 >= moving, "disks go back in {renewing} of {moving} of these");
     }
 
@@ -598,7 +601,7 @@ mod tests {
             assert!(calm.faults.iter().all(|weight| *weight == 0.0) && calm.weather.loss == 0.0);
             let splits = Mix::draw(seed, None, Profile::Splits);
             assert_eq!(weight(&splits, Fault::Power), 0.0);
-            assert_eq!(weight(&splits, Fault::Io) + weight(&splits, Fault::Rot), 0.0);
+            assert_eq!(weight(&splits, Fault::Io) + weight(&splits, Fault::BitFlip), 0.0);
             let crashes = Mix::draw(seed, Some(5), Profile::Crashes);
             assert_eq!(weight(&crashes, Fault::Split) + weight(&crashes, Fault::Flap), 0.0);
             assert_eq!(crashes.shards.len(), 5);

@@ -21,7 +21,7 @@ pub(crate) type Lane = (usize, usize, u16);
 
 /// The fate of a sent frame: when its copies arrive, unless their lane breaks first.
 #[derive(Debug, Default)]
-pub(crate) struct Journey {
+pub(crate) struct Delivery {
     /// A time for each copy. Empty: the frame is lost.
     pub(crate) arrivals: Vec<Duration>,
     /// How often the lane had broken when it was sent.
@@ -86,19 +86,19 @@ impl Network {
     }
 
     /// Decides the fate of a frame that is sent now. With `once` it is never duplicated.
-    pub(crate) fn journey(
+    pub(crate) fn delivery(
         &mut self,
         now: Duration,
         lane: Lane,
         once: bool,
         slowdown: u32,
-    ) -> Journey {
+    ) -> Delivery {
         let (from, to, _) = lane;
         let breaks = self.breaks.get(&pair(from, to)).copied().unwrap_or(0);
-        let mut journey = Journey { arrivals: Vec::new(), breaks };
+        let mut delivery = Delivery { arrivals: Vec::new(), breaks };
         let weather = self.weather;
         if !self.open[from][to] || self.dice.chance(weather.loss) {
-            return journey;
+            return delivery;
         }
         let copies = if self.dice.chance(weather.duplicate) && !once { 2 } else { 1 };
         for _ in 0..copies {
@@ -112,9 +112,9 @@ impl Network {
                 arrival = arrival.max(*last + Duration::from_nanos(1));
                 *last = arrival;
             }
-            journey.arrivals.push(arrival);
+            delivery.arrivals.push(arrival);
         }
-        journey
+        delivery
     }
 }
 
@@ -127,11 +127,11 @@ mod tests {
         let mut network = Network::new(1, 2, Weather { delay: (1, 1_000_000), ..Weather::FAIR });
         let mut last = Duration::ZERO;
         for step in 0..200 {
-            let journey = network.journey(Duration::from_micros(step), (0, 1, 0), false, 1);
-            assert_eq!(journey.arrivals.len(), 1);
-            assert!(journey.arrivals[0] > last);
-            last = journey.arrivals[0];
-            assert!(network.arrives(0, 1, journey.breaks));
+            let delivery = network.delivery(Duration::from_micros(step), (0, 1, 0), false, 1);
+            assert_eq!(delivery.arrivals.len(), 1);
+            assert!(delivery.arrivals[0] > last);
+            last = delivery.arrivals[0];
+            assert!(network.arrives(0, 1, delivery.breaks));
         }
         network.break_lanes(1, 0);
         assert!(!network.arrives(0, 1, 0));
@@ -141,8 +141,8 @@ mod tests {
     fn a_cut_is_one_way() {
         let mut network = Network::new(1, 2, Weather::FAIR);
         network.set_open(0, 1, false);
-        assert!(network.journey(Duration::ZERO, (0, 1, 0), false, 1).arrivals.is_empty());
-        assert!(!network.journey(Duration::ZERO, (1, 0, 0), false, 1).arrivals.is_empty());
+        assert!(network.delivery(Duration::ZERO, (0, 1, 0), false, 1).arrivals.is_empty());
+        assert!(!network.delivery(Duration::ZERO, (1, 0, 0), false, 1).arrivals.is_empty());
         assert_eq!(network.cut_pairs(), [(0, 1)]);
     }
 }

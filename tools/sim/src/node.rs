@@ -19,7 +19,7 @@ use ringdove::storage::{
     StoreError, SyncJob, ValuePointer,
 };
 
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 
 /// What an exact clock shows when a run begins, in milliseconds since 1970.
 pub(crate) const WALL_START_MS: i64 = 1_700_000_000_000;
@@ -35,9 +35,9 @@ pub(crate) struct Node {
     /// The node's process, while it runs.
     pub(crate) process: Option<Process>,
     /// The failure detector's state: whether each other member is considered up.
-    pub(crate) believes: BTreeMap<MemberNumber, bool>,
+    pub(crate) peer_is_up: BTreeMap<MemberNumber, bool>,
     /// Members that the failure detector wrongly considers down, and until when.
-    pub(crate) slander: BTreeMap<MemberNumber, Duration>,
+    pub(crate) false_down: BTreeMap<MemberNumber, Duration>,
     /// The skew of the node's wall clock, in milliseconds.
     pub(crate) wall_skew_ms: i64,
     /// The factor by which the node's disk calls and outgoing frames are slowed down.
@@ -108,7 +108,7 @@ pub(crate) struct Process {
     /// The process's shards.
     pub(crate) shards: Vec<Running>,
     /// The events that wait while the process is paused. `None` if it is not paused.
-    pub(crate) paused: Option<VecDeque<Happening>>,
+    pub(crate) paused: Option<VecDeque<SimEvent>>,
 }
 
 /// A running shard, with the state of its driver and its fsync thread.
@@ -129,7 +129,7 @@ pub(crate) struct Running {
     pub(crate) poisoned: bool,
     /// The shard's counters of folded slots, reset slots and retired actor IDs after its last step.
     pub(crate) folded: u64,
-    pub(crate) started_over: u64,
+    pub(crate) slots_reset: u64,
     pub(crate) retired: u64,
     /// Whether lost writes must be excused once the reset of a slot is durable.
     pub(crate) excuse_due: bool,
@@ -160,8 +160,8 @@ impl Node {
             joined: true,
             disks,
             process: None,
-            believes: BTreeMap::new(),
-            slander: BTreeMap::new(),
+            peer_is_up: BTreeMap::new(),
+            false_down: BTreeMap::new(),
             wall_skew_ms: 0,
             slowdown: 1,
             corrupt: false,
@@ -211,7 +211,7 @@ impl Node {
     }
 
     /// Replaces the node's disks by a copy, or by empty disks if `copy` is `None`.
-    pub(crate) fn put_in_place(&mut self, copy: Option<&Copy>) {
+    pub(crate) fn replace_disks(&mut self, copy: Option<&Copy>) {
         assert!(self.process.is_none(), "disks are changed while nobody uses them");
         for (at, disk) in self.disks.iter().enumerate() {
             match copy {
@@ -229,7 +229,7 @@ impl Node {
     }
 
     /// Whether the node's disks were rolled back while it was down, and its next start will notice.
-    pub(crate) fn is_to_be_another(&self) -> bool {
+    pub(crate) fn will_take_new_id(&self) -> bool {
         self.process.is_none() && (self.restored || self.restore_file_knows)
     }
 
@@ -248,10 +248,10 @@ impl Node {
             .restore_file
             .as_ref()
             .is_some_and(|restore_file| restore_file.reaches_beyond(&found));
-        let renews = start.next.is_some();
+        let takes_new_id = start.next.is_some();
         // A node that lost fsynced data must catch up before it counts for reads. It has also lost
         // its votes and fences, so it takes a new number if the run allows that.
-        if lacks || self.restored || renews && stores.iter().any(Store::recovering) {
+        if lacks || self.restored || takes_new_id && stores.iter().any(Store::recovering) {
             if let Some(next) = start.next {
                 (self.number, self.joined) = (next, false);
             }
@@ -283,7 +283,7 @@ impl Node {
                 hints_noted: 0,
                 poisoned: false,
                 folded: 0,
-                started_over: 0,
+                slots_reset: 0,
                 retired: 0,
                 excuse_due: false,
             });

@@ -44,13 +44,13 @@ impl Nodes {
     }
 
     /// The index of the node that a member number was given to. Panics for any other number.
-    pub(crate) fn place(&self, member: MemberNumber) -> usize {
+    pub(crate) fn index_of(&self, member: MemberNumber) -> usize {
         self.find(member).expect("only numbers that were given are named")
     }
 
     /// Whether the node of this number has another one by now.
     pub(crate) fn is_gone(&self, member: MemberNumber) -> bool {
-        self[self.place(member)].number != member
+        self[self.index_of(member)].number != member
     }
 
     /// The number that is given next.
@@ -67,9 +67,9 @@ impl Nodes {
     /// The cluster as a node sees it. `shards` has the number of shards of every node, by index.
     pub(crate) fn view(&self, node: usize, shards: &[u16]) -> View {
         let node = &self[node];
-        let peers = node.believes.iter().map(|(member, up)| {
+        let peers = node.peer_is_up.iter().map(|(member, up)| {
             let liveness = if *up { Liveness::Up } else { Liveness::Down };
-            (*member, Peer { liveness, shards: shards[self.place(*member)] })
+            (*member, Peer { liveness, shards: shards[self.index_of(*member)] })
         });
         let (me, ring) = (node.number, Arc::clone(&node.ring));
         View { me, ring, rolled_back: false, peers: peers.collect() }

@@ -52,7 +52,7 @@ pub(crate) struct OldCopy {
     /// leaving, and they are down.
     excused: Vec<MemberNumber>,
     /// How many slots the shard had reset. A reset also empties a slot, but is not a drop.
-    started_over: u64,
+    slots_reset: u64,
 }
 
 impl ReplicaSets {
@@ -99,7 +99,7 @@ impl ReplicaSets {
             if with < replica_set.len() / 2 + 1 {
                 let write = history.describe(quorum.op);
                 let what =
-                    format!("{with} of the owners {replica_set:?} of slot {slot} have {write}");
+                    format!("{with} of the replicas {replica_set:?} of slot {slot} have {write}");
                 return Some(Violation::new("whole", what));
             }
         }
@@ -118,8 +118,8 @@ impl ReplicaSets {
             return None;
         }
         let clock = |member: &MemberNumber| {
-            let node = &nodes[nodes.place(*member)];
-            if nodes.is_gone(*member) || node.is_to_be_another() {
+            let node = &nodes[nodes.index_of(*member)];
+            if nodes.is_gone(*member) || node.will_take_new_id() {
                 return Some(None);
             }
             let disk = &node.disks[usize::from(slot.shard(node.disks.len() as u16))];
@@ -136,7 +136,7 @@ impl ReplicaSets {
         };
         let running = &process.shards[shard].shard;
         let shards = process.shards.len() as u16;
-        let started_over = running.metrics().slots_started_over;
+        let slots_reset = running.metrics().slots_started_over;
         let mut slots: Vec<Slot> = history.keys.iter().map(|key| key.slot).collect();
         slots.dedup();
         let of_shard = |slot: &Slot| usize::from(slot.shard(shards)) == shard;
@@ -148,9 +148,9 @@ impl ReplicaSets {
             let down = replicas
                 .iter()
                 .copied()
-                .filter(|replica| node.believes.get(replica) != Some(&true));
+                .filter(|replica| node.peer_is_up.get(replica) != Some(&true));
             let excused = if leaves { down.collect() } else { Vec::new() };
-            old.then(|| OldCopy { slot, clock: clock.clone(), replicas, excused, started_over })
+            old.then(|| OldCopy { slot, clock: clock.clone(), replicas, excused, slots_reset })
         });
         old.collect()
     }
@@ -164,8 +164,8 @@ impl ReplicaSets {
         before: Vec<OldCopy>,
     ) -> Option<Violation> {
         let running = &nodes[node].process.as_ref()?.shards[shard].shard;
-        for OldCopy { slot, clock, replicas, excused, started_over } in before {
-            let over = running.metrics().slots_started_over > started_over;
+        for OldCopy { slot, clock, replicas, excused, slots_reset } in before {
+            let over = running.metrics().slots_started_over > slots_reset;
             if over || !running.store().clock(slot).is_empty() {
                 continue;
             }

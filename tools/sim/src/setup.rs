@@ -17,7 +17,7 @@ use ringdove::storage::MemoryDisk;
 use ringdove::wire::{Content, Frame, encode};
 
 use crate::dice::Dice;
-use crate::history::KeyPlace;
+use crate::history::RunKey;
 use crate::mix::{Mix, Workload};
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -30,17 +30,17 @@ const CLOCKS_APART_MS: u64 = 3_000;
 pub(crate) const KEYS_PER_SLOT_MAX: usize = 4;
 
 /// The slots that have [`KEYS_PER_SLOT_MAX`] of the tried names, each with those keys.
-fn crowded_slots() -> &'static Vec<Vec<KeyPlace>> {
-    static SLOTS: OnceLock<Vec<Vec<KeyPlace>>> = OnceLock::new();
+fn crowded_slots() -> &'static Vec<Vec<RunKey>> {
+    static SLOTS: OnceLock<Vec<Vec<RunKey>>> = OnceLock::new();
     SLOTS.get_or_init(|| {
-        let mut slots: BTreeMap<Slot, Vec<KeyPlace>> = BTreeMap::new();
+        let mut slots: BTreeMap<Slot, Vec<RunKey>> = BTreeMap::new();
         for number in 0..NAMES {
             let name = format!("k{number}");
             let key = Key::new(DEFAULT_BUCKET, name.as_bytes()).expect("a key");
             let token = Token::of(&key);
             let places = slots.entry(token.slot()).or_default();
             if places.len() < KEYS_PER_SLOT_MAX {
-                places.push(KeyPlace { key, name, token, slot: token.slot() });
+                places.push(RunKey { key, name, token, slot: token.slot() });
             }
         }
         slots.into_values().filter(|places| places.len() == KEYS_PER_SLOT_MAX).collect()
@@ -48,11 +48,11 @@ fn crowded_slots() -> &'static Vec<Vec<KeyPlace>> {
 }
 
 /// Draws the keys of a run. Several lie in the same slot, so that they share its clock.
-pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<KeyPlace> {
+pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<RunKey> {
     assert!(workload.keys_per_slot <= KEYS_PER_SLOT_MAX, "so many names are known per slot");
     let dice = &mut Dice::new(seed, "keys");
     let crowded = crowded_slots();
-    let mut keys: Vec<KeyPlace> = Vec::new();
+    let mut keys: Vec<RunKey> = Vec::new();
     while keys.len() < workload.slots * workload.keys_per_slot {
         let places = &crowded[dice.index(crowded.len())];
         if keys.iter().all(|place| place.slot != places[0].slot) {
@@ -109,7 +109,7 @@ pub(crate) fn nodes(seed: u64, mix: &Mix, ring: &Arc<Ring>) -> Nodes {
 }
 
 /// Encodes and decodes a frame with the real codec.
-pub(crate) fn carried<M: Content>(frame: &Frame<M>) -> Result<Box<Frame<M>>, String> {
+pub(crate) fn round_trip<M: Content>(frame: &Frame<M>) -> Result<Box<Frame<M>>, String> {
     let mut bytes = Vec::new();
     encode(frame, &mut bytes).map_err(|why| format!("does not encode: {why}"))?;
     let mut buffer = BytesMut::from(&bytes[..]);

@@ -84,7 +84,7 @@ impl Brief for Response {
                 let (outcome, needed) = (reply.outcome, reply.needed);
                 let (replicas, fallbacks) = (reply.owners, reply.fallbacks);
                 format!(
-                    "put-reply {outcome:?} dot {dot} owners {replicas} fallbacks {fallbacks} of {needed}"
+                    "put-reply {outcome:?} dot {dot} replicas {replicas} fallbacks {fallbacks} of {needed}"
                 )
             }
             Response::GetReply(reply) => format!(
@@ -107,12 +107,12 @@ impl Brief for Payload {
         match self {
             Payload::Request(request) => request.brief(),
             Payload::Response(response) => response.brief(),
-            Payload::Peer(message) => said_to_member(message),
+            Payload::Peer(message) => brief_peer_message(message),
         }
     }
 }
 
-fn said_to_member(message: &PeerMessage) -> String {
+fn brief_peer_message(message: &PeerMessage) -> String {
     match message {
         PeerMessage::Store(store) => {
             format!("store {} {:?} {}", store.key, store.reason, delta(&store.delta))

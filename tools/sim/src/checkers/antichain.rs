@@ -27,17 +27,17 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use crate::checkers::lost::tests::{Story, put, read};
+    use crate::checkers::lost::tests::{TestHistory, put, read};
 
     #[test]
     fn siblings_have_not_seen_each_other() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(put(&[a]));
-        let c = story.push(put(&[]));
-        story.push(read(&[b, c]));
-        assert_eq!(story.objections(&[b, c]), [""; 0]);
-        story.push(read(&[a, b, c]));
-        assert_eq!(story.objections(&[b, c]), ["antichain"]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(put(&[a]));
+        let c = case.push(put(&[]));
+        case.push(read(&[b, c]));
+        assert_eq!(case.violations(&[b, c]), [""; 0]);
+        case.push(read(&[a, b, c]));
+        assert_eq!(case.violations(&[b, c]), ["antichain"]);
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
             dump.clocks.iter().find(|(slot, _)| !dump.is_replica.contains(slot))
         {
             return Some(format!(
-                "n{name} has clock {clock} of slot {slot}, which it does not own"
+                "n{name} has clock {clock} of slot {slot}, but is not its replica"
             ));
         }
     }
@@ -52,15 +52,15 @@ pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
 /// the final reads, whose read repair would hide the difference.
 pub(crate) fn unequal(history: &History, dumps: &[Dump]) -> Vec<Violation> {
     let mut found = Vec::new();
-    for (key, place) in history.keys.iter().enumerate() {
-        let mut replicas = dumps.iter().filter(|dump| dump.is_replica.contains(&place.slot));
+    for (key, run_key) in history.keys.iter().enumerate() {
+        let mut replicas = dumps.iter().filter(|dump| dump.is_replica.contains(&run_key.slot));
         let Some(first) = replicas.next() else { continue };
         for other in replicas {
             let held =
                 |dump: &Dump| (dump.entries.get(&key).cloned(), dump.renewals.get(&key).cloned());
             let (a, b) = (held(first), held(other));
             if a != b {
-                let (name, at, and) = (&place.name, first.node + 1, other.node + 1);
+                let (name, at, and) = (&run_key.name, first.node + 1, other.node + 1);
                 let what = format!("{name}: {a:?} at n{at}, {b:?} at n{and}");
                 found.push(Violation::new("convergence", what));
             }
@@ -83,8 +83,9 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
         } else if shown != *present {
             let (line, shown) = (history.describe(read.id), list(&read.shown));
             let present = list(present);
-            found
-                .push(violation(format!("final read {line} shows {shown}, owners hold {present}")));
+            found.push(violation(format!(
+                "final read {line} shows {shown}, replicas hold {present}"
+            )));
         }
     }
     found

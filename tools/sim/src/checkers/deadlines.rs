@@ -62,31 +62,31 @@ fn wrong(
 mod tests {
     use std::time::Duration;
 
-    use crate::checkers::lost::tests::{Story, op, put, read};
+    use crate::checkers::lost::tests::{TestHistory, op, put, read};
     use crate::history::{Kind, Op, OpId, Shown};
     use crate::renewals::Minted;
 
-    fn renew(story: &mut Story, value: OpId, deadline: u64, replicas: u8) {
-        let id = story.push(Op { replicas, ..op(Kind::Renew(Some(deadline)), &[]) });
-        let (dot, value) = (story.history.op(id).dots[0], story.history.op(value).dots[0]);
+    fn renew(case: &mut TestHistory, value: OpId, deadline: u64, replicas: u8) {
+        let id = case.push(Op { replicas, ..op(Kind::Renew(Some(deadline)), &[]) });
+        let (dot, value) = (case.history.op(id).dots[0], case.history.op(value).dots[0]);
         // Each through another node, so that only acknowledgements order them.
         let dot = ringdove::causality::Dot::new(ringdove::causality::Actor::new(2, dot.counter), 1);
         let minted =
             Minted { dot, value, deadline: Some(deadline), at: Duration::ZERO, op: Some(id) };
-        story.renewals.0.entry(0).or_default().push(minted);
+        case.renewals.0.entry(0).or_default().push(minted);
     }
 
     /// Whether a quorum read may show this deadline after these renewals, each acknowledged by so
     /// many replicas.
     fn may_show(renewals: &[(u64, u8)], deadline: Option<u64>) -> bool {
-        let mut story = Story::new();
-        let value = story.push(put(&[]));
+        let mut case = TestHistory::new();
+        let value = case.push(put(&[]));
         renewals
             .iter()
-            .for_each(|(deadline, replicas)| renew(&mut story, value, *deadline, *replicas));
-        let shown = Shown { dot: story.history.op(value).dots[0], stamp: 0, own: None, deadline };
-        story.push(Op { deadlines: vec![shown], ..read(&[value]) });
-        story.objections(&[value]).is_empty()
+            .for_each(|(deadline, replicas)| renew(&mut case, value, *deadline, *replicas));
+        let shown = Shown { dot: case.history.op(value).dots[0], stamp: 0, own: None, deadline };
+        case.push(Op { deadlines: vec![shown], ..read(&[value]) });
+        case.violations(&[value]).is_empty()
     }
 
     #[test]

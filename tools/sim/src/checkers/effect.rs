@@ -21,15 +21,15 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use crate::checkers::lost::tests::{Story, put};
+    use crate::checkers::lost::tests::{TestHistory, put};
     use crate::history::{Op, Outcome};
 
     #[test]
     fn a_failure_leaves_no_trace() {
-        let mut story = Story::new();
-        let a = story.push(Op { outcome: Outcome::Failed, ..put(&[]) });
-        assert_eq!(story.objections(&[]), ["effect of a failure"]);
-        story.history.op_mut(a).dots.clear();
-        assert_eq!(story.objections(&[]), [""; 0]);
+        let mut case = TestHistory::new();
+        let a = case.push(Op { outcome: Outcome::Failed, ..put(&[]) });
+        assert_eq!(case.violations(&[]), ["effect of a failure"]);
+        case.history.op_mut(a).dots.clear();
+        assert_eq!(case.violations(&[]), [""; 0]);
     }
 }

@@ -23,20 +23,20 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 mod tests {
     use std::time::Duration;
 
-    use crate::checkers::lost::tests::{Story, put, read};
+    use crate::checkers::lost::tests::{TestHistory, put, read};
     use crate::history::Op;
 
     #[test]
-    fn a_value_with_a_lifetime_goes_alone() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
+    fn an_expired_value_needs_no_delete() {
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
         let expires_from = Some(Duration::from_secs(5));
-        let b = story.push(Op { ttl_ms: Some(1), expires_from, ..put(&[a]) });
-        assert_eq!(story.objections(&[]), [""; 0]);
-        assert_eq!(story.objections(&[b]), ["expired"]);
-        story.push(read(&[]));
-        assert_eq!(story.objections(&[]), [""; 0]);
-        let _ = story.push(put(&[]));
-        assert_eq!(story.objections(&[]), ["lost"], "another value stays");
+        let b = case.push(Op { ttl_ms: Some(1), expires_from, ..put(&[a]) });
+        assert_eq!(case.violations(&[]), [""; 0]);
+        assert_eq!(case.violations(&[b]), ["expired"]);
+        case.push(read(&[]));
+        assert_eq!(case.violations(&[]), [""; 0]);
+        let _ = case.push(put(&[]));
+        assert_eq!(case.violations(&[]), ["lost"], "another value stays");
     }
 }

@@ -21,12 +21,12 @@ impl Writes {
         Writes(vec![0; writes.div_ceil(64)])
     }
 
-    fn insert(&mut self, place: usize) {
-        self.0[place / 64] |= 1 << (place % 64);
+    fn insert(&mut self, index: usize) {
+        self.0[index / 64] |= 1 << (index % 64);
     }
 
-    fn contains(&self, place: usize) -> bool {
-        self.0[place / 64] & (1 << (place % 64)) != 0
+    fn contains(&self, index: usize) -> bool {
+        self.0[index / 64] & (1 << (index % 64)) != 0
     }
 
     fn join(&mut self, other: &Writes) -> bool {
@@ -43,7 +43,7 @@ impl Writes {
 #[derive(Debug)]
 pub(crate) struct Graph {
     writes: Vec<OpId>,
-    places: BTreeMap<OpId, usize>,
+    indexes: BTreeMap<OpId, usize>,
     past: Vec<Writes>,
     sure: Vec<Writes>,
 }
@@ -52,20 +52,20 @@ pub(crate) struct Graph {
 /// that were invoked after it, so this iterates to a fixed point.
 fn pasts(
     writes: &[OpId],
-    places: &BTreeMap<OpId, usize>,
+    indexes: &BTreeMap<OpId, usize>,
     seen: impl Fn(OpId) -> Vec<OpId>,
 ) -> Vec<Writes> {
     let mut past: Vec<Writes> = vec![Writes::with_room(writes.len()); writes.len()];
     loop {
         let mut changed = false;
-        for (place, op) in writes.iter().enumerate() {
-            let mut mine = past[place].clone();
+        for (index, op) in writes.iter().enumerate() {
+            let mut mine = past[index].clone();
             for seen in seen(*op) {
-                let seen = places[&seen];
+                let seen = indexes[&seen];
                 mine.insert(seen);
                 mine.join(&past[seen]);
             }
-            changed |= past[place].join(&mine);
+            changed |= past[index].join(&mine);
         }
         if !changed {
             return past;
@@ -78,10 +78,10 @@ impl Graph {
     pub(crate) fn of(history: &History, key: usize) -> Self {
         let ops = history.ops.iter().filter(|op| op.key == key && op.is_write());
         let writes: Vec<OpId> = ops.map(|op| op.id).collect();
-        let places: BTreeMap<OpId, usize> =
-            writes.iter().enumerate().map(|(place, op)| (*op, place)).collect();
-        let past = pasts(&writes, &places, |op| history.op(op).seen.clone());
-        let sure = pasts(&writes, &places, |op| {
+        let indexes: BTreeMap<OpId, usize> =
+            writes.iter().enumerate().map(|(index, op)| (*op, index)).collect();
+        let past = pasts(&writes, &indexes, |op| history.op(op).seen.clone());
+        let sure = pasts(&writes, &indexes, |op| {
             let op = history.op(op);
             // It may be unknown which delete a second write belongs to. Every delete in flight is
             // then assumed to have seen what that write covers, each as one more attempt.
@@ -89,7 +89,7 @@ impl Graph {
             let split = op.basis == Basis::Overwrite && attempts > 1;
             if split { Vec::new() } else { op.seen.clone() }
         });
-        Graph { writes, places, past, sure }
+        Graph { writes, indexes, past, sure }
     }
 
     /// The key's writes, in the order of their invocation.
@@ -100,16 +100,16 @@ impl Graph {
     /// Whether every attempt at `later` had seen `earlier`, directly or transitively. Two attempts
     /// at one overwrite may each have seen different writes, so neither counts here.
     pub(crate) fn saw(&self, later: OpId, earlier: OpId) -> bool {
-        self.sure[self.places[&later]].contains(self.places[&earlier])
+        self.sure[self.indexes[&later]].contains(self.indexes[&earlier])
     }
 
     /// These writes and all that they had seen.
     pub(crate) fn closure(&self, ops: impl IntoIterator<Item = OpId>) -> Closure<'_> {
         let mut set = Writes::with_room(self.writes.len());
         for op in ops {
-            let place = self.places[&op];
-            set.insert(place);
-            set.join(&self.past[place]);
+            let index = self.indexes[&op];
+            set.insert(index);
+            set.join(&self.past[index]);
         }
         Closure { graph: self, set }
     }
@@ -124,23 +124,23 @@ pub(crate) struct Closure<'a> {
 impl Closure<'_> {
     /// Whether the closure contains this write.
     pub(crate) fn contains(&self, op: OpId) -> bool {
-        self.set.contains(self.graph.places[&op])
+        self.set.contains(self.graph.indexes[&op])
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::lost::tests::{Story, put};
+    use crate::checkers::lost::tests::{TestHistory, put};
 
     #[test]
     fn the_past_follows_what_was_shown() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(put(&[a]));
-        let c = story.push(put(&[]));
-        let d = story.push(put(&[b]));
-        let graph = Graph::of(&story.history, 0);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(put(&[a]));
+        let c = case.push(put(&[]));
+        let d = case.push(put(&[b]));
+        let graph = Graph::of(&case.history, 0);
         assert!(graph.saw(d, a) && graph.saw(d, b) && !graph.saw(d, c) && !graph.saw(a, d));
         let closure = graph.closure([c, b]);
         assert!(closure.contains(a) && closure.contains(c) && !closure.contains(d));

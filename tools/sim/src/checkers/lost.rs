@@ -63,17 +63,17 @@ pub(super) mod tests {
     use ringdove::wire::Level;
 
     use super::*;
-    use crate::checkers::{Dump, Graph, judge};
-    use crate::history::{Basis, History, KeyPlace};
+    use crate::checkers::{Dump, Graph, check_all};
+    use crate::history::{Basis, History, RunKey};
     use crate::renewals::Observed;
 
     /// A history written by hand, on one key.
-    pub(in crate::checkers) struct Story {
+    pub(in crate::checkers) struct TestHistory {
         pub(in crate::checkers) history: History,
         pub(in crate::checkers) renewals: Observed,
         dump: Dump,
         actors: BTreeSet<Actor>,
-        dead: RetiredActors,
+        retired: RetiredActors,
     }
 
     pub(in crate::checkers) fn op(kind: Kind, seen: &[OpId]) -> Op {
@@ -98,25 +98,25 @@ pub(super) mod tests {
         Op { shown: shown.to_vec(), ..op(Kind::Get, &[]) }
     }
 
-    impl Story {
+    impl TestHistory {
         pub(in crate::checkers) fn new() -> Self {
             let key = Key::new("default", b"k").expect("a key");
             let token = Token::of(&key);
-            let place = KeyPlace { name: "k".into(), token, slot: token.slot(), key };
+            let place = RunKey { name: "k".into(), token, slot: token.slot(), key };
             let history = History { keys: vec![place], ops: Vec::new() };
             let (dump, actors) = (Dump::default(), BTreeSet::new());
-            Story {
+            TestHistory {
                 history,
                 renewals: Observed::default(),
                 dump,
                 actors,
-                dead: RetiredActors::NONE,
+                retired: RetiredActors::NONE,
             }
         }
 
         /// Lists this actor ID as retired in the ring.
         pub(in crate::checkers) fn list(&mut self, actor: Actor) {
-            self.dead = self.dead.and([actor]).expect("listed once");
+            self.retired = self.retired.and([actor]).expect("listed once");
         }
 
         /// Leaves a residual context at the key in the final state.
@@ -145,12 +145,12 @@ pub(super) mod tests {
         }
 
         /// The names of the checkers that report a violation if `present` is the final state.
-        pub(in crate::checkers) fn objections(&self, present: &[OpId]) -> Vec<&'static str> {
+        pub(in crate::checkers) fn violations(&self, present: &[OpId]) -> Vec<&'static str> {
             let evidence = Evidence {
                 history: &self.history,
                 dumps: std::slice::from_ref(&self.dump),
                 actors: self.actors.clone(),
-                dead: &self.dead,
+                retired: &self.retired,
                 present: vec![present.iter().copied().collect()],
                 graphs: vec![Graph::of(&self.history, 0)],
                 silent_restores: &[],
@@ -159,36 +159,36 @@ pub(super) mod tests {
                 disks_kept: true,
                 replica_set: Some(3),
             };
-            judge(&evidence, &mut Counts::default()).iter().map(|found| found.checker).collect()
+            check_all(&evidence, &mut Counts::default()).iter().map(|found| found.checker).collect()
         }
     }
 
     #[test]
-    fn an_acknowledged_write_needs_an_heir() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(put(&[a]));
-        let c = story.push(put(&[]));
-        assert_eq!(story.objections(&[b, c]), [""; 0]);
-        assert_eq!(story.objections(&[b]), ["lost"]);
-        assert_eq!(story.objections(&[c]), ["lost", "lost"]);
+    fn an_acknowledged_write_is_present_or_replaced() {
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(put(&[a]));
+        let c = case.push(put(&[]));
+        assert_eq!(case.violations(&[b, c]), [""; 0]);
+        assert_eq!(case.violations(&[b]), ["lost"]);
+        assert_eq!(case.violations(&[c]), ["lost", "lost"]);
     }
 
     #[test]
     fn an_unknown_write_may_vanish_but_excuses_nothing() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(Op { outcome: Outcome::Unknown, ..put(&[a]) });
-        assert_eq!(story.objections(&[a]), [""; 0]);
-        assert_eq!(story.objections(&[b]), [""; 0]);
-        assert_eq!(story.objections(&[]), ["lost"]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(Op { outcome: Outcome::Unknown, ..put(&[a]) });
+        assert_eq!(case.violations(&[a]), [""; 0]);
+        assert_eq!(case.violations(&[b]), [""; 0]);
+        assert_eq!(case.violations(&[]), ["lost"]);
     }
 
     #[test]
-    fn a_delete_is_an_heir() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let _ = story.push(op(Kind::Delete, &[a]));
-        assert_eq!(story.objections(&[]), [""; 0]);
+    fn a_delete_replaces_what_it_had_seen() {
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let _ = case.push(op(Kind::Delete, &[a]));
+        assert_eq!(case.violations(&[]), [""; 0]);
     }
 }

@@ -99,7 +99,7 @@ pub(crate) struct Dump {
 
 /// A rollback of a node's disks that nothing detected.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Silent {
+pub(crate) struct SilentRestore {
     /// The node's index.
     pub(crate) node: usize,
     /// The time of the rollback.
@@ -122,11 +122,11 @@ pub(crate) struct Evidence<'a> {
     /// The reads at level `all`, through every node, after everything was healed.
     pub(crate) final_reads: &'a [OpId],
     /// The undetected rollbacks of disks.
-    pub(crate) silent_restores: &'a [Silent],
+    pub(crate) silent_restores: &'a [SilentRestore],
     /// The actor IDs in use in the end.
     pub(crate) actors: BTreeSet<Actor>,
     /// The actor IDs that are retired in the end.
-    pub(crate) dead: &'a RetiredActors,
+    pub(crate) retired: &'a RetiredActors,
     /// The renewals that were minted.
     pub(crate) renewals: &'a Observed,
     /// Whether no disk lost fsynced data.
@@ -136,7 +136,7 @@ pub(crate) struct Evidence<'a> {
 }
 
 /// Runs every checker.
-pub(crate) fn judge(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
+pub(crate) fn check_all(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violation> {
     let mut found = Vec::new();
     found.extend(effect::check(evidence));
     found.extend(lost::check(evidence, counts));

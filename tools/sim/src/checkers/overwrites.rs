@@ -41,23 +41,23 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 
 #[cfg(test)]
 mod tests {
-    use crate::checkers::lost::tests::{Story, put};
+    use crate::checkers::lost::tests::{TestHistory, put};
     use crate::history::{Basis, Op};
 
     #[test]
     fn an_overwrite_leaves_only_what_overlaps() {
         let overwrite = || Op { basis: Basis::Overwrite, ..put(&[]) };
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(overwrite());
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(overwrite());
         // A hand-written history must be told what the overwrite covered.
-        story.history.op_mut(b).seen = vec![a];
-        assert_eq!(story.objections(&[b]), [""; 0]);
-        assert!(story.objections(&[a, b]).contains(&"overwrite"));
-        story.history.op_mut(a).returned = story.history.op(b).returned;
-        assert!(!story.objections(&[a, b]).contains(&"overwrite"));
-        let few = story.push(Op { replicas: 1, ..overwrite() });
-        story.history.op_mut(few).seen = vec![b];
-        assert!(!story.objections(&[b, few]).contains(&"overwrite"));
+        case.history.op_mut(b).seen = vec![a];
+        assert_eq!(case.violations(&[b]), [""; 0]);
+        assert!(case.violations(&[a, b]).contains(&"overwrite"));
+        case.history.op_mut(a).returned = case.history.op(b).returned;
+        assert!(!case.violations(&[a, b]).contains(&"overwrite"));
+        let few = case.push(Op { replicas: 1, ..overwrite() });
+        case.history.op_mut(few).seen = vec![b];
+        assert!(!case.violations(&[b, few]).contains(&"overwrite"));
     }
 }

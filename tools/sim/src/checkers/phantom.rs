@@ -34,20 +34,20 @@ mod tests {
     use ringdove::causality::Meta;
 
     use super::*;
-    use crate::checkers::lost::tests::{Story, put};
+    use crate::checkers::lost::tests::{TestHistory, put};
     use crate::value::{Origin, compose};
 
     #[test]
     fn only_what_was_written_may_be_shown() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
         let value = |key: &str, seq, operation| {
             let bytes = compose(&Origin { key: key.into(), session: 0, seq }, 0);
             Value { meta: Meta { operation, ..Meta::default() }, bytes }
         };
-        assert_eq!(origin_of(&story.history, 0, &value("k", a.0, 1)), Ok(a));
+        assert_eq!(origin_of(&case.history, 0, &value("k", a.0, 1)), Ok(a));
         for wrong in [value("j", a.0, 1), value("k", 7, 8), value("k", a.0, 2)] {
-            assert!(origin_of(&story.history, 0, &wrong).is_err());
+            assert!(origin_of(&case.history, 0, &wrong).is_err());
         }
     }
 }

@@ -16,7 +16,7 @@
 use ringdove::wire::Source;
 
 use super::lost::may_be_missed;
-use super::{Evidence, Silent, Violation};
+use super::{Evidence, SilentRestore, Violation};
 use crate::counts::Counts;
 use crate::history::{Kind, Op, Outcome, list};
 
@@ -41,7 +41,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
                 continue;
             }
             // The rolled-back disk may be the only one that both quorums have in common.
-            let forgot = |silent: &Silent| {
+            let forgot = |silent: &SilentRestore| {
                 silent.until.is_none_or(|until| write.invoked <= until) && silent.at <= returned
             };
             if evidence.silent_restores.iter().any(forgot) {
@@ -69,31 +69,31 @@ fn overlap(write: &Op, read: &Op, replica_set: Option<usize>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::checkers::lost::tests::{Story, op, put, read};
+    use crate::checkers::lost::tests::{TestHistory, op, put, read};
     use crate::history::{Kind, Op};
 
     #[test]
     fn meeting_quorums_see_each_other() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        story.push(read(&[a]));
-        let b = story.push(put(&[a]));
-        story.push(Op { replicas: 1, ..read(&[a]) });
-        story.push(read(&[b]));
-        assert_eq!(story.objections(&[b]), [""; 0]);
-        story.push(read(&[a]));
-        assert_eq!(story.objections(&[b]), ["stale quorum read"]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        case.push(read(&[a]));
+        let b = case.push(put(&[a]));
+        case.push(Op { replicas: 1, ..read(&[a]) });
+        case.push(read(&[b]));
+        assert_eq!(case.violations(&[b]), [""; 0]);
+        case.push(read(&[a]));
+        assert_eq!(case.violations(&[b]), ["stale quorum read"]);
     }
 
     #[test]
     fn a_delete_excuses_what_it_had_seen_and_nothing_else() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        story.push(op(Kind::Delete, &[a]));
-        story.push(read(&[]));
-        assert_eq!(story.objections(&[]), [""; 0]);
-        let b = story.push(put(&[]));
-        story.push(read(&[]));
-        assert_eq!(story.objections(&[b]), ["stale quorum read"]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        case.push(op(Kind::Delete, &[a]));
+        case.push(read(&[]));
+        assert_eq!(case.violations(&[]), [""; 0]);
+        let b = case.push(put(&[]));
+        case.push(read(&[]));
+        assert_eq!(case.violations(&[b]), ["stale quorum read"]);
     }
 }

@@ -50,28 +50,28 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 mod tests {
     use ringdove::causality::{Actor, Dot, DotSet};
 
-    use crate::checkers::lost::tests::{Story, op, put};
+    use crate::checkers::lost::tests::{TestHistory, op, put};
     use crate::history::Kind;
 
     #[test]
-    fn only_the_dead_may_leave_something() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        story.push(op(Kind::Delete, &[a]));
-        assert_eq!(story.objections(&[]), [""; 0]);
-        story.leave(DotSet::of(Dot::new(Actor::new(1, 7), 2)));
-        assert_eq!(story.objections(&[]), [""; 0]);
-        story.writes_on(Actor::new(1, 7));
-        assert_eq!(story.objections(&[]), ["residue"]);
+    fn only_actors_out_of_use_may_leave_a_context() {
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        case.push(op(Kind::Delete, &[a]));
+        assert_eq!(case.violations(&[]), [""; 0]);
+        case.leave(DotSet::of(Dot::new(Actor::new(1, 7), 2)));
+        assert_eq!(case.violations(&[]), [""; 0]);
+        case.writes_on(Actor::new(1, 7));
+        assert_eq!(case.violations(&[]), ["residue"]);
     }
 
     #[test]
     fn no_live_record_names_a_deleted_key() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        story.log("the key's entry");
-        assert_eq!(story.objections(&[a]), [""; 0]);
-        story.push(op(Kind::Delete, &[a]));
-        assert_eq!(story.objections(&[]), ["residue"]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        case.log("the key's entry");
+        assert_eq!(case.violations(&[a]), [""; 0]);
+        case.push(op(Kind::Delete, &[a]));
+        assert_eq!(case.violations(&[]), ["residue"]);
     }
 }

@@ -31,19 +31,19 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use crate::checkers::lost::tests::{Story, op, put};
+    use crate::checkers::lost::tests::{TestHistory, op, put};
     use crate::history::Kind;
 
     #[test]
     fn what_was_replaced_stays_away() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(put(&[a]));
-        let c = story.push(op(Kind::Delete, &[b]));
-        assert_eq!(story.objections(&[]), [""; 0]);
-        assert_eq!(story.objections(&[b]), ["resurrection"]);
-        let d = story.push(put(&[c]));
-        assert_eq!(story.objections(&[d]), [""; 0]);
-        assert_eq!(story.objections(&[a, d]), ["resurrection"; 3]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(put(&[a]));
+        let c = case.push(op(Kind::Delete, &[b]));
+        assert_eq!(case.violations(&[]), [""; 0]);
+        assert_eq!(case.violations(&[b]), ["resurrection"]);
+        let d = case.push(put(&[c]));
+        assert_eq!(case.violations(&[d]), [""; 0]);
+        assert_eq!(case.violations(&[a, d]), ["resurrection"; 3]);
     }
 }

@@ -34,9 +34,9 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         let deletes = writes.filter(|op| may_be_missed(op, read, returned));
         let known = graph.closure(read.shown.iter().copied().chain(deletes.map(|op| op.id)));
         counts.floors_met += read.seen.len() as u64;
-        let closed = |op: &Op| op.dots.iter().all(|dot| evidence.dead.contains(dot.actor));
+        let is_retired = |op: &Op| op.dots.iter().all(|dot| evidence.retired.contains(dot.actor));
         let promised = |op: &Op| op.outcome == Outcome::Ok && !op.excused;
-        let gone = |op: &OpId| !promised(history.op(*op)) && closed(history.op(*op));
+        let gone = |op: &OpId| !promised(history.op(*op)) && is_retired(history.op(*op));
         for missing in read.seen.iter().filter(|op| !known.contains(**op) && !gone(op)) {
             let (line, shown) = (history.describe(read.id), list(&read.shown));
             let missing = history.describe(*missing);
@@ -49,7 +49,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 
 #[cfg(test)]
 mod tests {
-    use crate::checkers::lost::tests::{Story, op, put, read};
+    use crate::checkers::lost::tests::{TestHistory, op, put, read};
     use crate::history::{Basis, Kind, Op, OpId, Outcome};
     use ringdove::causality::Actor;
 
@@ -59,47 +59,47 @@ mod tests {
 
     #[test]
     fn a_session_does_not_go_back() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let b = story.push(put(&[a]));
-        story.push(Op { replicas: 1, ..read(&[a]) });
-        story.push(read_above(&[a], &[a]));
-        story.push(read_above(&[a], &[b]));
-        assert_eq!(story.objections(&[b]), [""; 0]);
-        story.push(read_above(&[b], &[a]));
-        assert_eq!(story.objections(&[b]), ["session"]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let b = case.push(put(&[a]));
+        case.push(Op { replicas: 1, ..read(&[a]) });
+        case.push(read_above(&[a], &[a]));
+        case.push(read_above(&[a], &[b]));
+        assert_eq!(case.violations(&[b]), [""; 0]);
+        case.push(read_above(&[b], &[a]));
+        assert_eq!(case.violations(&[b]), ["session"]);
     }
 
     #[test]
-    fn a_write_whose_last_disk_is_gone_is_missed_until_its_actor_is_closed() {
-        let mut story = Story::new();
-        let a = story.push(Op { excused: true, ..put(&[]) });
-        story.push(read_above(&[a], &[]));
-        assert_eq!(story.objections(&[]), ["session"]);
-        story.list(Actor::new(1, 1));
-        assert_eq!(story.objections(&[]), [""; 0]);
-        let b = story.push(put(&[]));
-        story.push(read_above(&[b], &[]));
-        assert!(story.objections(&[]).contains(&"session"), "it was not lost with a disk");
+    fn a_write_whose_last_disk_is_gone_is_missed_until_its_actor_is_retired() {
+        let mut case = TestHistory::new();
+        let a = case.push(Op { excused: true, ..put(&[]) });
+        case.push(read_above(&[a], &[]));
+        assert_eq!(case.violations(&[]), ["session"]);
+        case.list(Actor::new(1, 1));
+        assert_eq!(case.violations(&[]), [""; 0]);
+        let b = case.push(put(&[]));
+        case.push(read_above(&[b], &[]));
+        assert!(case.violations(&[]).contains(&"session"), "it was not lost with a disk");
     }
 
     #[test]
-    fn a_write_that_nobody_acknowledged_is_missed_until_its_actor_is_closed() {
-        let mut story = Story::new();
-        let a = story.push(Op { outcome: Outcome::Unknown, ..put(&[]) });
-        story.push(read_above(&[a], &[]));
-        assert_eq!(story.objections(&[]), ["session"]);
-        story.list(Actor::new(1, 1));
-        assert_eq!(story.objections(&[]), [""; 0]);
+    fn an_unacknowledged_write_is_missed_until_its_actor_is_retired() {
+        let mut case = TestHistory::new();
+        let a = case.push(Op { outcome: Outcome::Unknown, ..put(&[]) });
+        case.push(read_above(&[a], &[]));
+        assert_eq!(case.violations(&[]), ["session"]);
+        case.list(Actor::new(1, 1));
+        assert_eq!(case.violations(&[]), [""; 0]);
     }
 
     #[test]
     fn a_delete_counts_as_shown() {
-        let mut story = Story::new();
-        let a = story.push(put(&[]));
-        let d = story.push(op(Kind::Delete, &[a]));
-        story.push(read_above(&[a], &[]));
-        story.push(read_above(&[a, d], &[]));
-        assert_eq!(story.objections(&[]), [""; 0]);
+        let mut case = TestHistory::new();
+        let a = case.push(put(&[]));
+        let d = case.push(op(Kind::Delete, &[a]));
+        case.push(read_above(&[a], &[]));
+        case.push(read_above(&[a, d], &[]));
+        assert_eq!(case.violations(&[]), [""; 0]);
     }
 }

@@ -23,7 +23,7 @@ use crate::value::{self, compose};
 
 /// A causal context, and the writes shown by the response that gave it.
 #[derive(Debug, Clone)]
-pub(crate) struct Token {
+pub(crate) struct SavedContext {
     pub(crate) bytes: Bytes,
     pub(crate) shown: Vec<OpId>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Session {
     /// Whether the client's reads carry a floor, and so may go to any node.
     guarded: bool,
     /// The last few contexts that the client received for each key, oldest first.
-    tokens: BTreeMap<usize, Vec<Token>>,
+    contexts: BTreeMap<usize, Vec<SavedContext>>,
 }
 
 /// A request that a client waits for.
@@ -80,7 +80,7 @@ pub(crate) struct Clients {
 }
 
 /// How many contexts a session remembers for a key.
-const TOKENS_KEPT: usize = 4;
+const CONTEXTS_KEPT: usize = 4;
 /// The least and greatest TTL, in milliseconds.
 const TTL_MS: (u64, u64) = (100, 10_000);
 /// How likely a renewal takes the TTL away.
@@ -128,20 +128,20 @@ impl Clients {
         self.issued_all() && self.idle()
     }
 
-    pub(crate) fn remember(&mut self, session: usize, key: usize, token: Token) {
+    pub(crate) fn remember(&mut self, session: usize, key: usize, saved: SavedContext) {
         if let Some(session) = self.sessions.get_mut(session) {
-            let tokens = session.tokens.entry(key).or_default();
-            tokens.push(token);
-            if tokens.len() > TOKENS_KEPT {
-                tokens.remove(0);
+            let contexts = session.contexts.entry(key).or_default();
+            contexts.push(saved);
+            if contexts.len() > CONTEXTS_KEPT {
+                contexts.remove(0);
             }
         }
     }
 
     /// The floor of a session's next read of this key, if the session uses floors.
-    fn floor(&self, session: usize, key: usize) -> Option<Token> {
+    fn floor(&self, session: usize, key: usize) -> Option<SavedContext> {
         let session = self.sessions.get(session).filter(|session| session.guarded)?;
-        session.tokens.get(&key)?.last().cloned()
+        session.contexts.get(&key)?.last().cloned()
     }
 
     /// Whether a write counts replicas only. `None` for a read.
@@ -163,12 +163,12 @@ impl Clients {
     ) -> Vec<OpId> {
         let fits = |op: &&Op| {
             let waits = matches!(op.outcome, Outcome::Pending | Outcome::Unknown);
-            let place = &history.keys[op.key];
-            let same = op.kind == Kind::Delete && place.key == *key && op.node == node;
+            let run_key = &history.keys[op.key];
+            let same = op.kind == Kind::Delete && run_key.key == *key && op.node == node;
             let sent = self.sent.get(&op.id).map(|sent| &sent.basis);
             let seen = match sent {
-                Some(wire::Basis::Context(token)) => {
-                    open_context(&ring.secret, &ring.dead, key, token)
+                Some(wire::Basis::Context(saved)) => {
+                    open_context(&ring.secret, &ring.dead, key, saved)
                         .is_ok_and(|seen| seen == *context)
                 }
                 Some(wire::Basis::Blind) => context.is_empty(),
@@ -183,16 +183,17 @@ impl Clients {
 
     /// Chooses a context for this key: mostly the session's last, sometimes an older one or another
     /// session's.
-    fn choose_token(&mut self, session: usize, key: usize) -> Option<Token> {
+    fn choose_context(&mut self, session: usize, key: usize) -> Option<SavedContext> {
         let whose = if self.dice.chance(self.workload.borrowed) {
             self.dice.index(self.sessions.len())
         } else {
             session
         };
         let stale = self.dice.chance(self.workload.stale);
-        let tokens = self.sessions[whose].tokens.get(&key).filter(|tokens| !tokens.is_empty())?;
-        let at = if stale { self.dice.index(tokens.len()) } else { tokens.len() - 1 };
-        Some(tokens[at].clone())
+        let contexts =
+            self.sessions[whose].contexts.get(&key).filter(|contexts| !contexts.is_empty())?;
+        let at = if stale { self.dice.index(contexts.len()) } else { contexts.len() - 1 };
+        Some(contexts[at].clone())
     }
 
     /// Whether clients have issued all that they will.
@@ -220,7 +221,7 @@ impl Clients {
         let key = self.dice.index(history.keys.len());
         let level = self.dice.pick(&self.workload.levels);
         let kind = self.dice.weighted(&self.workload.kinds);
-        let token = self.choose_token(session, key);
+        let saved = self.choose_context(session, key);
         let op = Op::read(history.next_id(), session, key, node, level, now);
         if self.workload.renewals > 0.0 && self.ttl_dice.chance(self.workload.renewals) {
             let persists = self.ttl_dice.chance(PERSISTS);
@@ -228,9 +229,9 @@ impl Clients {
             let strict = self.ttl_dice.chance(self.workload.strict);
             return Some(Op { kind: Kind::Renew((!persists).then_some(deadline)), strict, ..op });
         }
-        let (basis, sent, seen) = match (kind, token) {
-            (1 | 4, Some(token)) => {
-                (Basis::Context, wire::Basis::Context(token.bytes), token.shown)
+        let (basis, sent, seen) = match (kind, saved) {
+            (1 | 4, Some(saved)) => {
+                (Basis::Context, wire::Basis::Context(saved.bytes), saved.shown)
             }
             (2, _) => (Basis::Blind, wire::Basis::Blind, Vec::new()),
             (3 | 5, _) => (Basis::Overwrite, wire::Basis::Overwrite, Vec::new()),
@@ -273,14 +274,14 @@ impl Clients {
         let (request, op) = (self.requests, history.op(id));
         let (low, high) = self.workload.timeout_ms;
         let timeout = if healed { 10_000 } else { self.dice.range(low, high) };
-        let place = &history.keys[op.key];
+        let run_key = &history.keys[op.key];
         let message = match (&op.kind, self.sent.get_mut(&id)) {
             (Kind::Put(_) | Kind::Delete, Some(sent)) => {
                 sent.tries += 1;
                 let value =
                     if let Kind::Put(bytes) = &op.kind { Some(bytes.clone()) } else { None };
                 let put = Put {
-                    key: place.key.clone(),
+                    key: run_key.key.clone(),
                     value,
                     basis: sent.basis.clone(),
                     level: op.level,
@@ -296,11 +297,11 @@ impl Clients {
             (Kind::Renew(deadline), _) => {
                 let action = Action::Renew(Renew::new(*deadline, op.level));
                 let operation =
-                    Operation::new(place.key.clone(), action).with_level(op.level, op.strict);
+                    Operation::new(run_key.key.clone(), action).with_level(op.level, op.strict);
                 Request::Operation(operation.with_timeout_ms(timeout as u32))
             }
             _ => Request::Get(Get {
-                key: place.key.clone(),
+                key: run_key.key.clone(),
                 floor: self.floors.get(&id).cloned().unwrap_or_default(),
                 level: op.level,
                 timeout_ms: timeout as u32,
@@ -311,7 +312,7 @@ impl Clients {
         let waiting =
             Waiting { op: id, node: op.node, start, pauses, replica: true, wall_ms: 0, skew_ms: 0 };
         self.waiting.insert(request, waiting);
-        let (slot, token) = (place.slot, place.token);
+        let (slot, token) = (run_key.slot, run_key.token);
         let frame = Frame { slot, epoch: Epoch(1), request, token, message };
         (frame, Duration::from_millis(timeout))
     }

@@ -15,9 +15,9 @@ use ringdove::wire;
 use ringdove::wire::{Frame, GetReply, Level, PutReply, Response, Source};
 
 use crate::checkers::origin_of;
-use crate::clients::{Clients, Token, Waiting};
+use crate::clients::{Clients, SavedContext, Waiting};
 use crate::cluster::Cluster;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 use crate::history::{Basis, Kind, Op, OpId, Outcome, Shown};
 
 impl Clients {
@@ -28,7 +28,7 @@ impl Clients {
         }
         let Some(op) = self.next(session, &cluster.nodes, &cluster.history, cluster.now) else {
             let wait = self.think();
-            return cluster.plan_in(wait, Happening::Act { session });
+            return cluster.schedule_in(wait, SimEvent::Act { session });
         };
         let has_floor = op.kind == Kind::Get && op.basis == Basis::Context;
         cluster.counts.floor_reads += u64::from(has_floor);
@@ -36,7 +36,12 @@ impl Clients {
     }
 
     /// Starts a final read of a key at level `all`.
-    pub(crate) fn ask_finally(&mut self, cluster: &mut Cluster, key: usize, node: usize) -> OpId {
+    pub(crate) fn start_final_read(
+        &mut self,
+        cluster: &mut Cluster,
+        key: usize,
+        node: usize,
+    ) -> OpId {
         let id = cluster.history.next_id();
         self.invoke(cluster, Op::read(id, usize::MAX, key, node, Level::All, cluster.now));
         id
@@ -62,12 +67,12 @@ impl Clients {
         };
         let start = process.start;
         let wait = self.dice.micros(50, 2_000);
-        let patience = timeout + self.dice.micros(10_000, 1_000_000);
+        let give_up_after = timeout + self.dice.micros(10_000, 1_000_000);
         let origin = Origin { driver: 0, connection: id.0.into(), request };
-        if let Some(frame) = cluster.carried(&frame) {
-            cluster.plan_in(wait, Happening::Request { node, start, origin, frame });
+        if let Some(frame) = cluster.round_trip(&frame) {
+            cluster.schedule_in(wait, SimEvent::Request { node, start, origin, frame });
         }
-        cluster.plan_in(patience, Happening::GiveUp { op: id, request });
+        cluster.schedule_in(give_up_after, SimEvent::GiveUp { op: id, request });
     }
 
     /// Records the state of a node at the moment that a client's request arrives.
@@ -98,8 +103,8 @@ impl Clients {
         }
         let wait = self.dice.micros(50, 2_000);
         let op = OpId(origin.connection as u32);
-        if let Some(frame) = cluster.carried(&frame) {
-            cluster.plan_in(wait, Happening::Reply { op, request: origin.request, frame });
+        if let Some(frame) = cluster.round_trip(&frame) {
+            cluster.schedule_in(wait, SimEvent::Reply { op, request: origin.request, frame });
         }
     }
 
@@ -110,7 +115,7 @@ impl Clients {
             lost.map(|(request, waiting)| (*request, waiting.op)).collect();
         for (request, op) in lost {
             let wait = self.dice.micros(0, 50_000);
-            cluster.plan_in(wait, Happening::GiveUp { op, request });
+            cluster.schedule_in(wait, SimEvent::GiveUp { op, request });
         }
     }
 
@@ -134,18 +139,18 @@ impl Clients {
         let Some(waiting) = self.waiting.remove(&request) else { return };
         match frame.message {
             Response::PutReply(reply) if !cluster.history.op(op).is_write() => {
-                self.hear_renewal(cluster, op, &reply)
+                self.on_renew_reply(cluster, op, &reply)
             }
-            Response::PutReply(reply) => self.hear_put(cluster, op, &reply),
+            Response::PutReply(reply) => self.on_put_reply(cluster, op, &reply),
             Response::GetReply(reply) => {
                 unexpired(cluster, &waiting, &reply);
-                self.hear_get(cluster, op, &reply);
+                self.on_get_reply(cluster, op, &reply);
             }
             Response::Failure(failure) => {
                 use ringdove::wire::FailureCode::*;
                 match failure.code() {
                     DiskFull => cluster.counts.full_refusals += 1,
-                    Damaged if some_value_rots(cluster) => cluster.counts.unreadable += 1,
+                    Damaged if may_have_corrupt_value(cluster) => cluster.counts.unreadable += 1,
                     Refused | BadContext | Damaged => {
                         let line = cluster.history.describe(op);
                         cluster.violate("refusal", format!("{line}: {failure}"));
@@ -159,7 +164,7 @@ impl Clients {
         }
     }
 
-    fn hear_put(&mut self, cluster: &mut Cluster, id: OpId, reply: &PutReply) {
+    fn on_put_reply(&mut self, cluster: &mut Cluster, id: OpId, reply: &PutReply) {
         let (key, session) = (cluster.history.op(id).key, cluster.history.op(id).session);
         let slot = cluster.history.keys[key].slot;
         if let Some(dot) = reply.dot {
@@ -171,7 +176,7 @@ impl Clients {
             let attempt = op.attempts.iter().find(|(dot, _)| Some(*dot) == reply.dot);
             let mut shown = attempt.map_or(&op.seen, |(_, seen)| seen).clone();
             shown.push(id);
-            self.remember(session, key, Token { bytes: reply.context.clone(), shown });
+            self.remember(session, key, SavedContext { bytes: reply.context.clone(), shown });
         }
         match reply.outcome {
             wire::Outcome::Ok => {
@@ -198,7 +203,7 @@ impl Clients {
         }
     }
 
-    fn hear_renewal(&mut self, cluster: &mut Cluster, id: OpId, reply: &PutReply) {
+    fn on_renew_reply(&mut self, cluster: &mut Cluster, id: OpId, reply: &PutReply) {
         if let Some(dot) = reply.dot {
             cluster.watch.renewals.answered(cluster.history.op(id), dot);
         }
@@ -213,7 +218,7 @@ impl Clients {
         self.ended(cluster, id, Outcome::Ok);
     }
 
-    fn hear_get(&mut self, cluster: &mut Cluster, id: OpId, reply: &GetReply) {
+    fn on_get_reply(&mut self, cluster: &mut Cluster, id: OpId, reply: &GetReply) {
         let (key, session) = (cluster.history.op(id).key, cluster.history.op(id).session);
         let slot = cluster.history.keys[key].slot;
         let mut shown = Vec::new();
@@ -240,8 +245,8 @@ impl Clients {
         }
         cluster.counts.sibling_reads += u64::from(shown.len() > 1);
         cluster.counts.hint_reads += u64::from(reply.source == Source::Hints);
-        let token = Token { bytes: reply.context.clone(), shown: shown.clone() };
-        self.remember(session, key, token);
+        let saved = SavedContext { bytes: reply.context.clone(), shown: shown.clone() };
+        self.remember(session, key, saved);
         let op = cluster.history.op_mut(id);
         op.shown = shown;
         op.replicas = reply.answered;
@@ -283,7 +288,7 @@ impl Clients {
             return self.issue(cluster, id);
         }
         let wait = self.think();
-        cluster.plan_in(wait, Happening::Act { session });
+        cluster.schedule_in(wait, SimEvent::Act { session });
     }
 }
 
@@ -314,7 +319,7 @@ fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
 }
 
 /// Whether a fault may have made a value unreadable.
-fn some_value_rots(cluster: &Cluster) -> bool {
+fn may_have_corrupt_value(cluster: &Cluster) -> bool {
     let failed = |disk: &MemoryDisk| disk.failed_calls(DiskCall::Read) > 0;
     cluster.counts.flips > 0 || cluster.nodes.iter().any(|node| node.disks.iter().any(failed))
 }

@@ -21,12 +21,12 @@ use crate::setup::member;
 
 impl Cluster {
     /// Describes a ring change that is not finished yet, if there is one.
-    pub(crate) fn unmoved(&self) -> Option<String> {
+    pub(crate) fn pending_ring_change(&self) -> Option<String> {
         self.mix.moves?;
-        if let Some(why) = self.not_succeeded() {
+        if let Some(why) = self.pending_succession() {
             return Some(format!("unmoved: {why}"));
         }
-        if let Some(why) = self.unled().filter(|_| self.mix.led) {
+        if let Some(why) = self.pending_goal().filter(|_| self.mix.led) {
             return Some(format!("unmoved: {why}"));
         }
         let moving = |index: &usize| {
@@ -52,27 +52,28 @@ impl Cluster {
     }
 
     /// Describes work that the real leader has not finished yet, if there is any.
-    pub(crate) fn unled(&self) -> Option<String> {
+    pub(crate) fn pending_goal(&self) -> Option<String> {
         let to_go = self.ring.partitions.iter().find(|at| at.goal.is_some());
         let to_go = to_go.map(|at| format!("{} has a goal: {:?}", at.first, at.goal));
         to_go.or_else(|| self.ring.paused.then(|| "changes are paused".to_owned()))
     }
 
     /// Adds a node to `next` as a member, and marks the member that it was before as leaving.
-    pub(crate) fn take_in(&mut self, next: &mut Ring, node: usize) {
+    pub(crate) fn admit(&mut self, next: &mut Ring, node: usize) {
         let (epoch, number) = (Epoch(next.epoch.0 + 1), self.number(node));
         let mut weight = 1;
-        let was = |member: &&mut Member| self.nodes.place(member.number) == node;
+        let was = |member: &&mut Member| self.nodes.index_of(member.number) == node;
         for member in next.members.iter_mut().filter(was) {
             (member.leaving, weight) = (true, member.weight);
         }
         next.members.push(member(node, number, weight, epoch));
         next.members.sort_by_key(|member| member.number);
         next.highest = next.highest.max(number.0);
-        next.away.retain(|away| self.nodes.place(away.number) != node);
+        next.away.retain(|away| self.nodes.index_of(away.number) != node);
         let keys: Vec<usize> =
             self.history.keys.iter().map(|at| next.partition_index(at.slot)).collect();
-        let gone = |member: &MemberNumber| self.nodes.place(*member) == node && *member != number;
+        let gone =
+            |member: &MemberNumber| self.nodes.index_of(*member) == node && *member != number;
         for (index, partition) in next.partitions.iter_mut().enumerate() {
             if partition.incoming().as_ref().is_some_and(gone) {
                 undo(partition, epoch);
@@ -89,7 +90,7 @@ impl Cluster {
 
     /// Members whose data is gone but still awaited: by a new replica with too few other sources,
     /// or by a member that is recovering lost data.
-    pub(crate) fn waited_for_in_vain(&self) -> Vec<MemberNumber> {
+    pub(crate) fn awaited_lost_members(&self) -> Vec<MemberNumber> {
         let mut lost = Vec::new();
         for at in &self.history.keys {
             let partition = self.ring.partition(at.slot);
@@ -142,7 +143,7 @@ impl Cluster {
 
     /// The ring without the leaving members that no partition needs any more, or `None` if there
     /// are no such members.
-    pub(crate) fn without_who_has_gone(&mut self) -> Option<Ring> {
+    pub(crate) fn remove_departed(&mut self) -> Option<Ring> {
         let mut busy: Vec<MemberNumber> = Vec::new();
         for partition in &self.ring.partitions {
             let lingers = |party: &MemberNumber| {
@@ -167,7 +168,7 @@ impl Cluster {
     }
 
     /// Describes a node that has yet to join, or a member that has yet to be removed, if any.
-    pub(crate) fn not_succeeded(&self) -> Option<String> {
+    pub(crate) fn pending_succession(&self) -> Option<String> {
         let joins = self.nodes.iter().position(|node| !node.joined);
         let joins = joins.map(|node| format!("n{} is no member yet", node + 1));
         let leaves = || self.ring.members.iter().find(|member| member.leaving);
@@ -175,12 +176,12 @@ impl Cluster {
     }
 
     /// Makes a node's failure detector track exactly the other members of its ring.
-    pub(crate) fn meet_members(&mut self, node: usize) {
+    pub(crate) fn track_members(&mut self, node: usize) {
         let it = &mut self.nodes[node];
         let (me, ring) = (it.number, Arc::clone(&it.ring));
-        it.believes.retain(|member, _| ring.member(*member).is_some());
+        it.peer_is_up.retain(|member, _| ring.member(*member).is_some());
         for other in ring.members.iter().filter(|member| member.number != me) {
-            it.believes.entry(other.number).or_insert(false);
+            it.peer_is_up.entry(other.number).or_insert(false);
         }
     }
 }

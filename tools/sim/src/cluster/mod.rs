@@ -8,7 +8,7 @@
 //!
 //! Not here: the phases of a run (`world::phases`).
 
-pub(crate) mod judging;
+pub(crate) mod final_checks;
 pub(crate) mod members;
 mod processes;
 mod restores;
@@ -19,24 +19,24 @@ use std::time::Duration;
 use ringdove::ring::{MemberNumber, Ring, Slot};
 use ringdove::wire::{Content, Frame, Payload, SideEffect};
 
-use crate::checkers::{Silent, Violation};
+use crate::checkers::{SilentRestore, Violation};
 use crate::counts::Counts;
 use crate::dice::Dice;
-use crate::happening::{Agenda, Happening};
+use crate::event_queue::{EventQueue, SimEvent};
 use crate::history::History;
 use crate::idle::Idle;
 use crate::mix::Mix;
 use crate::network::Network;
 use crate::nodes::Nodes;
+use crate::observer::Watch;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Brief, Trace, brief};
-use crate::watch::Watch;
 
 /// The simulated cluster, and everything observed about it.
 pub(crate) struct Cluster {
     pub(crate) now: Duration,
     pub(crate) mix: Mix,
-    pub(crate) agenda: Agenda,
+    pub(crate) queue: EventQueue,
     pub(crate) ring: Arc<Ring>,
     pub(crate) nodes: Nodes,
     pub(crate) network: Network,
@@ -46,7 +46,7 @@ pub(crate) struct Cluster {
     pub(crate) trace: Trace,
     pub(crate) violations: Vec<Violation>,
     /// The undetected rollbacks of disks.
-    pub(crate) silent_restores: Vec<Silent>,
+    pub(crate) silent_restores: Vec<SilentRestore>,
     /// Whether the faults are over.
     pub(crate) healed: bool,
     /// The least and the greatest error that any clock ever had, in milliseconds.
@@ -79,12 +79,12 @@ impl Cluster {
         self.nodes.iter_mut().for_each(|node| node.wall_skew_ms = ahead);
     }
 
-    pub(crate) fn plan_in(&mut self, wait: Duration, happening: Happening) {
-        self.agenda.plan(self.now + wait, happening);
+    pub(crate) fn schedule_in(&mut self, wait: Duration, event: SimEvent) {
+        self.queue.schedule(self.now + wait, event);
     }
 
     /// Whether no promise was broken so far.
-    pub(crate) fn goes_on(&self) -> bool {
+    pub(crate) fn has_no_violation(&self) -> bool {
         self.violations.is_empty() && self.watch.violations.is_empty()
     }
 
@@ -99,7 +99,7 @@ impl Cluster {
             return self.violate("effects", what);
         };
         if let Some(idle) = &mut self.idle {
-            idle.overhear(from, to, &frame);
+            idle.observe_frame(from, to, &frame);
         }
         if self.nodes.is_gone(member) {
             // No node has that number any more.
@@ -109,28 +109,28 @@ impl Cluster {
         let slowdown = self.nodes[from].slowdown;
         let once = matches!(&frame.message, Payload::Request(request) if request.spec().effect != SideEffect::None);
         // A request with a side effect is not idempotent, and TCP would not duplicate it either.
-        let journey = self.network.journey(self.now, (from, to, shard), once, slowdown);
-        self.counts.lost += u64::from(journey.arrivals.is_empty());
-        self.counts.doubled += u64::from(journey.arrivals.len() > 1);
-        if journey.arrivals.is_empty() {
+        let delivery = self.network.delivery(self.now, (from, to, shard), once, slowdown);
+        self.counts.lost += u64::from(delivery.arrivals.is_empty());
+        self.counts.doubled += u64::from(delivery.arrivals.len() > 1);
+        if delivery.arrivals.is_empty() {
             self.trace
                 .line(self.now, || format!("n{} ✗ n{} lost {}", from + 1, to + 1, brief(&frame)));
         }
-        for at in journey.arrivals {
-            if let Some(frame) = self.carried(&frame) {
-                let (breaks, members) = (journey.breaks, (self.number(from), member));
-                self.agenda.plan(at, Happening::Arrive { from, to, members, breaks, frame });
+        for at in delivery.arrivals {
+            if let Some(frame) = self.round_trip(&frame) {
+                let (breaks, members) = (delivery.breaks, (self.number(from), member));
+                self.queue.schedule(at, SimEvent::Arrive { from, to, members, breaks, frame });
             }
         }
     }
 
     /// Encodes and decodes a frame with the real codec. A failure is a violation.
-    pub(crate) fn carried<M: Content + Brief>(
+    pub(crate) fn round_trip<M: Content + Brief>(
         &mut self,
         frame: &Frame<M>,
     ) -> Option<Box<Frame<M>>> {
-        let carried = crate::setup::carried(frame);
-        carried.map_err(|why| self.violate("wire", format!("{} {why}", brief(frame)))).ok()
+        let round_trip = crate::setup::round_trip(frame);
+        round_trip.map_err(|why| self.violate("wire", format!("{} {why}", brief(frame)))).ok()
     }
 
     /// The member number of the node with this index.

@@ -5,20 +5,20 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 
 /// The shortest time to a shard's next tick: a deadline in the past must not stop the clock.
 const TICK_MIN: Duration = Duration::from_micros(50);
 
 impl Cluster {
     /// Checks that the process of a node can account for its hints.
-    pub(crate) fn close_books(&mut self, node: usize) {
+    pub(crate) fn check_hint_accounting(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
         for (index, running) in process.shards.iter().enumerate() {
             let metrics = running.shard.metrics();
             let kept = running.shard.store().hints().count() as u64;
             let gone = metrics.hints_delivered + metrics.hints_superseded;
-            self.counts.books += u64::from(gone > 0);
+            self.counts.hint_accounts += u64::from(gone > 0);
             self.counts.superseded += metrics.hints_superseded;
             if metrics.hints_created != gone + kept || metrics.hints_pending != kept {
                 let what =
@@ -35,7 +35,7 @@ impl Cluster {
         }
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(waiting) = process.paused.take() else { return };
-        waiting.into_iter().for_each(|happening| self.plan_in(Duration::ZERO, happening));
+        waiting.into_iter().for_each(|event| self.schedule_in(Duration::ZERO, event));
         self.nodes[node].pauses += 1;
         self.trace.line(self.now, || format!("n{} goes on", node + 1));
     }
@@ -49,13 +49,13 @@ impl Cluster {
         if !running.flush_due {
             running.flush_due = true;
             let wait = self.disk_dice.micros(0, self.mix.disks.gather) * slowdown;
-            self.agenda.plan(self.now + wait, Happening::Flush { node, start, shard });
+            self.queue.schedule(self.now + wait, SimEvent::Flush { node, start, shard });
         }
         if let Some(deadline) = running.shard.next_deadline() {
             let at = (since + deadline).max(self.now + TICK_MIN);
             if running.tick_at.is_none_or(|planned| at < planned) {
                 running.tick_at = Some(at);
-                self.agenda.plan(at, Happening::Tick { node, start, shard });
+                self.queue.schedule(at, SimEvent::Tick { node, start, shard });
             }
         }
         if self.mix.disks.later > 0.0 {
@@ -63,19 +63,19 @@ impl Cluster {
             for (ticket, result) in self.nodes[node].disks[shard].take_due_reads() {
                 self.counts.later_reads += 1;
                 let wait = self.disk_dice.micros(low, high) * slowdown;
-                let read = Happening::Read { node, start, shard, ticket, result };
-                self.agenda.plan(self.now + wait, read);
+                let read = SimEvent::Read { node, start, shard, ticket, result };
+                self.queue.schedule(self.now + wait, read);
             }
         }
     }
 
     /// Schedules a shard's next segment job, if it has one, to complete after `wait`.
-    pub(crate) fn make_ahead(&mut self, node: usize, shard: usize, wait: Duration) {
+    pub(crate) fn schedule_segment_job(&mut self, node: usize, shard: usize, wait: Duration) {
         let slowdown = self.nodes[node].slowdown;
         let Some(process) = &mut self.nodes[node].process else { return };
         let start = process.start;
         if let Some(job) = process.shards[shard].shard.store_mut().segment_job() {
-            self.plan_in(wait * slowdown, Happening::Segment { node, start, shard, job });
+            self.schedule_in(wait * slowdown, SimEvent::Segment { node, start, shard, job });
         }
     }
 
@@ -92,7 +92,7 @@ impl Cluster {
             running.syncing = true;
             let (low, high) = self.mix.disks.sync;
             let wait = self.disk_dice.micros(low, high) * slowdown;
-            self.plan_in(wait, Happening::Synced { node, start, shard, job });
+            self.schedule_in(wait, SimEvent::Synced { node, start, shard, job });
         }
     }
 }

@@ -12,7 +12,7 @@ use ringdove::causality::Dot;
 use ringdove::ring::Slot;
 use ringdove::storage::{Disk, MakeHandle, MemoryDisk, Options, Store, StoreError, salvage};
 
-use crate::checkers::Silent;
+use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;
 
 impl Cluster {
@@ -34,7 +34,7 @@ impl Cluster {
     /// value.
     pub(crate) fn expose_damage(&mut self, node: usize) {
         self.trace.line(self.now, || {
-            format!("n{} has a rotten value; its key files are removed", node + 1)
+            format!("n{} has a corrupt value; its key files are removed", node + 1)
         });
         for disk in &mut self.nodes[node].disks {
             let keys = disk.contents().into_keys().filter(|name| name.ends_with(".keys")).collect();
@@ -67,10 +67,10 @@ impl Cluster {
     }
 
     /// Replaces a node's disks by the backup with index `chosen`, or by empty disks.
-    pub(crate) fn put_back(&mut self, node: usize, chosen: Option<usize>) {
+    pub(crate) fn restore_backup(&mut self, node: usize, chosen: Option<usize>) {
         let node_now = &mut self.nodes[node];
         let copy = chosen.map(|at| node_now.copies.remove(at));
-        node_now.put_in_place(copy.as_ref());
+        node_now.replace_disks(copy.as_ref());
         if let (Some(at), Some(copy)) = (chosen, copy) {
             node_now.copies.insert(at, copy);
         }
@@ -79,21 +79,21 @@ impl Cluster {
         self.trace.line(self.now, || format!("n{} {what}", node + 1));
         self.counts.restores += 1;
         self.counts.moving_restores += u64::from(self.mix.moves.is_some());
-        self.replica_sets.forgot |= !self.mix.renews;
+        self.replica_sets.forgot |= !self.mix.takes_new_id;
     }
 
     /// Records that a node's disks lost data and that nothing detected it.
-    pub(crate) fn unnoticed_at(&mut self, node: usize) {
+    pub(crate) fn note_silent_restore(&mut self, node: usize) {
         self.counts.silent_restores += 1;
         self.replica_sets.forgot = true;
         let (it, at) = (&self.nodes[node], self.now);
         let fenced = self.mix.moves.is_none() || it.ring.epoch == it.knew;
-        self.silent_restores.push(Silent { node, at, until: fenced.then_some(at) });
+        self.silent_restores.push(SilentRestore { node, at, until: fenced.then_some(at) });
     }
 
     /// Records that a node has the newest ring, and so knows all its fences again.
-    pub(crate) fn knows_fences_again(&mut self, node: usize) {
-        let open = |silent: &&mut Silent| silent.node == node && silent.until.is_none();
+    pub(crate) fn note_newest_ring(&mut self, node: usize) {
+        let open = |silent: &&mut SilentRestore| silent.node == node && silent.until.is_none();
         let now = self.now;
         self.silent_restores.iter_mut().filter(open).for_each(|silent| silent.until = Some(now));
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use ringdove::storage::{DiskCall, MemoryDisk};
 
 use crate::cluster::Cluster;
+use crate::event_queue::SimEvent;
 use crate::faults::Faults;
-use crate::happening::Happening;
 
 /// Old copies kept per node.
 const COPIES_KEPT: usize = 4;
@@ -42,7 +42,7 @@ impl Faults {
             }
         }
         let wait = self.dice.around(FULL_FOR);
-        cluster.plan_in(wait, Happening::Room { node });
+        cluster.schedule_in(wait, SimEvent::FreeSpace { node });
     }
 
     /// Makes the next call of one of these kinds fail on one of a node's disks.
@@ -57,7 +57,7 @@ impl Faults {
     }
 
     /// Flips a bit somewhere in what a node wrote.
-    pub(crate) fn turn_a_bit(&mut self, cluster: &mut Cluster, node: usize) {
+    pub(crate) fn flip_bit(&mut self, cluster: &mut Cluster, node: usize) {
         let shard = self.dice.index(cluster.nodes[node].disks.len());
         let disk = &cluster.nodes[node].disks[shard];
         let written = disk.contents().into_iter().filter_map(|(name, bytes)| {
@@ -78,9 +78,7 @@ impl Faults {
         cluster.replica_sets.forgot = true;
         cluster.counts.flips += 1;
         let name = node + 1;
-        cluster
-            .trace
-            .line(cluster.now, || format!("bit {bit} of n{name}/{shard} {file} turns over"));
+        cluster.trace.line(cluster.now, || format!("bit {bit} of n{name}/{shard} {file} flips"));
         cluster.excuse();
     }
 }

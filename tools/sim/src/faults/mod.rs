@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::dice::Dice;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 
 const FLAP_EVERY: Duration = Duration::from_millis(150);
 
@@ -31,14 +31,14 @@ impl Faults {
             let start = process.start;
             let member = cluster.number(other);
             let wait = self.dice.micros(0, 20_000);
-            cluster.plan_in(wait, Happening::LaneLost { node, start, member });
+            cluster.schedule_in(wait, SimEvent::LaneLost { node, start, member });
         }
     }
 
     /// Plans the next fault.
-    pub(crate) fn plan_next_fault(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn schedule_next_fault(&mut self, cluster: &mut Cluster) {
         let wait = self.dice.around(cluster.mix.fault_every);
-        cluster.plan_in(wait, Happening::Fault);
+        cluster.schedule_in(wait, SimEvent::Fault);
     }
 
     pub(crate) fn another(&mut self, cluster: &Cluster, node: usize) -> usize {
@@ -96,7 +96,7 @@ impl Faults {
         }
         if left > 1 {
             let wait = self.dice.around(FLAP_EVERY);
-            cluster.plan_in(wait, Happening::Flap { a, b, left: left - 1 });
+            cluster.schedule_in(wait, SimEvent::Flap { a, b, left: left - 1 });
         }
     }
 
@@ -111,7 +111,7 @@ impl Faults {
         cluster.counts.pauses += 1;
         cluster.trace.line(cluster.now, || format!("n{} is stopped", node + 1));
         let wait = self.dice.around(Duration::from_secs(2));
-        cluster.plan_in(wait, Happening::Resume { node, start });
+        cluster.schedule_in(wait, SimEvent::Resume { node, start });
     }
 }
 

@@ -125,7 +125,7 @@ pub(crate) struct Machines<W> {
     /// How many writes were lost by kills.
     pub(crate) writes_lost: u64,
     /// Where nodes listen.
-    places: BTreeMap<SocketAddr, usize>,
+    indexes: BTreeMap<SocketAddr, usize>,
     ids: Ids,
     /// How many events there were.
     pub(crate) order: u64,
@@ -150,7 +150,7 @@ impl<W: Watch> Machines<W> {
             names: BTreeMap::new(),
             sent: (0, 0),
             writes_lost: 0,
-            places: BTreeMap::new(),
+            indexes: BTreeMap::new(),
             ids: BTreeMap::new(),
             order: 0,
             queue: BTreeMap::new(),
@@ -159,10 +159,10 @@ impl<W: Watch> Machines<W> {
 
     /// Adds machines without starting them. `seeds` are node indexes.
     pub(crate) fn add_all(&mut self, count: usize, seeds: &[usize]) {
-        for place in self.nodes.len()..self.nodes.len() + count {
+        for index in self.nodes.len()..self.nodes.len() + count {
             let config = ControlConfig {
-                name: format!("n{}", place + 1),
-                advertise: addr(place),
+                name: format!("n{}", index + 1),
+                advertise: addr(index),
                 zone: String::new(),
                 seeds: seeds.iter().map(|seed| addr(*seed).to_string()).collect(),
                 copies: 3,
@@ -170,7 +170,7 @@ impl<W: Watch> Machines<W> {
             };
             self.nodes.push(Node {
                 config,
-                addr: addr(place),
+                addr: addr(index),
                 outside: None,
                 disk: new_state(&mut self.dice),
                 writing: Vec::new(),
@@ -236,14 +236,14 @@ impl<W: Watch> Machines<W> {
             };
             let ((at, _), item) = next.remove_entry();
             self.now = self.now.max(at);
-            self.happen(item);
+            self.dispatch(item);
         }
         true
     }
 
-    fn happen(&mut self, item: Item) {
+    fn dispatch(&mut self, item: Item) {
         let at = match &item {
-            Item::Datagram { to, .. } | Item::Told { to, .. } => self.place_of(*to),
+            Item::Datagram { to, .. } | Item::Told { to, .. } => self.index_at(*to),
             Item::Persisted { at, run_id, .. }
             | Item::Resolved { at, run_id, .. }
             | Item::Tick { at, run_id } => (self.nodes[*at].run_id == *run_id).then_some(*at),

@@ -40,19 +40,19 @@ impl Weather {
 }
 
 /// The initial address of the machine with this index.
-pub(crate) fn addr(place: usize) -> SocketAddr {
-    let [high, low] = (place as u16 + 1).to_be_bytes();
+pub(crate) fn addr(index: usize) -> SocketAddr {
+    let [high, low] = (index as u16 + 1).to_be_bytes();
     ([10, 0, high, low], 7400).into()
 }
 
 impl<W: Watch> Machines<W> {
     /// The node at `addr`.
-    pub(super) fn place_of(&mut self, addr: SocketAddr) -> Option<usize> {
+    pub(super) fn index_at(&mut self, addr: SocketAddr) -> Option<usize> {
         let listens = |node: &Node| node.addr == addr || node.outside == Some(addr);
-        let known = self.places.get(&addr).copied().filter(|place| listens(&self.nodes[*place]));
-        let place = known.or_else(|| self.nodes.iter().position(listens));
-        self.places.extend(place.map(|place| (addr, place)));
-        place
+        let known = self.indexes.get(&addr).copied().filter(|index| listens(&self.nodes[*index]));
+        let index = known.or_else(|| self.nodes.iter().position(listens));
+        self.indexes.extend(index.map(|index| (addr, index)));
+        index
     }
 
     fn is_cut(&self, from: usize, to: usize) -> bool {
@@ -67,7 +67,7 @@ impl<W: Watch> Machines<W> {
     pub(super) fn send(&mut self, from: usize, to: SocketAddr, bytes: Vec<u8>) {
         assert!(bytes.len() <= MAX_DATAGRAM, "{} bytes", bytes.len());
         self.sent = (self.sent.0 + bytes.len() as u64, self.sent.1 + 1);
-        let target = self.place_of(to);
+        let target = self.index_at(to);
         let can_arrive = self.watch.sends(self.now, from, target, &bytes);
         let Some(at) = target.filter(|at| can_arrive && !self.is_cut(from, *at)) else { return };
         let source = self.nodes[from].outside.unwrap_or(self.nodes[from].addr);
@@ -89,7 +89,7 @@ impl<W: Watch> Machines<W> {
     ) {
         let Some(message) = self.watch.tells(message) else { return };
         let at = match at {
-            Some(at) => self.place_of(at),
+            Some(at) => self.index_at(at),
             None => self.ids.get(&to).copied(),
         };
         let id = |at: usize| self.nodes[at].machine.as_ref().map(Control::id);

@@ -120,9 +120,9 @@ impl Round<'_> {
                     next.change = None;
                     return Some(next);
                 }
-                let give_on =
+                let replace_settling =
                     leaves(self.ring, *incoming) || !self.healed && self.moves.dice.chance(0.15);
-                give_on.then(|| self.give_on(partition, next))?
+                replace_settling.then(|| self.replace_settling(partition, next))?
             }
             Some(Change::Cover { before, .. }) => {
                 let covers = |replica: &&MemberNumber| {
@@ -142,7 +142,7 @@ impl Round<'_> {
             Some(Change::Prepare { incoming, outgoing }) => {
                 let copied = self.moves.has_reached(*incoming, partition, Stage::Copied);
                 // A node that has not heard of any ring cannot be a replica.
-                let knows = self.nodes[self.nodes.place(*incoming)].joined;
+                let knows = self.nodes[self.nodes.index_of(*incoming)].joined;
                 if copied || !self.healed && self.moves.dice.chance(PREMATURE) && knows {
                     return Some(switch(partition, next, *incoming, *outgoing));
                 }
@@ -184,13 +184,17 @@ impl Round<'_> {
         let others =
             members.filter(|member| !partition.is_sent(*member) && !leaves(self.ring, *member));
         let knows =
-            |member: &MemberNumber| !at_once || self.nodes[self.nodes.place(*member)].joined;
+            |member: &MemberNumber| !at_once || self.nodes[self.nodes.index_of(*member)].joined;
         let others: Vec<MemberNumber> = others.filter(knows).collect();
         (!others.is_empty()).then(|| others[self.moves.dice.index(others.len())])
     }
 
     /// Replaces a new replica by another member before it has settled.
-    fn give_on(&mut self, partition: &Partition, mut next: Partition) -> Option<Partition> {
+    fn replace_settling(
+        &mut self,
+        partition: &Partition,
+        mut next: Partition,
+    ) -> Option<Partition> {
         let (settling, before) = partition.settling()?;
         let incoming = self.outsider(partition, true)?;
         let mut before = before.to_vec();
@@ -245,7 +249,7 @@ impl Round<'_> {
         mut next: Partition,
         outgoing: MemberNumber,
     ) -> Option<Partition> {
-        let successor = self.nodes[self.nodes.place(outgoing)].number;
+        let successor = self.nodes[self.nodes.index_of(outgoing)].number;
         let free = !partition.is_sent(successor) && !leaves(self.ring, successor);
         let incoming = if free { successor } else { self.outsider(partition, false)? };
         next.former.retain(|member| *member != incoming);

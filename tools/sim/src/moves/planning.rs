@@ -20,29 +20,29 @@ use ringdove::ring::steps::{
 };
 use ringdove::ring::{MemberNumber, Ring};
 
-use crate::checkers::Silent;
+use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;
 use crate::cluster::members::leaves;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 use crate::moves::Moves;
 
 /// The mean time between rounds once everything is healed.
 const HEALED_EVERY: Duration = Duration::from_millis(100);
 /// The probability that an operator requests a change in a round of the leader.
-const WISHED: f64 = 0.2;
+const CHANGE_REQUESTED: f64 = 0.2;
 /// How long a member is down before others that can do without it stop waiting for it.
 const MISSING: Duration = Duration::from_secs(5);
 /// The probability that ready nodes are admitted in a round.
-const TAKEN_IN: f64 = 0.5;
+const ADMITTED: f64 = 0.5;
 /// The probability, per round, that an operator gives up lost copies that a partition waits for.
 const GIVEN_UP: f64 = 0.1;
 
 impl Moves {
     /// Plans the next step of the ring, if it takes any in this run.
-    pub(crate) fn plan_next_move(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn schedule_next_move(&mut self, cluster: &mut Cluster) {
         if let Some(every) = cluster.mix.moves {
             let wait = self.dice.around(if cluster.healed { HEALED_EVERY } else { every });
-            cluster.plan_in(wait, Happening::Move);
+            cluster.schedule_in(wait, SimEvent::Move);
         }
     }
 
@@ -68,8 +68,8 @@ impl Moves {
     /// The members that the leader considers up, itself included. Notes since when the others are
     /// down.
     pub(crate) fn seen_by(&mut self, cluster: &Cluster, leader: usize) -> Vec<MemberNumber> {
-        let believes = cluster.nodes[leader].believes.iter().filter(|(_, up)| **up);
-        let mut up: Vec<MemberNumber> = believes.map(|(member, _)| *member).collect();
+        let peer_is_up = cluster.nodes[leader].peer_is_up.iter().filter(|(_, up)| **up);
+        let mut up: Vec<MemberNumber> = peer_is_up.map(|(member, _)| *member).collect();
         up.push(cluster.number(leader));
         self.down.retain(|member, _| !up.contains(member));
         let others = cluster.ring.members.iter().map(|member| member.number);
@@ -80,15 +80,15 @@ impl Moves {
     }
 
     /// Admits nodes that are ready, each in place of the member that it was, if any.
-    pub(crate) fn with_who_is_ready(
+    pub(crate) fn admit_ready(
         &mut self,
         cluster: &mut Cluster,
-        lives: impl Fn(MemberNumber) -> bool,
+        is_up: impl Fn(MemberNumber) -> bool,
     ) -> Option<Ring> {
         let mut next = self.other_members(cluster)?;
         let old = Arc::clone(&cluster.ring);
         if next.members.len() > old.members.len() {
-            set_goals(&mut next, |number| lives(number) || old.member(number).is_none());
+            set_goals(&mut next, |number| is_up(number) || old.member(number).is_none());
         }
         Some(next)
     }
@@ -97,12 +97,12 @@ impl Moves {
     pub(crate) fn planned(
         &mut self,
         cluster: &mut Cluster,
-        lives: impl Fn(MemberNumber) -> bool,
+        is_up: impl Fn(MemberNumber) -> bool,
     ) -> Option<Ring> {
         let dice = &mut self.dice;
         let ring_changes = if cluster.healed {
             cluster.ring.paused.then_some(RingChange::Resume)?
-        } else if !dice.chance(WISHED) {
+        } else if !dice.chance(CHANGE_REQUESTED) {
             return None;
         } else {
             let member = cluster.ring.members[dice.index(cluster.ring.members.len())].number;
@@ -119,7 +119,7 @@ impl Moves {
                 _ => RingChange::Abort,
             }
         };
-        let next = apply_changes(&cluster.ring, std::slice::from_ref(&ring_changes), lives).ok()?;
+        let next = apply_changes(&cluster.ring, std::slice::from_ref(&ring_changes), is_up).ok()?;
         cluster.trace.line(cluster.now, || format!("planned: {ring_changes:?}"));
         cluster.counts.ring_changes += 1;
         Some(next)
@@ -130,7 +130,7 @@ impl Moves {
     pub(crate) fn stepped(
         &self,
         cluster: &Cluster,
-        lives: impl Fn(MemberNumber) -> bool,
+        is_up: impl Fn(MemberNumber) -> bool,
     ) -> Option<Ring> {
         let mut progress = Progress::default();
         self.reached().for_each(|report| progress.note(&cluster.ring, *report));
@@ -141,15 +141,15 @@ impl Moves {
                 progress.miss(*member);
             }
         }
-        plan_around(&cluster.ring, |number| progress.misses(number), &lives)
-            .or_else(|| advance(&cluster.ring, &progress, &lives, Limits::default()))
+        plan_around(&cluster.ring, |number| progress.misses(number), &is_up)
+            .or_else(|| advance(&cluster.ring, &progress, &is_up, Limits::default()))
     }
 
     /// The next ring, if it has other members: ready nodes are admitted, members without any data
     /// left are removed, and an operator gives up copies that will never come back, where a
     /// partition waits for them.
     pub(crate) fn other_members(&mut self, cluster: &mut Cluster) -> Option<Ring> {
-        if !cluster.mix.renews {
+        if !cluster.mix.takes_new_id {
             return None;
         }
         let ready = |node: &usize| {
@@ -157,12 +157,12 @@ impl Moves {
             node.answers() && !node.joined && cluster.ring.member(node.number).is_none()
         };
         let ready: Vec<usize> = (0..cluster.nodes.len()).filter(ready).collect();
-        if !ready.is_empty() && (cluster.healed || self.dice.chance(TAKEN_IN)) {
+        if !ready.is_empty() && (cluster.healed || self.dice.chance(ADMITTED)) {
             let mut next = Ring::clone(&cluster.ring);
-            ready.into_iter().for_each(|node| cluster.take_in(&mut next, node));
+            ready.into_iter().for_each(|node| cluster.admit(&mut next, node));
             return Some(next);
         }
-        let lost = cluster.waited_for_in_vain();
+        let lost = cluster.awaited_lost_members();
         if !lost.is_empty() && (cluster.healed || self.dice.chance(GIVEN_UP)) {
             cluster
                 .trace
@@ -170,8 +170,11 @@ impl Moves {
             cluster.counts.given_up += lost.len() as u64;
             // Reads may miss what only these members had acknowledged, as after a silent restore.
             let (nodes, at) = (&cluster.nodes, cluster.now);
-            let silent =
-                |lost: &MemberNumber| Silent { node: nodes.place(*lost), at, until: Some(at) };
+            let silent = |lost: &MemberNumber| SilentRestore {
+                node: nodes.index_of(*lost),
+                at,
+                until: Some(at),
+            };
             cluster.silent_restores.extend(lost.iter().map(silent));
             cluster.replica_sets.forgot = true;
             let mut next = Ring::clone(&cluster.ring);
@@ -179,6 +182,6 @@ impl Moves {
             return Some(next);
         }
         // A real leader removes them by itself.
-        if cluster.mix.led { None } else { cluster.without_who_has_gone() }
+        if cluster.mix.led { None } else { cluster.remove_departed() }
     }
 }

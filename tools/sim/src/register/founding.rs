@@ -51,7 +51,7 @@ pub(super) fn run(seed: u64) -> (Seen, Vec<Violation>) {
     while !founders.run_until(next.min(LENGTH - founders.now), |it| !it.watch.bad.is_empty())
         && founders.now < LENGTH
     {
-        founders.blow();
+        founders.inject_fault();
         next = founders.dice.around(Duration::from_millis(1500));
     }
     let Machines { watch: Checks { rings, bad, seen, .. }, writes_lost, .. } = founders;
@@ -107,7 +107,7 @@ impl Founders {
         self.weather.disk = Duration::from_millis(self.dice.pick(&[3, 100, 2000]));
     }
 
-    fn blow(&mut self) {
+    fn inject_fault(&mut self) {
         let (at, other) = (self.dice.index(self.nodes.len()), self.dice.index(self.nodes.len()));
         match self.dice.range(0, 9) {
             0..=2 => {

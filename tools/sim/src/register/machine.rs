@@ -15,7 +15,7 @@ use ringdove::ring::{ClusterId, Member, MemberNumber, NodeId, Ring};
 use ringdove::rules::{Rule, holds};
 use ringdove::wire::control::ControlMessage;
 
-use super::messages::{MACHINES, SEEDS, Saying, To, founding_ring};
+use super::messages::{MACHINES, Message, SEEDS, To, founding_ring};
 use crate::dice::Dice;
 use crate::machines::new_state;
 
@@ -32,7 +32,7 @@ pub(super) struct Disk {
 
 #[derive(Debug)]
 pub(super) struct Machine {
-    pub place: usize,
+    pub index: usize,
     pub up: bool,
     /// What is on the disk.
     pub synced: Disk,
@@ -55,16 +55,16 @@ pub(super) struct Machine {
     founding_votes: BTreeMap<ClusterId, BTreeSet<NodeId>>,
     /// Outputs that the world must carry out.
     pub outbox: Vec<Output>,
-    pub sayings: Vec<(To, Saying)>,
+    pub messages: Vec<(To, Message)>,
 }
 
 impl Machine {
-    pub fn new(place: usize, dice: &mut Dice) -> Self {
+    pub fn new(index: usize, dice: &mut Dice) -> Self {
         let disk = Disk { state: new_state(dice), founding: None };
         let register = Register::new(disk.state.id, dice.bits(), disk.state.kept());
         let id = disk.state.id;
         Machine {
-            place,
+            index,
             up: true,
             synced: disk,
             writing: VecDeque::new(),
@@ -79,7 +79,7 @@ impl Machine {
             seen: [None; SEEDS],
             founding_votes: BTreeMap::new(),
             outbox: Vec::new(),
-            sayings: Vec::new(),
+            messages: Vec::new(),
         }
     }
 
@@ -128,7 +128,7 @@ impl Machine {
         self.register = Register::new(self.id, dice.bits(), self.synced.state.kept());
         (self.heard, self.ready, self.seen) = (BTreeMap::new(), BTreeMap::new(), [None; SEEDS]);
         self.founding_votes.clear();
-        (self.outbox, self.sayings) = (Vec::new(), Vec::new());
+        (self.outbox, self.messages) = (Vec::new(), Vec::new());
     }
 
     /// Begins to write what has changed.
@@ -160,18 +160,18 @@ impl Machine {
         self.register.ring().map(|ring| &**ring)
     }
 
-    pub fn hear(&mut self, now: u64, saying: Saying) {
-        match saying {
-            Saying::Control(from, message) => {
+    pub fn hear(&mut self, now: u64, message: Message) {
+        match message {
+            Message::Control(from, message) => {
                 if self.ring().is_some_and(|ring| ring.member_by_id(from).is_some()) {
                     self.heard.insert(from, now);
                 }
                 self.register.hear(from, message, &mut self.outbox);
             }
-            Saying::Who(place, cluster) => self.on_who(place, cluster),
-            Saying::IAm(place, id, cluster) => self.on_i_am(now, place, id, cluster),
-            Saying::Found(from, ring) => self.on_found(from, ring),
-            Saying::Vote(from, ring) => self.on_founding_vote(from, *ring),
+            Message::Identify(index, cluster) => self.on_identify(index, cluster),
+            Message::Identity(index, id, cluster) => self.on_identity(now, index, id, cluster),
+            Message::Found(from, ring) => self.on_found(from, ring),
+            Message::Vote(from, ring) => self.on_founding_vote(from, *ring),
         }
     }
 
@@ -180,11 +180,11 @@ impl Machine {
     pub fn hello(&mut self) {
         let mine = self.ring().map(|ring| ring.cluster);
         let asked = if mine.is_none() { SEEDS } else { MACHINES };
-        let ask = |place| (To::Place(place), Saying::Who(self.place, mine));
-        self.sayings.extend((0..asked).map(ask));
+        let ask = |index| (To::Index(index), Message::Identify(self.index, mine));
+        self.messages.extend((0..asked).map(ask));
     }
 
-    fn on_who(&mut self, reply_to: usize, cluster: Option<ClusterId>) {
+    fn on_identify(&mut self, reply_to: usize, cluster: Option<ClusterId>) {
         if let Some(cluster) = cluster.filter(|_| self.founding.is_none()) {
             self.register.bind(cluster);
             self.save();
@@ -192,15 +192,15 @@ impl Machine {
         }
         if let Some(ring) = self.ring() {
             let ring = ControlMessage::Ring(Box::new(ring.clone()));
-            self.sayings.push((To::Place(reply_to), Saying::Control(self.id, ring)));
+            self.messages.push((To::Index(reply_to), Message::Control(self.id, ring)));
         }
         // A node that was a member, and no longer is, is not ready to join.
         let left = self.ring().is_some_and(|ring| ring.member_by_id(self.id).is_none());
-        let i_am = Saying::IAm(self.place, self.id, self.register.bound().filter(|_| !left));
-        self.sayings.push((To::Place(reply_to), i_am));
+        let i_am = Message::Identity(self.index, self.id, self.register.bound().filter(|_| !left));
+        self.messages.push((To::Index(reply_to), i_am));
     }
 
-    fn on_i_am(&mut self, now: u64, place: usize, id: NodeId, cluster: Option<ClusterId>) {
+    fn on_identity(&mut self, now: u64, index: usize, id: NodeId, cluster: Option<ClusterId>) {
         if let Some(ring) = self.ring() {
             let (mine, is_member) = (ring.cluster, ring.member_by_id(id).is_some());
             if is_member {
@@ -214,18 +214,18 @@ impl Machine {
             }
             return;
         }
-        if place >= SEEDS || self.place >= SEEDS {
+        if index >= SEEDS || self.index >= SEEDS {
             return;
         }
-        self.seen[place] = Some(id);
+        self.seen[index] = Some(id);
         let Some(ids) = self.seen.into_iter().collect::<Option<Vec<_>>>() else { return };
         let ring = founding_ring(&ids);
         if self.founding.as_ref().is_some_and(|voted| **voted != ring) {
             // A node ID votes for only one founding.
             return; // see `must_give_way`
         }
-        let found = |id| (To::Id(id), Saying::Found(self.id, Box::new(ring.clone())));
-        self.sayings.extend(ids.into_iter().map(found));
+        let found = |id| (To::Id(id), Message::Found(self.id, Box::new(ring.clone())));
+        self.messages.extend(ids.into_iter().map(found));
     }
 
     /// Whether the founding that this founder voted for is impossible, because another founder was
@@ -248,7 +248,7 @@ impl Machine {
         // The vote must be durable before it is sent, or a restart could vote for another ring.
         self.write();
         self.sync();
-        self.sayings.push((To::Id(from), Saying::Vote(self.id, ring)));
+        self.messages.push((To::Id(from), Message::Vote(self.id, ring)));
     }
 
     fn on_founding_vote(&mut self, from: NodeId, ring: Ring) {

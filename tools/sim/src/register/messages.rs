@@ -20,19 +20,19 @@ pub(super) enum To {
     /// The machine with this node ID.
     Id(NodeId),
     /// The machine with this index.
-    Place(usize),
+    Index(usize),
 }
 
 /// A message between machines.
 #[derive(Debug, Clone)]
-pub(super) enum Saying {
+pub(super) enum Message {
     /// A message of the ring register, with its sender.
     Control(NodeId, ControlMessage),
     /// Asks for the receiver's identity. Carries the sender's index and cluster.
-    Who(usize, Option<ClusterId>),
+    Identify(usize, Option<ClusterId>),
     /// Answers with the sender's index, its node ID, and the cluster that it is in or ready to
     /// join.
-    IAm(usize, NodeId, Option<ClusterId>),
+    Identity(usize, NodeId, Option<ClusterId>),
     /// Proposes a founding ring.
     Found(NodeId, Box<Ring>),
     /// Votes for a founding ring.
@@ -42,11 +42,11 @@ pub(super) enum Saying {
 /// The ring that these nodes found.
 pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
     let mix = |sum: u64, id: &NodeId| sum.wrapping_mul(0x0100_0000_01b3) ^ id.0 as u64;
-    let member = |(place, id): (usize, &NodeId)| Member {
-        number: MemberNumber(place as u16 + 1),
+    let member = |(index, id): (usize, &NodeId)| Member {
+        number: MemberNumber(index as u16 + 1),
         id: *id,
         name: "machine".to_owned(),
-        addr: ([127, 0, 0, 1], place as u16 + 1).into(),
+        addr: ([127, 0, 0, 1], index as u16 + 1).into(),
         zone: String::new(),
         weight: 1,
         since: Epoch(1),

@@ -116,7 +116,7 @@ impl fmt::Display for Seen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} histories: {} founded, {} epochs of {} attempts ({} took over another's ring, {} wishes refused), \
+            "{} histories: {} founded, {} epochs of {} attempts ({} took over another's ring, {} proposals refused), \
              {} writes lost by kills, {} disks wiped or restored, {} removed members thrown away, {} epochs after \
              successors went on without a quorum",
             self.histories,
@@ -192,7 +192,7 @@ mod tests {
 
     /// Seeds that once broke a promise.
     #[test]
-    fn what_was_found_once_stays_away() {
+    fn regression_seeds_pass() {
         for seed in FOUND {
             assert_eq!(run(*seed, None).1, []);
         }

@@ -30,13 +30,13 @@ use crate::dice::Dice;
 use crate::machines::{Ids, Machines, Node, Watch};
 
 /// How long faults happen.
-const STORM: Duration = Duration::from_secs(60);
+const FAULT_PERIOD: Duration = Duration::from_secs(60);
 /// The time in which all must be in one ring once all is healed.
 const AGREE: Duration = Duration::from_secs(240);
 /// How often an operator runs `doctor`, after the first minute.
-const PERSON: Duration = Duration::from_secs(25);
+const OPERATOR_INTERVAL: Duration = Duration::from_secs(25);
 /// The mean time between two faults.
-const BLOWS: Duration = Duration::from_secs(3);
+const FAULT_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 struct Checks {
@@ -115,15 +115,15 @@ impl Restored {
     fn play(&mut self, founders: usize) {
         (0..founders).for_each(|at| self.start(at));
         self.run_for(Duration::from_secs(8));
-        let end = self.now + STORM;
-        let mut next = BLOWS;
+        let end = self.now + FAULT_PERIOD;
+        let mut next = FAULT_INTERVAL;
         while self.run_for(next.min(end - self.now)) && self.now < end {
-            self.blow();
-            next = self.dice.around(BLOWS);
+            self.inject_fault();
+            next = self.dice.around(FAULT_INTERVAL);
         }
         self.heal();
         let end = self.now + AGREE;
-        let mut person = self.now + Duration::from_secs(60);
+        let mut operator_at = self.now + Duration::from_secs(60);
         while self.watch.bad.is_empty()
             && let Some(why) = self.disagreement()
         {
@@ -133,8 +133,8 @@ impl Restored {
                 let said = Vec::from_iter(said).join("; ");
                 return self.watch.bad.push(Violation::new("stuck", format!("{why}: {said}")));
             }
-            if self.now >= person {
-                person = self.now + PERSON;
+            if self.now >= operator_at {
+                operator_at = self.now + OPERATOR_INTERVAL;
                 self.follow_doctor();
             }
             self.run_for(Duration::from_millis(500));
@@ -162,7 +162,7 @@ impl Restored {
     }
 
     /// Replaces a disk by its backup, and starts the machine, as `server` does.
-    fn put_back(&mut self, at: usize, file: bool) {
+    fn restore_backup(&mut self, at: usize, file: bool) {
         let Some(copy) = self.watch.copies.get(&at).cloned() else { return };
         self.kill(at);
         let (seed, disk) = (self.dice.bits(), &mut self.nodes[at].disk);
@@ -175,7 +175,7 @@ impl Restored {
         self.watch.seen.disks_back += 1;
     }
 
-    fn blow(&mut self) {
+    fn inject_fault(&mut self) {
         let count = self.nodes.len();
         let at = self.dice.index(count);
         match self.dice.range(0, 11) {
@@ -193,13 +193,13 @@ impl Restored {
                 let all = self.dice.chance(0.5);
                 let some = (0..count).filter(|_| all || self.dice.chance(0.7));
                 for at in Vec::from_iter(some) {
-                    self.put_back(at, file);
+                    self.restore_backup(at, file);
                 }
                 self.start_all();
             }
             4 => {
                 let file = self.dice.chance(0.8);
-                self.put_back(at, file);
+                self.restore_backup(at, file);
                 self.come_back(at);
             }
             5..=6 => {

@@ -11,7 +11,7 @@ use ringdove::wire::control::{Ballot, ControlMessage, RingId};
 
 use super::Seen;
 use super::machine::{Machine, plan};
-use super::messages::{MACHINES, Saying, To};
+use super::messages::{MACHINES, Message, To};
 use crate::Violation;
 use crate::dice::Dice;
 
@@ -27,7 +27,7 @@ pub(super) struct World {
     dice: Dice,
     now: u64,
     tags: u32,
-    net: Vec<(To, Saying)>,
+    net: Vec<(To, Message)>,
     machines: Vec<Machine>,
     calm: bool,
     /// Rings that were proposed, by hash, and the latest attempt of each.
@@ -50,7 +50,7 @@ pub(super) struct World {
 impl World {
     pub fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed, "register");
-        let machines = (0..MACHINES).map(|place| Machine::new(place, &mut dice)).collect();
+        let machines = (0..MACHINES).map(|index| Machine::new(index, &mut dice)).collect();
         World {
             dice,
             now: 0,
@@ -111,7 +111,7 @@ impl World {
                 let copy = self.machines[at].synced.clone();
                 self.machines[at].copies.push(copy);
             }
-            7 => (0..MACHINES).for_each(|place| self.throw_away(place)),
+            7 => (0..MACHINES).for_each(|index| self.throw_away(index)),
             8 if !self.machines[at].copies.is_empty() => {
                 self.lost.insert(self.machines[at].synced.state.id);
                 self.machines[at].restore(&mut self.dice);
@@ -166,13 +166,13 @@ impl World {
     }
 
     fn deliver(&mut self, message: usize) {
-        let (to, saying) = self.net.remove(message);
+        let (to, message) = self.net.remove(message);
         let at = match to {
-            To::Place(place) => Some(place),
+            To::Index(index) => Some(index),
             To::Id(id) => self.machines.iter().position(|machine| machine.up && machine.id == id),
         };
         let Some(at) = at.filter(|at| self.machines[*at].up) else { return };
-        self.machines[at].hear(self.now, saying);
+        self.machines[at].hear(self.now, message);
         if self.machines[at].must_give_way() {
             // A real founder first asks whether any of the others has founded a cluster: here that
             // may have happened.
@@ -190,11 +190,11 @@ impl World {
                 self.machines[at].sync();
             }
             let outputs = std::mem::take(&mut self.machines[at].outbox);
-            let sayings = std::mem::take(&mut self.machines[at].sayings);
-            let done = outputs.is_empty() && sayings.is_empty();
+            let messages = std::mem::take(&mut self.machines[at].messages);
+            let done = outputs.is_empty() && messages.is_empty();
             let from = self.machines[at].id;
             outputs.into_iter().for_each(|output| self.carry_out(from, output));
-            sayings.into_iter().for_each(|(to, saying)| self.send(to, saying));
+            messages.into_iter().for_each(|(to, message)| self.send(to, message));
             if done {
                 return;
             }
@@ -205,7 +205,7 @@ impl World {
         match output {
             Output::Tell(to, message) => {
                 self.observe(from, &message);
-                self.send(To::Id(to), Saying::Control(from, message));
+                self.send(To::Id(to), Message::Control(from, message));
             }
             Output::Learnt(ring) => {
                 self.learnt(&ring);
@@ -215,13 +215,13 @@ impl World {
         }
     }
 
-    fn send(&mut self, to: To, saying: Saying) {
+    fn send(&mut self, to: To, message: Message) {
         let doubled = !self.calm && self.dice.chance(0.1);
         if self.calm || !self.dice.chance(0.1) {
             if doubled {
-                self.net.push((to, saying.clone()));
+                self.net.push((to, message.clone()));
             }
-            self.net.push((to, saying));
+            self.net.push((to, message));
         }
     }
 
@@ -338,7 +338,7 @@ impl World {
         self.lost.extend(gone);
         let known = |id: &NodeId| self.machines.iter().any(|machine| machine.ids.contains(id));
         if let Some(ghost) = ring.members.iter().find(|member| !known(&member.id)) {
-            let what = format!("{} names {:?}, whom nobody ever heard", shown(ring), ghost.id);
+            let what = format!("{} names {:?}, which never ran", shown(ring), ghost.id);
             self.bad.push(Violation::new("ids", what));
         }
         if self.newest.as_ref().is_none_or(|newest| ring.epoch > newest.epoch) {
@@ -388,7 +388,7 @@ impl World {
                 return;
             }
         }
-        self.judge(&before);
+        self.report_stuck(&before);
     }
 
     fn deliver_all(&mut self) {
@@ -398,7 +398,7 @@ impl World {
     }
 
     /// Reports that no further ring was decided, unless lost disks explain it.
-    fn judge(&mut self, before: &Ring) {
+    fn report_stuck(&mut self, before: &Ring) {
         let living: BTreeSet<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
         let knows = |machine: &&Machine| machine.ring() == Some(before);
         let knowing = self.machines.iter().filter(knows).map(|machine| machine.id).collect();
@@ -412,8 +412,10 @@ impl World {
         let ghosts =
             before.members.iter().filter(|member| self.ghosts.contains(&member.id)).count();
         if quorum(before, &living) || ghosts > 0 {
-            let what =
-                format!("{} can decide nothing, though it lives; {ghosts} ghosts", shown(before));
+            let what = format!(
+                "{} can decide nothing, though a quorum is up; {ghosts} ghosts",
+                shown(before)
+            );
             self.bad.push(Violation::new("stuck", what));
         }
     }

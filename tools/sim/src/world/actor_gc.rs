@@ -24,7 +24,7 @@ use ringdove::shard::Event;
 use crate::checkers::Dump;
 use crate::cluster::Cluster;
 use crate::dice::Dice;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 use crate::history::History;
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -48,7 +48,7 @@ pub(crate) struct RetirementPlan {
     /// The actor IDs that each shard of each node reported.
     seen: BTreeMap<(usize, usize), Vec<Actor>>,
     /// Actor IDs that their own member reported as in use.
-    spared: BTreeSet<Actor>,
+    in_use: BTreeSet<Actor>,
     /// Whether everything was healed in the last round.
     healed: bool,
     /// The shards that confirmed each actor ID.
@@ -60,7 +60,7 @@ impl RetirementPlan {
         RetirementPlan {
             dice: Dice::new(seed, "closing"),
             seen: BTreeMap::new(),
-            spared: BTreeSet::new(),
+            in_use: BTreeSet::new(),
             healed: false,
             confirmed: BTreeMap::new(),
         }
@@ -73,12 +73,12 @@ impl RetirementPlan {
 
     /// Notes that a member has left for good, so that its actor IDs are no longer in use.
     pub(crate) fn has_left(&mut self, member: MemberNumber) {
-        self.spared.retain(|actor| actor.member() != member.0);
+        self.in_use.retain(|actor| actor.member() != member.0);
     }
 
     /// Discards the confirmations of a node whose disks were rolled back, because it may have
     /// forgotten which actor IDs it refuses.
-    pub(crate) fn went_back(&mut self, node: usize) {
+    pub(crate) fn note_rollback(&mut self, node: usize) {
         for shards in self.confirmed.values_mut() {
             shards.retain(|(other, _)| *other != node);
         }
@@ -91,10 +91,10 @@ impl RetirementPlan {
         // only once, because asking causes a write and the cluster must become idle.
         let before = std::mem::replace(&mut self.healed, healed);
         if healed != before || !healed && self.dice.chance(ASKED_AGAIN) {
-            self.spared.clear();
+            self.in_use.clear();
         }
         let seen: BTreeSet<Actor> = self.seen.values().flatten().copied().collect();
-        let open = |actor: &Actor| !ring.dead.contains(*actor) && !self.spared.contains(actor);
+        let open = |actor: &Actor| !ring.dead.contains(*actor) && !self.in_use.contains(actor);
         let mut open: Vec<Actor> = seen.into_iter().filter(open).collect();
         if !healed {
             self.dice.shuffle(&mut open);
@@ -106,13 +106,13 @@ impl RetirementPlan {
     /// The nodes to ask next to refuse an actor ID: first its own member, and then all others.
     pub(crate) fn to_ask(&self, ring: &Ring, nodes: &Nodes, actor: Actor) -> Vec<usize> {
         let number = MemberNumber(actor.member());
-        let own = nodes.place(number);
-        let over = ring.member(number).is_none();
-        if nodes.is_gone(number) && !over {
+        let own = nodes.index_of(number);
+        let out_of_use = ring.member(number).is_none();
+        if nodes.is_gone(number) && !out_of_use {
             // The member cannot answer any more, so the ID waits until the ring removes that
             // member.
             Vec::new()
-        } else if over || self.confirms(nodes, own, actor) {
+        } else if out_of_use || self.confirms(nodes, own, actor) {
             // The ID cannot come into use again, so the other nodes may refuse its dots.
             (0..nodes.len()).filter(|node| !self.confirms(nodes, *node, actor)).collect()
         } else {
@@ -134,7 +134,7 @@ impl RetirementPlan {
             return Vec::new();
         }
         let done = |actor: &Actor| {
-            members.clone().all(|member| self.confirms(nodes, nodes.place(member), *actor))
+            members.clone().all(|member| self.confirms(nodes, nodes.index_of(member), *actor))
         };
         let done: Vec<Actor> = self.confirmed.keys().copied().filter(done).collect();
         self.confirmed.retain(|actor, _| !done.contains(actor));
@@ -146,7 +146,7 @@ impl RetirementPlan {
         for actor in &actors {
             if !self.seen.values().flatten().any(|other| other == actor) {
                 // A member with a new actor ID may have stopped using another one.
-                self.spared.retain(|other| other.member() != actor.member());
+                self.in_use.retain(|other| other.member() != actor.member());
             }
         }
         self.seen.insert(at, actors);
@@ -165,7 +165,7 @@ impl RetirementPlan {
                 self.confirmed.remove(&actor);
                 // The node may have stopped using the ID while this answer waited for its disk.
                 if node.actors().any(|live| live == actor) {
-                    self.spared.insert(actor);
+                    self.in_use.insert(actor);
                 }
             }
             Verdict::NotYet => {}
@@ -178,10 +178,10 @@ impl RetirementPlan {
     }
 
     /// Schedules the next round of retirement, if this run retires actor IDs.
-    pub(crate) fn plan_next_closing(&mut self, cluster: &mut Cluster) {
-        if let Some(every) = cluster.mix.closing {
+    pub(crate) fn schedule_next_round(&mut self, cluster: &mut Cluster) {
+        if let Some(every) = cluster.mix.retirement {
             let wait = self.dice.around(if cluster.healed { HEALED_EVERY } else { every });
-            cluster.plan_in(wait, Happening::Close);
+            cluster.schedule_in(wait, SimEvent::RetirementRound);
         }
     }
 
@@ -193,7 +193,7 @@ impl RetirementPlan {
         said: &[(Actor, Verdict)],
     ) {
         for verdict in said {
-            cluster.counts.spared += u64::from(verdict.1 == Verdict::Mine);
+            cluster.counts.in_use += u64::from(verdict.1 == Verdict::Mine);
             self.note_verdict(&cluster.ring, &cluster.nodes[at.0], at, *verdict);
         }
     }
@@ -210,23 +210,23 @@ impl RetirementPlan {
         let Some(start) = cluster.nodes[node].process.as_ref().map(|process| process.start) else {
             return;
         };
-        self.spared.remove(&old);
+        self.in_use.remove(&old);
         for other in (0..cluster.nodes[node].disks.len()).filter(|other| *other != shard) {
             let wait = self.dice.around(BETWEEN_SHARDS);
-            cluster.plan_in(wait, Happening::Retire { node, start, shard: other, old, new });
+            cluster.schedule_in(wait, SimEvent::Retire { node, start, shard: other, old, new });
         }
     }
 }
 
 impl World {
     /// Runs a round of retirement: asks about actor IDs, and lists those that all have confirmed.
-    pub(crate) fn close(&mut self) {
-        self.closing.plan_next_closing(&mut self.cluster);
-        for actor in self.closing.candidates(&self.cluster.ring, self.cluster.healed) {
+    pub(crate) fn run_retirement_round(&mut self) {
+        self.actor_gc.schedule_next_round(&mut self.cluster);
+        for actor in self.actor_gc.candidates(&self.cluster.ring, self.cluster.healed) {
             // Nodes are skipped at random, so that they begin to refuse the ID in different rounds.
-            for node in self.closing.to_ask(&self.cluster.ring, &self.cluster.nodes, actor) {
+            for node in self.actor_gc.to_ask(&self.cluster.ring, &self.cluster.nodes, actor) {
                 if self.cluster.nodes[node].answers()
-                    && (self.cluster.healed || self.closing.dice.chance(ASKED))
+                    && (self.cluster.healed || self.actor_gc.dice.chance(ASKED))
                 {
                     self.cluster
                         .trace
@@ -235,7 +235,7 @@ impl World {
                 }
             }
         }
-        let done = self.closing.take_confirmed(&self.cluster.ring, &self.cluster.nodes);
+        let done = self.actor_gc.take_confirmed(&self.cluster.ring, &self.cluster.nodes);
         if !done.is_empty() {
             self.cluster.counts.listed += done.len() as u64;
             let dead =
@@ -251,23 +251,23 @@ impl World {
 
     /// Tells a shard that another shard has stopped using their actor ID, which may then be
     /// proposed for retirement again.
-    pub(crate) fn hear_retired(&mut self, node: usize, shard: usize, (old, new): (Actor, Actor)) {
+    pub(crate) fn on_retired(&mut self, node: usize, shard: usize, (old, new): (Actor, Actor)) {
         self.step(node, shard, Event::Retire(old, new));
-        self.closing.spared.remove(&old);
+        self.actor_gc.in_use.remove(&old);
     }
 
     /// Whether a clock contains an actor ID in use that its member was not asked about yet. Asking
     /// happens once for each ID and causes a write, so the cluster is not idle before it. An ID may
     /// first be used to delete the last value that expires.
     pub(crate) fn will_ask_about_an_actor(&self) -> bool {
-        if self.cluster.mix.closing.is_none() {
+        if self.cluster.mix.retirement.is_none() {
             return false;
         }
         let dumps = self.cluster.dumps();
         let clocks = || dumps.iter().flat_map(|dump| dump.clocks.values());
         let mut live = self.cluster.nodes.iter().flat_map(|node| node.actors());
         live.any(|actor| {
-            !self.closing.spared.contains(&actor)
+            !self.actor_gc.in_use.contains(&actor)
                 && clocks().any(|clock| clock.by_actor().any(|(named, _)| named == actor))
         })
     }
@@ -276,21 +276,22 @@ impl World {
 impl Cluster {
     /// Counts the slots that a shard has folded or reset in its last step. A reset is a violation
     /// unless the node's disk was rolled back.
-    pub(crate) fn note_closing(&mut self, node: usize, shard: usize) {
+    pub(crate) fn count_actor_gc(&mut self, node: usize, shard: usize) {
         let restored = self.nodes[node].ever_restored;
         let Some(process) = &mut self.nodes[node].process else { return };
         let running = &mut process.shards[shard];
         let metrics = running.shard.metrics();
-        let (folded, over) = (metrics.slots_folded, metrics.slots_started_over);
+        let (folded, out_of_use) = (metrics.slots_folded, metrics.slots_started_over);
         self.counts.folds += folded - running.folded;
         self.counts.retired += metrics.retired - running.retired;
         (running.folded, running.retired) = (folded, metrics.retired);
-        if over > running.started_over {
-            self.counts.start_overs += over - running.started_over;
-            running.started_over = over;
+        if out_of_use > running.slots_reset {
+            self.counts.slot_resets += out_of_use - running.slots_reset;
+            running.slots_reset = out_of_use;
             running.excuse_due = true;
             if !restored {
-                let what = format!("n{} starts over, and its disk never went back", node + 1);
+                let what =
+                    format!("n{} resets a slot, but its disk was never rolled back", node + 1);
                 self.violate("start over", what);
             }
         }
@@ -298,7 +299,7 @@ impl Cluster {
 }
 
 /// Describes a clock or residual context that still has to fold a retired actor ID, if any does.
-pub(crate) fn unclosed(
+pub(crate) fn unfolded_actor(
     ring: &Ring,
     nodes: &[Node],
     history: &History,
@@ -307,16 +308,16 @@ pub(crate) fn unclosed(
     let live: BTreeSet<Actor> = nodes.iter().flat_map(|node| node.actors()).collect();
     let listed = ring.dead.count();
     for dump in dumps {
-        let over = |clock: &DotSet| {
+        let out_of_use = |clock: &DotSet| {
             let mut actors = clock.by_actor().map(|(actor, _)| actor);
             actors.any(|actor| !live.contains(&actor) && !ring.dead.contains(actor))
         };
         // An ID that is neither in use nor listed still awaits its retirement.
-        if let Some((key, left)) = dump.residuals.iter().find(|(_, left)| over(left)) {
+        if let Some((key, left)) = dump.residuals.iter().find(|(_, left)| out_of_use(left)) {
             let (name, node) = (&history.keys[*key].name, dump.node + 1);
             return Some(format!("unclosed: n{node} keeps context {left} of {name}"));
         }
-        let open = |(_, clock): &(&Slot, &DotSet)| clock.closed() < listed || over(clock);
+        let open = |(_, clock): &(&Slot, &DotSet)| clock.closed() < listed || out_of_use(clock);
         if let Some((slot, clock)) = dump.clocks.iter().find(open) {
             let name = dump.node + 1;
             let what = format!("unclosed: n{name} has clock {clock} of slot {slot}");

@@ -20,10 +20,15 @@ const FORMAT: u32 = 1;
 impl World {
     /// All of the history: a line about the run, then a line for each operation.
     pub(crate) fn export(&self, seed: u64) -> String {
-        let keys = self.cluster.history.keys.iter().map(|place| {
-            let replicas: Vec<u16> =
-                self.cluster.ring.replica_set(place.slot).iter().map(|replica| replica.0).collect();
-            json!({ "key": place.name, "slot": place.slot.number(), "owners": replicas })
+        let keys = self.cluster.history.keys.iter().map(|run_key| {
+            let replicas: Vec<u16> = self
+                .cluster
+                .ring
+                .replica_set(run_key.slot)
+                .iter()
+                .map(|replica| replica.0)
+                .collect();
+            json!({ "key": run_key.name, "slot": run_key.slot.number(), "owners": replicas })
         });
         let run = json!({
             "format": FORMAT,

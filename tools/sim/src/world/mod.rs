@@ -9,9 +9,9 @@
 //! Invariant: everything here depends only on the seed and the options. There is no real clock, no
 //! thread, and no map with a random order.
 
-mod accidents;
 mod actor_gc;
 mod export;
+mod node_faults;
 pub(crate) mod phases;
 mod processes;
 mod rings;
@@ -29,18 +29,18 @@ use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dice::Dice;
+use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
+use crate::event_queue::{EventQueue, SimEvent};
 use crate::faults::Faults;
 use crate::faults::disks::make_room;
 use crate::floors::Floors;
-use crate::happening::{Agenda, Happening};
 use crate::history::History;
-use crate::mints::{before_late_deletes, before_mint, may_mint_late, may_write_second};
 use crate::mix::Mix;
 use crate::moves::Moves;
 use crate::network::Network;
+use crate::observer::Watch;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
-use crate::watch::Watch;
 use crate::world::actor_gc::RetirementPlan;
 
 /// A run does not take more steps than this: a cluster that never comes to rest is a violation.
@@ -51,7 +51,7 @@ pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) clients: Clients,
     pub(crate) faults: Faults,
-    pub(crate) closing: RetirementPlan,
+    pub(crate) actor_gc: RetirementPlan,
     pub(crate) moves: Moves,
     /// Reads with a floor that are not answered yet.
     pub(crate) floors: Floors,
@@ -70,7 +70,7 @@ impl World {
         let history = History { keys: crate::setup::keys(seed, &mix.workload), ops: Vec::new() };
         let cluster = Cluster {
             now: Duration::ZERO,
-            agenda: Agenda::default(),
+            queue: EventQueue::default(),
             nodes: crate::setup::nodes(seed, &mix, &ring),
             network: Network::new(seed, mix.shards.len(), mix.weather),
             history,
@@ -90,7 +90,7 @@ impl World {
         let mut world = World {
             clients: Clients::new(seed, &cluster.mix.workload),
             faults: Faults { dice: Dice::new(seed, "faults") },
-            closing: RetirementPlan::new(seed),
+            actor_gc: RetirementPlan::new(seed),
             moves: Moves::new(seed),
             floors: Floors::default(),
             actor_nonce_dice: Dice::new(seed, "lives"),
@@ -107,31 +107,31 @@ impl World {
 
     /// Handles events until `done`, or until that time.
     pub(crate) fn run_until(&mut self, until: Duration, done: impl Fn(&World) -> bool) {
-        while self.cluster.goes_on() && !done(self) {
-            match self.cluster.agenda.next_at() {
+        while self.cluster.has_no_violation() && !done(self) {
+            match self.cluster.queue.next_at() {
                 Some(at) if at <= until => {}
                 Some(_) | None => {
                     self.cluster.now = self.cluster.now.max(until);
                     return;
                 }
             }
-            let Some((at, happening)) = self.cluster.agenda.next() else { return };
+            let Some((at, event)) = self.cluster.queue.next() else { return };
             self.cluster.now = self.cluster.now.max(at);
             self.steps += 1;
             if self.steps > STEPS_MAX {
                 self.cluster.violate("rest", format!("no rest after {STEPS_MAX} steps"));
                 return;
             }
-            self.happen(happening);
+            self.dispatch(event);
         }
     }
 
-    fn happen(&mut self, happening: Happening) {
-        if let Some((node, start)) = happening.process() {
+    fn dispatch(&mut self, event: SimEvent) {
+        if let Some((node, start)) = event.process() {
             match &mut self.cluster.nodes[node].process {
                 Some(process) if start.is_none_or(|start| start == process.start) => {
                     if let Some(waiting) = &mut process.paused {
-                        waiting.push_back(happening);
+                        waiting.push_back(event);
                         return;
                     }
                 }
@@ -139,15 +139,15 @@ impl World {
                 _ => return,
             }
         }
-        match happening {
-            Happening::Arrive { from, to, members, breaks, frame } => {
+        match event {
+            SimEvent::Arrive { from, to, members, breaks, frame } => {
                 if self.cluster.network.arrives(from, to, breaks)
                     && self.cluster.number(to) == members.1
                 {
                     self.arrive(from, to, members.0, *frame);
                 }
             }
-            Happening::Request { node, origin, frame, .. } => {
+            SimEvent::Request { node, origin, frame, .. } => {
                 let shard = frame.slot.shard(self.cluster.mix.shards[node]);
                 self.cluster
                     .trace
@@ -158,38 +158,38 @@ impl World {
                 self.clients.note_arrival(&self.cluster, node, origin.request, frame.slot);
                 self.step(node, usize::from(shard), Event::Client(origin, *frame));
             }
-            Happening::Reply { op, request, frame } => {
+            SimEvent::Reply { op, request, frame } => {
                 self.clients.hear(&mut self.cluster, op, request, *frame)
             }
-            Happening::GiveUp { op, request } => {
+            SimEvent::GiveUp { op, request } => {
                 self.clients.give_up(&mut self.cluster, op, request)
             }
-            Happening::Act { session } => self.clients.act(&mut self.cluster, session),
-            Happening::Tick { node, shard, .. } => self.tick(node, shard),
-            Happening::Flush { node, shard, .. } => self.flush(node, shard),
-            Happening::Synced { node, shard, job, .. } => self.synced(node, shard, &job),
-            Happening::Read { node, shard, ticket, result, .. } => {
+            SimEvent::Act { session } => self.clients.act(&mut self.cluster, session),
+            SimEvent::Tick { node, shard, .. } => self.tick(node, shard),
+            SimEvent::Flush { node, shard, .. } => self.flush(node, shard),
+            SimEvent::Synced { node, shard, job, .. } => self.synced(node, shard, &job),
+            SimEvent::Read { node, shard, ticket, result, .. } => {
                 self.step(node, shard, Event::Read(ticket, result));
             }
-            Happening::Segment { node, shard, job, .. } => self.segment_made(node, shard, job),
-            Happening::Detect { node } => self.detect(node),
-            Happening::LaneLost { node, member, .. } => {
+            SimEvent::Segment { node, shard, job, .. } => self.segment_made(node, shard, job),
+            SimEvent::Detect { node } => self.detect(node),
+            SimEvent::LaneLost { node, member, .. } => {
                 self.cluster
                     .trace
                     .line(self.cluster.now, || format!("n{} lost its lane to n{member}", node + 1));
                 self.step_all(node, |_| Event::LaneLost(member));
             }
-            Happening::Retire { node, shard, old, new, .. } => {
-                self.hear_retired(node, shard, (old, new));
+            SimEvent::Retire { node, shard, old, new, .. } => {
+                self.on_retired(node, shard, (old, new));
             }
-            Happening::Close => self.close(),
-            Happening::Move => self.move_on(),
-            Happening::Learn { node } => self.learn(node),
-            Happening::Fault => self.fault(),
-            Happening::Resume { node, start } => self.cluster.resume(node, start),
-            Happening::Recover { node } => self.cluster.nodes[node].slowdown = 1,
-            Happening::Flap { a, b, left } => self.faults.flap(&mut self.cluster, a, b, left),
-            Happening::Room { node } => make_room(&mut self.cluster, node),
+            SimEvent::RetirementRound => self.run_retirement_round(),
+            SimEvent::Move => self.move_on(),
+            SimEvent::Learn { node } => self.learn(node),
+            SimEvent::Fault => self.fault(),
+            SimEvent::Resume { node, start } => self.cluster.resume(node, start),
+            SimEvent::Recover { node } => self.cluster.nodes[node].slowdown = 1,
+            SimEvent::Flap { a, b, left } => self.faults.flap(&mut self.cluster, a, b, left),
+            SimEvent::FreeSpace { node } => make_room(&mut self.cluster, node),
         }
     }
 
@@ -213,7 +213,7 @@ impl World {
         let now = self.cluster.nodes[node].now(self.cluster.now);
         let it = &self.cluster.nodes[node];
         // A step may mint a dot and replace values at once, so the prior state is recorded first.
-        let glimpse = before_mint(&self.cluster.history, it, shard, &event);
+        let snapshot = before_mint(&self.cluster.history, it, shard, &event);
         self.floors.note_met(&self.cluster.ring, (node, it));
         let old_copies = self.cluster.replica_sets.old_copies(&self.cluster.history, it, shard);
         let may_mint_late = may_mint_late(&event);
@@ -235,11 +235,11 @@ impl World {
             );
             self.cluster.violations.extend(found.map(|what| Violation::new("renewals grow", what)));
         }
-        let doing = glimpse.as_ref().map(|(op, _)| *op);
+        let doing = snapshot.as_ref().map(|(op, _)| *op);
         let (history, watch) = (&mut self.cluster.history, &mut self.cluster.watch);
         let it = &mut self.cluster.nodes[node];
-        if let Some(glimpse) = glimpse {
-            watch.after_mint(history, it, shard, glimpse);
+        if let Some(snapshot) = snapshot {
+            watch.after_mint(history, it, shard, snapshot);
         } else if may_mint_late {
             watch.note_late_mints(history, it, shard);
         }
@@ -252,7 +252,7 @@ impl World {
             watch.note_second_puts(history, it, shard);
         }
         watch.note_late_deletes(history, it, shard, late);
-        self.cluster.note_closing(node, shard);
+        self.cluster.count_actor_gc(node, shard);
         let (counts, at) = (&mut self.cluster.counts, (node, shard));
         self.cluster.violations.extend(self.cluster.replica_sets.check_drops(
             &self.cluster.nodes,
@@ -268,12 +268,12 @@ impl World {
                 Effect::Report(report) => {
                     self.moves.note_report(&mut self.cluster, node, shard, report)
                 }
-                Effect::Seen(actors) => self.closing.note_seen((node, shard), actors),
+                Effect::Seen(actors) => self.actor_gc.note_seen((node, shard), actors),
                 Effect::Refused(said) => {
-                    self.closing.note_verdicts(&mut self.cluster, (node, shard), &said)
+                    self.actor_gc.note_verdicts(&mut self.cluster, (node, shard), &said)
                 }
                 Effect::Retired(old, new) => {
-                    self.closing.tell_retired(&mut self.cluster, node, shard, (old, new))
+                    self.actor_gc.tell_retired(&mut self.cluster, node, shard, (old, new))
                 }
             }
         }
@@ -298,25 +298,25 @@ impl World {
     pub(crate) fn detect(&mut self, node: usize) {
         let wait = self.cluster.mix.detect_every / 2
             + self.detector_dice.around(self.cluster.mix.detect_every / 2);
-        self.cluster.plan_in(wait, Happening::Detect { node });
+        self.cluster.schedule_in(wait, SimEvent::Detect { node });
         if !self.cluster.nodes[node].answers() {
             return;
         }
         let mistake = if self.cluster.healed { 0.0 } else { self.cluster.mix.mistake };
-        let members: Vec<_> = self.cluster.nodes[node].believes.keys().copied().collect();
+        let members: Vec<_> = self.cluster.nodes[node].peer_is_up.keys().copied().collect();
         let mut changed = false;
         for member in members {
-            let other = self.cluster.nodes.place(member);
+            let other = self.cluster.nodes.index_of(member);
             let heard = self.cluster.nodes[other].answers()
                 && !self.cluster.nodes.is_gone(member)
                 && self.cluster.network.is_open(node, other)
                 && self.cluster.network.is_open(other, node);
-            let slandered = self.cluster.nodes[node]
-                .slander
+            let forced_down = self.cluster.nodes[node]
+                .false_down
                 .get(&member)
                 .is_some_and(|until| self.cluster.now < *until);
-            let up = heard != self.detector_dice.chance(mistake) && !slandered;
-            let before = self.cluster.nodes[node].believes.insert(member, up);
+            let up = heard != self.detector_dice.chance(mistake) && !forced_down;
+            let before = self.cluster.nodes[node].peer_is_up.insert(member, up);
             changed |= before != Some(up);
             if before == Some(true) && !up {
                 self.step_all(node, |_| Event::LaneLost(member));

@@ -16,12 +16,12 @@ use ringdove::storage::{DiskCall, MemoryDisk};
 use crate::Options;
 use crate::checkers::{Violation, difference, unequal};
 use crate::counts::Counts;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 use crate::history::{OpId, Outcome};
 use crate::idle::{Idle, residue};
 use crate::mix::Weather;
 use crate::world::World;
-use crate::world::actor_gc::unclosed;
+use crate::world::actor_gc::unfolded_actor;
 
 /// How long the cluster may take to become quiet once everything is healed.
 const QUIET_WITHIN: Duration = Duration::from_secs(180);
@@ -64,18 +64,19 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     world.settle();
     let quiet_after = world.cluster.now - healed_at;
     // Replicas are compared before the final reads, whose read repair would hide differences.
-    if world.cluster.goes_on() {
+    if world.cluster.has_no_violation() {
         world.cluster.violations = unequal(&world.cluster.history, &world.cluster.dumps());
     }
-    if world.cluster.goes_on() {
+    if world.cluster.has_no_violation() {
         world.tidy();
     }
-    if world.cluster.goes_on() {
+    if world.cluster.has_no_violation() {
         world.listen();
     }
-    let final_reads = if world.cluster.goes_on() { world.read_everything() } else { Vec::new() };
-    (0..world.cluster.nodes.len()).for_each(|node| world.cluster.close_books(node));
-    world.cluster.judge(&final_reads);
+    let final_reads =
+        if world.cluster.has_no_violation() { world.read_everything() } else { Vec::new() };
+    (0..world.cluster.nodes.len()).for_each(|node| world.cluster.check_hint_accounting(node));
+    world.cluster.check_final_state(&final_reads);
     world.cluster.counts.moving_runs += u64::from(world.cluster.counts.settled > 0);
     for disk in world.cluster.nodes.iter().flat_map(|node| &node.disks) {
         world.cluster.counts.failed_appends += disk.failed_calls(DiskCall::Write);
@@ -95,17 +96,17 @@ impl World {
     fn begin(&mut self) {
         for node in 0..self.cluster.nodes.len() {
             self.start(node);
-            self.cluster.plan_in(Duration::ZERO, Happening::Detect { node });
+            self.cluster.schedule_in(Duration::ZERO, SimEvent::Detect { node });
         }
         for session in 0..self.clients.sessions.len() {
             let wait = Duration::from_millis(50) + self.clients.think();
-            self.cluster.plan_in(wait, Happening::Act { session });
+            self.cluster.schedule_in(wait, SimEvent::Act { session });
         }
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
-            self.faults.plan_next_fault(&mut self.cluster);
+            self.faults.schedule_next_fault(&mut self.cluster);
         }
-        self.closing.plan_next_closing(&mut self.cluster);
-        self.moves.plan_next_move(&mut self.cluster);
+        self.actor_gc.schedule_next_round(&mut self.cluster);
+        self.moves.schedule_next_move(&mut self.cluster);
     }
 
     /// Ends all faults, and starts every node.
@@ -116,7 +117,7 @@ impl World {
         self.cluster.network.weather = Weather::FAIR;
         self.cluster.set_clocks();
         for node in 0..self.cluster.nodes.len() {
-            self.cluster.nodes[node].slander.clear();
+            self.cluster.nodes[node].false_down.clear();
             self.cluster.nodes[node].slowdown = 1;
             self.cluster.nodes[node].full = false;
             self.cluster.nodes[node].disks.iter().for_each(MemoryDisk::heal);
@@ -144,7 +145,7 @@ impl World {
     fn settle(&mut self) {
         let deadline = self.cluster.now + QUIET_WITHIN;
         let (mut checker, mut why) = ("convergence", String::new());
-        while self.cluster.now < deadline && self.cluster.goes_on() {
+        while self.cluster.now < deadline && self.cluster.has_no_violation() {
             let until = self.cluster.now + QUIET_EVERY;
             self.run_until(until, |_| false);
             match self.unsettled() {
@@ -152,7 +153,7 @@ impl World {
                 Some(found) => (checker, why) = found,
             }
         }
-        if self.cluster.goes_on() {
+        if self.cluster.has_no_violation() {
             self.cluster.violate(checker, format!("not quiet after {QUIET_WITHIN:?}: {why}"));
         }
     }
@@ -167,12 +168,13 @@ impl World {
             return Some(("convergence", why));
         }
         let cluster = &self.cluster;
-        if cluster.mix.closing.is_some()
-            && let Some(why) = unclosed(&cluster.ring, &cluster.nodes, &cluster.history, &dumps)
+        if cluster.mix.retirement.is_some()
+            && let Some(why) =
+                unfolded_actor(&cluster.ring, &cluster.nodes, &cluster.history, &dumps)
         {
             return Some(("unclosed", why));
         }
-        cluster.unmoved().map(|why| ("unmoved", why))
+        cluster.pending_ring_change().map(|why| ("unmoved", why))
     }
 
     /// Work that a client or a node has not finished yet, if there is any.
@@ -180,9 +182,9 @@ impl World {
         if !self.clients.idle() {
             return Some("a client waits".to_owned());
         }
-        let writes = self.cluster.agenda.writes_under_way;
+        let writes = self.cluster.queue.writes_in_flight;
         if writes > 0 {
-            return Some(format!("{writes} writes are under way"));
+            return Some(format!("{writes} writes are in flight"));
         }
         for node in self.cluster.nodes.iter() {
             for running in node.process.iter().flat_map(|process| &process.shards) {
@@ -197,7 +199,7 @@ impl World {
                     return Some(format!("n{} has a value that will expire", node.number));
                 }
                 if running.syncing || running.unsynced.is_some() {
-                    return Some(format!("n{} syncs", node.number));
+                    return Some(format!("n{} has an fsync in flight", node.number));
                 }
             }
         }
@@ -207,14 +209,14 @@ impl World {
     /// Lets the cluster clean up.
     fn tidy(&mut self) {
         // Requests that were in flight when everything was healed may still be answered.
-        let stragglers = self.cluster.agenda.last_under_way().unwrap_or_default();
+        let stragglers = self.cluster.queue.last_in_flight().unwrap_or_default();
         let deadline = self.cluster.now.max(stragglers) + TIDY_WITHIN;
-        while self.cluster.goes_on() {
+        while self.cluster.has_no_violation() {
             self.run_until(self.cluster.now + TIDY_EVERY, |_| false);
             match residue(&self.cluster.ring, &self.cluster.nodes) {
                 None if self.will_ask_about_an_actor() && self.cluster.now <= deadline => {}
                 None if self.cluster.now > stragglers + TIDY_EVERY => return,
-                Some(why) if self.cluster.now > deadline && self.cluster.goes_on() => {
+                Some(why) if self.cluster.now > deadline && self.cluster.has_no_violation() => {
                     return self.cluster.violate("residue", format!("after {TIDY_WITHIN:?} {why}"));
                 }
                 None | Some(_) => {}
@@ -242,7 +244,7 @@ impl World {
         let mut reads = Vec::new();
         for key in 0..self.cluster.history.keys.len() {
             for node in 0..self.cluster.nodes.len() {
-                let mut read = self.clients.ask_finally(&mut self.cluster, key, node);
+                let mut read = self.clients.start_final_read(&mut self.cluster, key, node);
                 for _ in 0..FINAL_TRIES {
                     self.run_until(self.cluster.now + Duration::from_secs(20), |world| {
                         world.clients.idle()
@@ -251,7 +253,7 @@ impl World {
                         break;
                     }
                     self.run_until(self.cluster.now + Duration::from_secs(1), |_| false);
-                    read = self.clients.ask_finally(&mut self.cluster, key, node);
+                    read = self.clients.start_final_read(&mut self.cluster, key, node);
                 }
                 reads.push(read);
             }

@@ -11,7 +11,7 @@ use ringdove::storage::{
     SyncJob,
 };
 
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 use crate::node::Start;
 use crate::world::World;
 
@@ -34,13 +34,14 @@ impl World {
                 segment_bytes: self.cluster.mix.disks.segment_bytes,
                 last_actor_nonce: None,
             },
-            next: (self.cluster.mix.renews && was_member).then(|| self.cluster.nodes.next_number()),
+            next: (self.cluster.mix.takes_new_id && was_member)
+                .then(|| self.cluster.nodes.next_number()),
         };
         let again = self.cluster.nodes[node].starts > 0;
         let started = self.cluster.nodes[node].start(&start);
         if start.next == Some(self.cluster.number(node)) {
             self.cluster.nodes.renumber(node);
-            self.is_renewed(node);
+            self.note_new_identity(node);
         }
         let actor_nonce = match started {
             Ok(actor_nonce) => actor_nonce,
@@ -50,24 +51,24 @@ impl World {
             // The logs open, so the flipped bit was in their last batches, and these are cut off;
             // or a key file hides it.
             if !self.cluster.nodes[node].recovers() {
-                self.cluster.unnoticed_at(node);
+                self.cluster.note_silent_restore(node);
             }
             self.cluster.excuse();
         }
-        self.closing.starts(node);
+        self.actor_gc.starts(node);
         self.cluster.counts.restarts += u64::from(again);
-        self.cluster.counts.lives_kept += u64::from(matches!(actor_nonce, NonceChoice::Kept(_)));
+        self.cluster.counts.actors_kept += u64::from(matches!(actor_nonce, NonceChoice::Kept(_)));
         self.cluster.counts.recoveries += u64::from(self.cluster.nodes[node].recovers());
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} starts, {actor_nonce:x?}", node + 1));
-        self.cluster.nodes[node].believes.clear();
-        self.cluster.meet_members(node);
+        self.cluster.nodes[node].peer_is_up.clear();
+        self.cluster.track_members(node);
         for shard in 0..self.cluster.nodes[node].disks.len() {
-            self.cluster.make_ahead(node, shard, SEGMENT_TAKES);
+            self.cluster.schedule_segment_job(node, shard, SEGMENT_TAKES);
         }
         self.publish_view(node);
-        self.plan_learning(node);
+        self.schedule_learning(node);
     }
 
     /// A store did not open. If a disk failed, the start is retried later; damage is repaired, if a
@@ -89,7 +90,7 @@ impl World {
             StoreError::Damaged { .. } | StoreError::Foreign { .. }
                 if self.cluster.nodes[node].corrupt =>
             {
-                self.mend_logs(node);
+                self.repair_logs(node);
                 self.start(node);
             }
             StoreError::Io(_)
@@ -118,7 +119,7 @@ impl World {
 
     /// Kills a node's process. Its completed writes survive in the page cache.
     pub(crate) fn kill(&mut self, node: usize) {
-        self.cluster.close_books(node);
+        self.cluster.check_hint_accounting(node);
         // The hint counters were checked above, because they are lost with the process.
         if !self.cluster.nodes[node].end_process() {
             return;
@@ -153,9 +154,9 @@ impl World {
         running.flush_due = running.shard.store().append_blocked().is_some();
         if running.flush_due {
             let start = process.start;
-            self.cluster.plan_in(SEGMENT_RETRY, Happening::Flush { node, start, shard });
+            self.cluster.schedule_in(SEGMENT_RETRY, SimEvent::Flush { node, start, shard });
         }
-        self.cluster.make_ahead(node, shard, SEGMENT_TAKES);
+        self.cluster.schedule_segment_job(node, shard, SEGMENT_TAKES);
         self.take_flushed(node, shard, flushed);
     }
 
@@ -202,7 +203,7 @@ impl World {
         let store = process.shards[shard].shard.store_mut();
         let waited_for = store.no_room_for(0).is_some();
         store.on_segment(made);
-        self.cluster.make_ahead(node, shard, wait);
+        self.cluster.schedule_segment_job(node, shard, wait);
         // Staged records were waiting for this segment, and can be appended now.
         if waited_for {
             self.flush(node, shard);
@@ -238,7 +239,7 @@ impl World {
                 self.cluster.counts.failed_syncs += 1;
                 self.cluster
                     .trace
-                    .line(self.cluster.now, || format!("n{}/{shard} sync fails", node + 1));
+                    .line(self.cluster.now, || format!("n{}/{shard} fsync fails", node + 1));
                 self.step(node, shard, Event::SyncFailed(why.to_string()));
             }
         }

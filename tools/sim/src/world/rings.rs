@@ -13,7 +13,7 @@ use ringdove::ring::{Epoch, Member, Partition, Ring, Slot};
 
 use crate::cluster::Cluster;
 use crate::cluster::members::line;
-use crate::happening::Happening;
+use crate::event_queue::SimEvent;
 use crate::moves::Round;
 use crate::world::World;
 
@@ -23,7 +23,7 @@ const LATE: f64 = 0.2;
 impl World {
     /// Runs one round of ring changes.
     pub(crate) fn move_on(&mut self) {
-        self.moves.plan_next_move(&mut self.cluster);
+        self.moves.schedule_next_move(&mut self.cluster);
         if self.cluster.mix.led {
             return self.lead();
         }
@@ -62,21 +62,21 @@ impl World {
     /// Makes `ring` the newest ring, and schedules when each node learns of it.
     pub(crate) fn announce(&mut self, ring: Ring) {
         self.cluster.ring = Arc::new(ring);
-        (0..self.cluster.nodes.len()).for_each(|node| self.plan_learning(node));
+        (0..self.cluster.nodes.len()).for_each(|node| self.schedule_learning(node));
     }
 
     /// Schedules when a node learns of the newest ring.
-    pub(crate) fn plan_learning(&mut self, node: usize) {
-        let late = !self.cluster.healed && self.closing.dice.chance(LATE);
+    pub(crate) fn schedule_learning(&mut self, node: usize) {
+        let late = !self.cluster.healed && self.actor_gc.dice.chance(LATE);
         let mean = Duration::from_millis(if late { 8_000 } else { 300 });
-        let wait = self.closing.dice.around(mean);
-        self.cluster.plan_in(wait, Happening::Learn { node });
+        let wait = self.actor_gc.dice.around(mean);
+        self.cluster.schedule_in(wait, SimEvent::Learn { node });
     }
 
     /// Delivers the newest ring to a node, or tries again later if the node is down or paused.
     pub(crate) fn learn(&mut self, node: usize) {
         if !self.cluster.nodes[node].answers() {
-            return self.plan_learning(node);
+            return self.schedule_learning(node);
         }
         let named = self.cluster.ring.member(self.cluster.number(node)).is_some();
         // A node adopts only a ring that names it. A joining node waits until it is admitted.
@@ -84,15 +84,15 @@ impl World {
             let epoch = self.cluster.ring.epoch;
             let it = &mut self.cluster.nodes[node];
             (it.ring, it.knew, it.joined) = (Arc::clone(&self.cluster.ring), epoch, true);
-            self.cluster.meet_members(node);
-            self.cluster.knows_fences_again(node);
+            self.cluster.track_members(node);
+            self.cluster.note_newest_ring(node);
             self.cluster
                 .trace
                 .line(self.cluster.now, || format!("n{} hears of ring {epoch}", node + 1));
             self.publish_view(node);
         }
         if !named && self.cluster.nodes[node].joined && self.cluster.mix.led {
-            self.is_let_go(node);
+            self.restart_removed(node);
         }
     }
 
@@ -104,13 +104,13 @@ impl World {
                 let is_up = |number| up.contains(&number);
                 let next = self
                     .moves
-                    .with_who_is_ready(&mut self.cluster, is_up)
+                    .admit_ready(&mut self.cluster, is_up)
                     .or_else(|| self.moves.planned(&mut self.cluster, is_up));
                 next.or_else(|| self.moves.stepped(&self.cluster, is_up))
             }
             // All members have lost their disks. An operator starts over with the nodes that run.
             None if self.cluster.nodes.iter().all(|node| !node.joined) => {
-                self.moves.with_who_is_ready(&mut self.cluster, |_| false)
+                self.moves.admit_ready(&mut self.cluster, |_| false)
             }
             None => None,
         };
@@ -144,29 +144,29 @@ impl World {
     }
 
     /// Restarts a node that has learnt of its removal, with an empty directory.
-    pub(crate) fn is_let_go(&mut self, node: usize) {
+    pub(crate) fn restart_removed(&mut self, node: usize) {
         self.cluster.trace.line(self.cluster.now, || format!("n{} has left", node + 1));
         self.cluster.counts.left += 1;
-        self.closing.has_left(self.cluster.number(node));
+        self.actor_gc.has_left(self.cluster.number(node));
         self.kill(node);
-        self.cluster.nodes[node].put_in_place(None);
-        self.begins_anew(node);
+        self.cluster.nodes[node].replace_disks(None);
+        self.reset_identity(node);
         self.start(node);
     }
 
     /// Gives a new identity to a node whose directory is empty.
-    pub(crate) fn begins_anew(&mut self, node: usize) {
+    pub(crate) fn reset_identity(&mut self, node: usize) {
         self.cluster.nodes.renumber(node);
         let it = &mut self.cluster.nodes[node];
         (it.joined, it.restore_file, it.restore_file_knows, it.restored) =
             (false, None, false, false);
-        self.is_renewed(node);
+        self.note_new_identity(node);
     }
 
     /// Records that a node has become another member.
-    pub(crate) fn is_renewed(&mut self, node: usize) {
-        self.cluster.counts.renewed += 1;
-        self.closing.went_back(node);
+    pub(crate) fn note_new_identity(&mut self, node: usize) {
+        self.cluster.counts.new_identities += 1;
+        self.actor_gc.note_rollback(node);
         let number = self.cluster.number(node);
         self.cluster
             .trace

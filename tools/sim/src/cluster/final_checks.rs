@@ -8,7 +8,7 @@ use std::time::Duration;
 use ringdove::ring::Slot;
 use ringdove::storage::StoreError;
 
-use crate::checkers::{Dump, Evidence, Graph, Violation, judge};
+use crate::checkers::{Dump, Evidence, Graph, Violation, check_all};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::history::{Kind, Op, OpId};
@@ -55,8 +55,8 @@ impl Cluster {
     }
 
     /// Runs all checkers on the finished run, unless a violation was already found.
-    pub(crate) fn judge(&mut self, final_reads: &[OpId]) {
-        self.watch.complete_sights(&mut self.history);
+    pub(crate) fn check_final_state(&mut self, final_reads: &[OpId]) {
+        self.watch.complete_overwrite_contexts(&mut self.history);
         self.violations.append(&mut self.watch.violations);
         if !self.violations.is_empty() {
             return;
@@ -97,19 +97,19 @@ impl Cluster {
             final_reads,
             silent_restores: &self.silent_restores,
             actors: self.nodes.iter().flat_map(Node::actors).collect(),
-            dead: &self.ring.dead,
+            retired: &self.ring.dead,
             renewals: &self.watch.renewals,
             disks_kept: self.disks_kept(),
             replica_set: self.mix.moves.is_none().then_some(copies),
         };
-        let found = judge(&evidence, &mut self.counts);
+        let found = check_all(&evidence, &mut self.counts);
         self.violations.extend(found);
     }
 
     /// Whether no disk lost fsynced data, so that a majority kept every acknowledged renewal.
     fn disks_kept(&self) -> bool {
-        let Counts { restores, flips, clones, given_up, renewed, .. } = self.counts;
-        restores + flips + clones + given_up + renewed == 0
+        let Counts { restores, flips, clones, given_up, new_identities, .. } = self.counts;
+        restores + flips + clones + given_up + new_identities == 0
     }
 
     /// Records for each put the earliest time at which any node's clock may show it as expired.

@@ -28,7 +28,7 @@ enum Event {
 
 /// The context of an overwrite: the dots that it had seen.
 #[derive(Debug)]
-pub(crate) struct Sight {
+pub(crate) struct OverwriteContext {
     pub(crate) slot: Slot,
     pub(crate) dot: Dot,
     pub(crate) op: OpId,
@@ -41,7 +41,7 @@ pub(crate) struct Watch {
     events: BTreeMap<(Slot, Dot), Event>,
     ops: BTreeMap<(Slot, Dot), OpId>,
     /// The contexts of overwrites that were minted long after their request.
-    pub(crate) sights: Vec<Sight>,
+    pub(crate) overwrite_contexts: Vec<OverwriteContext>,
     /// The renewals that were minted.
     pub(crate) renewals: Observed,
     /// The violations found so far.
@@ -139,7 +139,7 @@ impl Watch {
                 self.delta(history, slot, &hint.key, &hint.delta);
             }
             Payload::Peer(PeerMessage::Page(page)) => {
-                counts.sync_pages += u64::from(!page.entries.is_empty());
+                counts.anti_entropy_pages += u64::from(!page.entries.is_empty());
                 counts.full_pages += u64::from(page.mark.is_some());
                 for (key, entry) in &page.entries {
                     for (dot, value) in entry.values() {

@@ -17,7 +17,7 @@ use crate::history::OpId;
 
 /// A future event. `start` identifies the process of the node that the event is meant for.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum SimEvent {
     /// A peer's frame reaches a node, if that node is still the member that the frame is for.
     Arrive {
         from: usize,
@@ -57,7 +57,7 @@ pub(crate) enum Happening {
     /// A shard learns that another shard of its node has stopped using their actor ID.
     Retire { node: usize, start: u64, shard: usize, old: Actor, new: Actor },
     /// A round of the retirement of actor IDs.
-    Close,
+    RetirementRound,
     /// Some partitions of the ring take a step.
     Move,
     /// A node learns of the newest ring.
@@ -71,16 +71,16 @@ pub(crate) enum Happening {
     /// A flapping link fails or works again.
     Flap { a: usize, b: usize, left: u32 },
     /// A full disk has free space again.
-    Room { node: usize },
+    FreeSpace { node: usize },
 }
 
-impl Happening {
+impl SimEvent {
     /// Whether the event may change a node's data. The cluster is not quiet while one is queued.
     fn may_write(&self) -> bool {
         let writes = |request: &Request| request.spec().effect != SideEffect::None;
         match self {
-            Happening::Request { frame, .. } => writes(&frame.message),
-            Happening::Arrive { frame, .. } => match &frame.message {
+            SimEvent::Request { frame, .. } => writes(&frame.message),
+            SimEvent::Arrive { frame, .. } => match &frame.message {
                 Payload::Request(request) => writes(request),
                 other => other.kind().part() == ExchangeRole::Brings,
             },
@@ -91,53 +91,53 @@ impl Happening {
     /// The node and process that the event is meant for, if any. A paused process gets it later.
     pub(crate) fn process(&self) -> Option<(usize, Option<u64>)> {
         match self {
-            Happening::Arrive { to, .. } => Some((*to, None)),
-            Happening::Request { node, start, .. }
-            | Happening::Tick { node, start, .. }
-            | Happening::Flush { node, start, .. }
-            | Happening::Synced { node, start, .. }
-            | Happening::Read { node, start, .. }
-            | Happening::Segment { node, start, .. }
-            | Happening::Retire { node, start, .. }
-            | Happening::LaneLost { node, start, .. } => Some((*node, Some(*start))),
-            Happening::Reply { .. }
-            | Happening::GiveUp { .. }
-            | Happening::Act { .. }
-            | Happening::Detect { .. }
-            | Happening::Close
-            | Happening::Move
-            | Happening::Learn { .. }
-            | Happening::Fault
-            | Happening::Resume { .. }
-            | Happening::Recover { .. }
-            | Happening::Flap { .. }
-            | Happening::Room { .. } => None,
+            SimEvent::Arrive { to, .. } => Some((*to, None)),
+            SimEvent::Request { node, start, .. }
+            | SimEvent::Tick { node, start, .. }
+            | SimEvent::Flush { node, start, .. }
+            | SimEvent::Synced { node, start, .. }
+            | SimEvent::Read { node, start, .. }
+            | SimEvent::Segment { node, start, .. }
+            | SimEvent::Retire { node, start, .. }
+            | SimEvent::LaneLost { node, start, .. } => Some((*node, Some(*start))),
+            SimEvent::Reply { .. }
+            | SimEvent::GiveUp { .. }
+            | SimEvent::Act { .. }
+            | SimEvent::Detect { .. }
+            | SimEvent::RetirementRound
+            | SimEvent::Move
+            | SimEvent::Learn { .. }
+            | SimEvent::Fault
+            | SimEvent::Resume { .. }
+            | SimEvent::Recover { .. }
+            | SimEvent::Flap { .. }
+            | SimEvent::FreeSpace { .. } => None,
         }
     }
 }
 
 #[derive(Debug)]
-struct Planned {
+struct Scheduled {
     at: Duration,
     order: u64,
-    happening: Happening,
+    event: SimEvent,
 }
 
-impl PartialEq for Planned {
+impl PartialEq for Scheduled {
     fn eq(&self, other: &Self) -> bool {
         self.order == other.order
     }
 }
 
-impl Eq for Planned {}
+impl Eq for Scheduled {}
 
-impl PartialOrd for Planned {
+impl PartialOrd for Scheduled {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Planned {
+impl Ord for Scheduled {
     /// Reversed, because `BinaryHeap` is a max-heap and the earliest event must come first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.order).cmp(&(self.at, self.order))
@@ -146,19 +146,19 @@ impl Ord for Planned {
 
 /// The future events of a run.
 #[derive(Debug, Default)]
-pub(crate) struct Agenda {
-    heap: BinaryHeap<Planned>,
+pub(crate) struct EventQueue {
+    heap: BinaryHeap<Scheduled>,
     planned: u64,
     /// The number of queued events that may change a node's data.
-    pub(crate) writes_under_way: u64,
+    pub(crate) writes_in_flight: u64,
 }
 
-impl Agenda {
+impl EventQueue {
     /// Schedules an event.
-    pub(crate) fn plan(&mut self, at: Duration, happening: Happening) {
+    pub(crate) fn schedule(&mut self, at: Duration, event: SimEvent) {
         self.planned += 1;
-        self.writes_under_way += u64::from(happening.may_write());
-        self.heap.push(Planned { at, order: self.planned, happening });
+        self.writes_in_flight += u64::from(event.may_write());
+        self.heap.push(Scheduled { at, order: self.planned, event });
     }
 
     /// The time of the next event.
@@ -167,19 +167,19 @@ impl Agenda {
     }
 
     /// When the last of the frames and disk calls that are now in flight completes.
-    pub(crate) fn last_under_way(&self) -> Option<Duration> {
-        let under_way = |planned: &&Planned| match &planned.happening {
-            Happening::Tick { .. } | Happening::LaneLost { .. } | Happening::Retire { .. } => false,
+    pub(crate) fn last_in_flight(&self) -> Option<Duration> {
+        let in_flight = |planned: &&Scheduled| match &planned.event {
+            SimEvent::Tick { .. } | SimEvent::LaneLost { .. } | SimEvent::Retire { .. } => false,
             other => other.process().is_some(),
         };
-        self.heap.iter().filter(under_way).map(|planned| planned.at).max()
+        self.heap.iter().filter(in_flight).map(|planned| planned.at).max()
     }
 
     /// Removes and returns the next event, with its time.
-    pub(crate) fn next(&mut self) -> Option<(Duration, Happening)> {
-        let Planned { at, happening, .. } = self.heap.pop()?;
-        self.writes_under_way -= u64::from(happening.may_write());
-        Some((at, happening))
+    pub(crate) fn next(&mut self) -> Option<(Duration, SimEvent)> {
+        let Scheduled { at, event, .. } = self.heap.pop()?;
+        self.writes_in_flight -= u64::from(event.may_write());
+        Some((at, event))
     }
 }
 
@@ -188,13 +188,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_orders_and_then_the_plan() {
-        let mut agenda = Agenda::default();
+    fn events_are_ordered_by_time_and_then_by_scheduling() {
+        let mut queue = EventQueue::default();
         for (at, session) in [(5, 0), (3, 1), (5, 2), (3, 3)] {
-            agenda.plan(Duration::from_secs(at), Happening::Act { session });
+            queue.schedule(Duration::from_secs(at), SimEvent::Act { session });
         }
         let mut order = Vec::new();
-        while let Some((_, Happening::Act { session })) = agenda.next() {
+        while let Some((_, SimEvent::Act { session })) = queue.next() {
             order.push(session);
         }
         assert_eq!(order, [1, 3, 0, 2]);

@@ -20,9 +20,9 @@ use ringdove::wire::{
     Frame, KeepHint, Payload, PeerMessage, Request, Response, Store, StoreReason,
 };
 
-use crate::history::{Basis, History, KeyPlace, Kind, Op, OpId};
+use crate::history::{Basis, History, Kind, Op, OpId, RunKey};
 use crate::node::Node;
-use crate::watch::{Sight, Watch};
+use crate::observer::{OverwriteContext, Watch};
 
 /// Whether a write may be minted because of an event that is not its request.
 pub(crate) fn may_mint_late(event: &Event) -> bool {
@@ -65,7 +65,7 @@ pub(crate) fn may_write_second(event: &Event) -> bool {
 }
 
 /// A replica's state of a key just before a step that may mint a dot for it.
-pub(crate) struct Glimpse {
+pub(crate) struct KeySnapshot {
     key: usize,
     slot: Slot,
     /// The live dots at this node.
@@ -76,13 +76,13 @@ pub(crate) struct Glimpse {
     highest: u64,
 }
 
-impl Glimpse {
+impl KeySnapshot {
     fn of(history: &History, shard: &Shard<MemoryDisk>, key: usize) -> Self {
-        let KeyPlace { key: name, slot, .. } = &history.keys[key];
+        let RunKey { key: name, slot, .. } = &history.keys[key];
         let entry = shard.store().entry(*slot, name);
         let visible = entry.iter().flat_map(|entry| entry.dots()).collect();
         let residual = entry.map(|entry| entry.residual().clone()).unwrap_or_default();
-        Glimpse { key, slot: *slot, visible, residual, highest: shard.minted(*slot) }
+        KeySnapshot { key, slot: *slot, visible, residual, highest: shard.minted(*slot) }
     }
 }
 
@@ -238,17 +238,17 @@ impl Watch {
     ) {
         if history.op(op).basis == Basis::Overwrite {
             history.op_mut(op).attempts.push((dot, Vec::new()));
-            let sight = Sight { slot, dot, op, context: context.clone() };
-            self.see(history, &sight);
-            self.sights.push(sight);
+            let overwrite = OverwriteContext { slot, dot, op, context: context.clone() };
+            self.see(history, &overwrite);
+            self.overwrite_contexts.push(overwrite);
         }
     }
 
     /// Recomputes what overwrites had seen. The operation of a dot that was minted and replaced in
     /// one step is known only once it is answered.
-    pub(crate) fn complete_sights(&mut self, history: &mut History) {
-        for sight in std::mem::take(&mut self.sights) {
-            self.see(history, &sight);
+    pub(crate) fn complete_overwrite_contexts(&mut self, history: &mut History) {
+        for overwrite in std::mem::take(&mut self.overwrite_contexts) {
+            self.see(history, &overwrite);
         }
     }
 
@@ -258,12 +258,12 @@ impl Watch {
         history: &mut History,
         node: &Node,
         shard: usize,
-        (op, before): (OpId, Glimpse),
+        (op, before): (OpId, KeySnapshot),
     ) {
         let Some(process) = &node.process else { return };
         let running = &process.shards[shard].shard;
         let actor = running.actor().unwrap_or(process.actor);
-        let Glimpse { key, slot, mut visible, highest, .. } = before;
+        let KeySnapshot { key, slot, mut visible, highest, .. } = before;
         // A retry does not replace values that were written after its first attempt.
         let now = running.store().entry(slot, &history.keys[key].key).unwrap_or_default();
         visible.retain(|dot| now.value(*dot).is_none());
@@ -286,14 +286,14 @@ impl Watch {
         history: &mut History,
         node: &Node,
         shard: usize,
-        late: Vec<Glimpse>,
+        late: Vec<KeySnapshot>,
     ) {
         let Some(process) = &node.process else { return };
         let running = &process.shards[shard].shard;
         let actor = running.actor().unwrap_or(process.actor);
         for before in late {
-            let now = Glimpse::of(history, running, before.key);
-            let Glimpse { key, slot, visible, highest, residual } = before;
+            let now = KeySnapshot::of(history, running, before.key);
+            let KeySnapshot { key, slot, visible, highest, residual } = before;
             let mut seen: Vec<OpId> =
                 visible.iter().filter_map(|dot| self.op(slot, *dot)).collect();
             // A second write also covers what another node named and this one never had.
@@ -324,8 +324,8 @@ impl Watch {
         }
     }
 
-    fn see(&self, history: &mut History, sight: &Sight) {
-        let Sight { slot, dot, op, context } = sight;
+    fn see(&self, history: &mut History, overwrite: &OverwriteContext) {
+        let OverwriteContext { slot, dot, op, context } = overwrite;
         let key = history.op(*op).key;
         let covered = self.covered(*slot, context).into_iter();
         let seen = covered.filter(|other| other != op && history.op(*other).key == key);
@@ -345,7 +345,7 @@ pub(crate) fn before_mint(
     node: &Node,
     shard: usize,
     event: &Event,
-) -> Option<(OpId, Glimpse)> {
+) -> Option<(OpId, KeySnapshot)> {
     let (Event::Client(_, Frame { message: Request::Put(write), .. })
     | Event::Peer(_, Frame { message: Payload::Request(Request::Put(write)), .. })) = event
     else {
@@ -353,17 +353,21 @@ pub(crate) fn before_mint(
     };
     let op = history.by_operation(write.put.operation)?;
     let running = &node.process.as_ref()?.shards[shard].shard;
-    Some((op, Glimpse::of(history, running, history.op(op).key)))
+    Some((op, KeySnapshot::of(history, running, history.op(op).key)))
 }
 
 /// The state of each key of this shard that has a pending delete.
-pub(crate) fn before_late_deletes(history: &History, node: &Node, shard: usize) -> Vec<Glimpse> {
+pub(crate) fn before_late_deletes(
+    history: &History,
+    node: &Node,
+    shard: usize,
+) -> Vec<KeySnapshot> {
     let Some(process) = &node.process else { return Vec::new() };
     let (shards, running) = (process.shards.len() as u16, &process.shards[shard].shard);
     let keys: BTreeSet<usize> =
         history.ops.iter().filter(|op| awaited_delete(op)).map(|op| op.key).collect();
     let here = |key: &usize| usize::from(history.keys[*key].slot.shard(shards)) == shard;
-    keys.into_iter().filter(here).map(|key| Glimpse::of(history, running, key)).collect()
+    keys.into_iter().filter(here).map(|key| KeySnapshot::of(history, running, key)).collect()
 }
 
 /// The overwriting deletes of a key that nodes may still work on, and may have written once.

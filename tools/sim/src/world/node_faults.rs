@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use ringdove::storage::DiskCall;
 
+use crate::event_queue::SimEvent;
 use crate::faults::isolate;
-use crate::happening::Happening;
 use crate::mix::Fault;
 use crate::node::Original;
 use crate::world::World;
@@ -30,35 +30,35 @@ impl World {
         let copies = self.cluster.nodes[node].copies.len();
         let wiped = copies == 0 || self.faults.dice.chance(WIPED);
         let chosen = if wiped { None } else { Some(self.faults.dice.index(copies)) };
-        self.cluster.put_back(node, chosen);
-        if wiped && self.cluster.mix.renews {
-            self.begins_anew(node);
+        self.cluster.restore_backup(node, chosen);
+        if wiped && self.cluster.mix.takes_new_id {
+            self.reset_identity(node);
             return self.cluster.excuse();
         }
         // The restore-detection file remembers where the logs ended.
         let noticed = self.cluster.nodes[node].restore_file.is_some();
-        self.went_back(node, noticed);
+        self.note_rollback(node, noticed);
     }
 
     /// Repairs logs that are too damaged to open: mostly their intact part is salvaged. Otherwise
     /// the latest intact copy replaces all disks, or empty ones do, and the operator says so.
-    pub(crate) fn mend_logs(&mut self, node: usize) {
+    pub(crate) fn repair_logs(&mut self, node: usize) {
         self.cluster.counts.damaged_logs += 1;
         self.cluster.nodes[node].ever_restored = true;
-        self.closing.went_back(node);
+        self.actor_gc.note_rollback(node);
         let salvaged = self.faults.dice.chance(SALVAGED) && self.cluster.salvage(node);
         if salvaged {
             self.cluster.counts.salvages += 1;
         } else {
             let whole = self.cluster.nodes[node].copies.iter().rposition(|copy| !copy.corrupt);
-            self.cluster.put_back(node, whole);
+            self.cluster.restore_backup(node, whole);
             self.cluster.nodes[node].restored = true;
         }
         self.cluster.excuse();
     }
 
     /// Handles a rollback of a node's disks. If it is not `noticed`, most operators declare it.
-    fn went_back(&mut self, node: usize, noticed: bool) {
+    fn note_rollback(&mut self, node: usize, noticed: bool) {
         let told = !noticed && self.faults.dice.chance(TOLD);
         let it = &mut self.cluster.nodes[node];
         it.restore_file_knows = noticed;
@@ -66,9 +66,9 @@ impl World {
         // the later identity says.
         it.restored = told || it.was_another;
         if noticed || it.restored {
-            self.closing.went_back(node);
+            self.actor_gc.note_rollback(node);
         } else {
-            self.cluster.unnoticed_at(node);
+            self.cluster.note_silent_restore(node);
         }
         self.cluster.excuse();
     }
@@ -77,7 +77,7 @@ impl World {
     pub(crate) fn lose_restore_file(&mut self, node: usize) {
         self.cluster.nodes[node].restore_file = None;
         if std::mem::take(&mut self.cluster.nodes[node].restore_file_knows) {
-            self.went_back(node, false);
+            self.note_rollback(node, false);
         }
     }
 
@@ -90,11 +90,11 @@ impl World {
             self.cluster
                 .trace
                 .line(self.cluster.now, || format!("n{} is its first machine again", node + 1));
-            self.cluster.nodes[node].put_in_place(Some(&original.copy));
+            self.cluster.nodes[node].replace_disks(Some(&original.copy));
             self.cluster.nodes[node].restore_file = original.restore_file;
             self.cluster.counts.originals_back += 1;
             // The original's restore-detection file matches its disks, so it detects nothing.
-            self.went_back(node, false);
+            self.note_rollback(node, false);
         } else {
             // A real start refuses a restore-detection file that another process has locked.
             self.cluster.counts.clones_refused +=
@@ -141,7 +141,7 @@ impl World {
             Fault::Slow => {
                 self.cluster.nodes[node].slowdown = self.faults.dice.pick(&[5, 20, 100]);
                 let wait = self.faults.dice.around(Duration::from_secs(2));
-                self.cluster.plan_in(wait, Happening::Recover { node });
+                self.cluster.schedule_in(wait, SimEvent::Recover { node });
             }
             Fault::Lanes => {
                 let other = self.faults.another(&self.cluster, node);
@@ -153,11 +153,11 @@ impl World {
                 self.cluster.nodes[node].wall_skew_ms += skew;
                 self.cluster.note_clocks();
             }
-            Fault::Slander => {
+            Fault::FalseDown => {
                 let other = self.faults.another(&self.cluster, node);
                 let until = self.cluster.now + self.faults.dice.around(Duration::from_secs(1));
                 let other = self.cluster.number(other);
-                self.cluster.nodes[node].slander.insert(other, until);
+                self.cluster.nodes[node].false_down.insert(other, until);
             }
             Fault::SyncFails => self.faults.fail_next(&mut self.cluster, node, &[DiskCall::Sync]),
             Fault::BackUp => self.faults.back_up(&mut self.cluster, node),
@@ -173,10 +173,10 @@ impl World {
                 node,
                 &[DiskCall::Write, DiskCall::Read, DiskCall::Make],
             ),
-            Fault::Rot => self.faults.turn_a_bit(&mut self.cluster, node),
+            Fault::BitFlip => self.faults.flip_bit(&mut self.cluster, node),
             Fault::Clone => self.run_copy(node),
         }
-        self.faults.plan_next_fault(&mut self.cluster);
+        self.faults.schedule_next_fault(&mut self.cluster);
     }
 
     fn lose_power(&mut self, node: usize) {
