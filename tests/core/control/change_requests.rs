@@ -44,7 +44,7 @@ fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
         let plan = net.machine(asked).plan_shown(std::slice::from_ref(&heavier)).expect("a plan");
         let planned = Ask::Change { basis: plan.basis, changes: vec![heavier] };
         net.step(asked, Event::Asked(1, planned));
-        let moment = net.dice.0.random_range(0.0..0.05);
+        let moment = net.rng.0.random_range(0.0..0.05);
         net.run(moment);
         net.kill(leads);
         if seed % 2 == 0 {
@@ -81,8 +81,8 @@ fn a_change_that_may_have_been_decided_is_not_refused() {
     let planned = Ask::Change { basis: plan.basis, changes: vec![heavier] };
     net.step(asked, Event::Asked(1, planned));
     // The first `Prepare` shows that the leader has received the change.
-    let decides = |net: &Net| net.watch.told.contains_key("Prepare");
-    net.watch.told.clear();
+    let decides = |net: &Net| net.observer.told.contains_key("Prepare");
+    net.observer.told.clear();
     assert!(net.run_until(seconds(2.0), decides));
     net.cut.extend((0..5).flat_map(|place| [(asked, place), (place, asked)]));
     assert!(net.run_until(seconds(2.0), |net| ring(net, other).epoch == Epoch(2)));

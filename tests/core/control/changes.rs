@@ -318,9 +318,9 @@ fn reports_end_when_the_ring_has_taken_them_in() {
         .expect("decided");
     settle(&mut net, 0);
     net.run(3.0);
-    let told = net.watch.told["Reports"];
+    let told = net.observer.told["Reports"];
     net.run(10.0);
-    assert_eq!(net.watch.told["Reports"], told);
+    assert_eq!(net.observer.told["Reports"], told);
 }
 
 /// A member cut off from the leader reports through others.
@@ -404,7 +404,7 @@ fn the_rest_goes_on_without_a_majority_that_is_gone_for_good() {
         assert_eq!(findings.len(), 1, "nothing else can be mended there: {findings:?}");
         assert!(findings[0].next.contains("--restored"), "{findings:?}");
     }
-    let (rings, epoch) = (net.watch.told["Ring"], ring(&net, 0).epoch);
+    let (rings, epoch) = (net.observer.told["Ring"], ring(&net, 0).epoch);
     let said = ask(
         &mut net,
         0,
@@ -412,7 +412,7 @@ fn the_rest_goes_on_without_a_majority_that_is_gone_for_good() {
     );
     assert!(said.as_ref().is_err_and(|why| why.contains("undecided")), "{said:?}");
     net.run(20.0);
-    assert_eq!((net.watch.told["Ring"], ring(&net, 0).epoch), (rings, epoch));
+    assert_eq!((net.observer.told["Ring"], ring(&net, 0).epoch), (rings, epoch));
 }
 
 #[test]
@@ -526,7 +526,7 @@ fn two_members_go_on_when_the_older_one_has_a_new_id() {
             net.wipe(old);
         } else {
             net.kill(old);
-            net.nodes[old].disk.reborn(&mut net.dice.0);
+            net.nodes[old].disk.reborn(&mut net.rng.0);
         }
         net.start(old);
         net.run(30.0);
@@ -555,13 +555,13 @@ fn no_node_spins_while_members_come_and_go() {
     for seed in 0..2 {
         let mut net = five(50 + seed);
         for round in 0..if crate::histories::all() { 60 } else { 5 } {
-            let moment = net.dice.0.random_range(0.0..2.0);
+            let moment = net.rng.0.random_range(0.0..2.0);
             net.run(moment);
             shards_report(&mut net);
             // The first three stay.
-            let place = net.dice.0.random_range(3..net.nodes.len());
+            let place = net.rng.0.random_range(3..net.nodes.len());
             let runs = net.nodes[place].machine.is_some();
-            match net.dice.0.random_range(0..4) {
+            match net.rng.0.random_range(0..4) {
                 0 if net.nodes.len() < 10 => {
                     let late = net.add(&[0, 1, 2]);
                     net.start(late);

@@ -15,7 +15,7 @@ fn a_dead_replica_is_avoided_within_seconds_and_all_agree_soon() {
         for seed in 0..20 {
             let mut net = Net::members(seed, count, count);
             assert!(net.run_slices(5.0, all_up));
-            let calm = net.dice.0.random_range(3.0..5.0);
+            let calm = net.rng.0.random_range(3.0..5.0);
             net.run(calm);
             net.kill(count - 1);
             let start = net.now;
@@ -68,21 +68,21 @@ fn a_few_make_sure_of_a_suspicion() {
     let claim = Claim { boot, incarnation: 0, state: MemberState::Suspect };
     // No refutation gets through.
     net.cut.extend((0..count).flat_map(|other| [(other, suspect), (suspect, other)]));
-    net.watch.probed.clear();
+    net.observer.probed.clear();
     for to in (0..count).filter(|to| *to != suspect) {
         let from = if to == 0 { 1 } else { 0 };
         tell(&mut net, from, to, vec![claims(suspect, claim)]);
     }
-    let asked = net.watch.probed.keys().filter(|(_, target)| *target == suspect).count();
+    let asked = net.observer.probed.keys().filter(|(_, target)| *target == suspect).count();
     // Another one may have been due to probe it.
     assert!((5..8).contains(&asked), "{asked} of {count} make sure");
 }
 
 /// How many others a member probes in so many seconds.
 fn probes(net: &mut Net, place: usize, length: f64) -> usize {
-    net.watch.probed.clear();
+    net.observer.probed.clear();
     net.run(length);
-    net.watch.probed.keys().filter(|(from, _)| *from == place).count()
+    net.observer.probed.keys().filter(|(from, _)| *from == place).count()
 }
 
 /// An ack is late if it takes longer than that member's normal round trip. Relays are then asked to
@@ -92,13 +92,13 @@ fn on_a_fast_network_relays_are_asked_sooner() {
     let asked_after = |delay: f64| {
         let (count, dead) = (10, 9);
         let mut net = Net::members(13, count, count);
-        net.weather.delay = seconds(delay);
+        net.conditions.delay = seconds(delay);
         assert!(net.run_slices(10.0, all_up));
         net.run(30.0);
         net.kill(dead);
-        net.watch.relayed.clear();
+        net.observer.relayed.clear();
         net.run(3.0);
-        let about = net.watch.relayed.iter().filter(|((_, target), _)| *target == dead);
+        let about = net.observer.relayed.iter().filter(|((_, target), _)| *target == dead);
         let mut waits = Vec::from_iter(about.map(|(_, wait)| *wait));
         waits.sort_unstable();
         waits[waits.len() / 2]
@@ -167,12 +167,12 @@ fn small_clusters_probe_every_member() {
     for count in 2..=6 {
         let mut net = Net::members(count as u64, count, count);
         assert!(net.run_slices(5.0, all_up));
-        net.watch.probed.clear();
+        net.observer.probed.clear();
         let start = net.now;
         net.run(20.0);
-        assert_eq!(net.watch.probed.len(), count * (count - 1), "every pair");
+        assert_eq!(net.observer.probed.len(), count * (count - 1), "every pair");
         let gaps = net
-            .watch
+            .observer
             .probed
             .values()
             .map(|(last, gap)| (*gap - start.min(*gap)).max(net.now - *last));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::net::{Net, STEP, Weather, addr, seconds};
+use super::net::{Conditions, Net, STEP, addr, seconds};
 use crate::histories;
 
 #[test]
@@ -37,7 +37,7 @@ fn a_node_without_seeds_is_a_cluster_at_once() {
 #[test]
 fn a_node_that_never_had_others_waits_for_its_disk_alone() {
     let mut net = Net::empty(1);
-    net.weather = Weather { disk: Duration::ZERO, ..Weather::fine() };
+    net.conditions = Conditions { disk: Duration::ZERO, ..Conditions::fine() };
     net.add(&[]);
     // Each save takes one step. A new node saves its start, its vote and its ring, a restarted one
     // its start.
@@ -170,7 +170,7 @@ fn no_node_takes_a_new_id_while_its_vote_may_still_count() {
         // The third node hears the first one late, so it is the last to know all votes.
         net.slow.insert((0, 2), seconds(2.0));
         (0..3).for_each(|node| net.start(node));
-        let moment = net.dice.0.random_range(1.8..3.0);
+        let moment = net.rng.0.random_range(1.8..3.0);
         net.run(moment);
         let before = net.ring_of(2);
         // The second loses its disk, and the third does not hear of it.
@@ -194,11 +194,11 @@ fn a_slow_disk_makes_no_node_take_a_new_id() {
     let mut slow = 0;
     for seed in histories::some_of(0..40) {
         let mut net = Net::cluster(seed, 3);
-        assert!(net.run_until(seconds(10.0), |net| net.watch.votes.len() == 3), "seed {seed}");
+        assert!(net.run_until(seconds(10.0), |net| net.observer.votes.len() == 3), "seed {seed}");
         net.cut.insert((1, 0));
-        net.weather.disk = seconds(40.0);
+        net.conditions.disk = seconds(40.0);
         net.run(2.0);
-        net.weather = Weather::fine();
+        net.conditions = Conditions::fine();
         net.wipe(1);
         net.start(1);
         net.cut.clear();
@@ -220,15 +220,15 @@ fn founding_survives_everything() {
     let mut left_out = 0;
     for seed in histories::some_of(0..300) {
         let mut net = Net::empty(seed);
-        let count = net.dice.0.random_range(2..=5);
+        let count = net.rng.0.random_range(2..=5);
         let all: Vec<usize> = (0..count).collect();
         net.add_all(count, &all);
-        net.weather = Weather::foul(&mut net.dice.0);
-        let wiping = net.dice.0.random_bool(0.5);
+        net.conditions = Conditions::foul(&mut net.rng.0);
+        let wiping = net.rng.0.random_bool(0.5);
         let mut wiped: BTreeSet<usize> = BTreeSet::new();
-        for _ in 0..net.dice.0.random_range(1..40) {
+        for _ in 0..net.rng.0.random_range(1..40) {
             storm(&mut net, count, wiping.then_some(&mut wiped));
-            let length = net.dice.0.random_range(0.05..2.0);
+            let length = net.rng.0.random_range(0.05..2.0);
             net.run(length);
         }
         founded_in_storm += u32::from(net.nodes.iter().any(|node| node.view.is_some()));
@@ -272,15 +272,15 @@ fn founding_survives_everything() {
 
 /// Injects a random fault.
 fn storm(net: &mut Net, count: usize, wiped: Option<&mut BTreeSet<usize>>) {
-    let node = net.dice.0.random_range(0..count);
+    let node = net.rng.0.random_range(0..count);
     let running = net.nodes[node].machine.is_some();
-    match net.dice.0.random_range(0..11) {
-        _ if !running && net.dice.0.random_bool(0.6) => net.start(node),
+    match net.rng.0.random_range(0..11) {
+        _ if !running && net.rng.0.random_bool(0.6) => net.start(node),
         0..=2 => {
             // A restart, sometimes with another zone. The node's vote must stand anyway.
             net.kill(node);
-            if net.dice.0.random_bool(0.3) {
-                net.nodes[node].config.zone = format!("z{}", net.dice.0.random_range(0..3));
+            if net.rng.0.random_bool(0.3) {
+                net.nodes[node].config.zone = format!("z{}", net.rng.0.random_range(0..3));
             }
             net.start(node);
         }
@@ -295,26 +295,26 @@ fn storm(net: &mut Net, count: usize, wiped: Option<&mut BTreeSet<usize>>) {
             }
         }
         6 => {
-            let length = net.dice.0.random_range(0.1..12.0);
+            let length = net.rng.0.random_range(0.1..12.0);
             net.nodes[node].paused = net.now + seconds(length);
         }
         7..=8 => {
-            let other = net.dice.0.random_range(0..count);
+            let other = net.rng.0.random_range(0..count);
             if node != other {
                 net.cut.insert((node, other));
-                if net.dice.0.random_bool(0.5) {
+                if net.rng.0.random_bool(0.5) {
                     net.cut.insert((other, node));
                 }
             }
         }
         9 => net.cut.clear(),
-        _ => net.weather = Weather::foul(&mut net.dice.0),
+        _ => net.conditions = Conditions::foul(&mut net.rng.0),
     }
 }
 
 fn heal(net: &mut Net, count: usize) {
     net.cut.clear();
-    net.weather = Weather::fine();
+    net.conditions = Conditions::fine();
     for node in 0..count {
         if net.nodes[node].machine.is_none() {
             net.start(node);
@@ -327,13 +327,13 @@ fn one_seed_is_one_run() {
     let run = |seed| {
         let mut net = Net::empty(seed);
         net.add_all(4, &[0, 1, 2, 3]);
-        net.weather = Weather::foul(&mut net.dice.0);
+        net.conditions = Conditions::foul(&mut net.rng.0);
         for _ in 0..20 {
             storm(&mut net, 4, None);
             net.run(1.0);
         }
         let said: Vec<String> = net.nodes.iter().flat_map(|node| node.said.clone()).collect();
-        (said, net.order, net.watch.rings)
+        (said, net.order, net.observer.rings)
     };
     assert_eq!(run(7), run(7));
 }

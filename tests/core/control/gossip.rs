@@ -35,7 +35,7 @@ pub fn number(place: usize) -> MemberNumber {
 
 /// The header that a member now sends to another.
 pub fn head(net: &Net, from: usize, to: usize) -> GossipHeader {
-    GossipHeader { to: net.nodes[to].disk.id, ..net.watch.heads[&from] }
+    GossipHeader { to: net.nodes[to].disk.id, ..net.observer.heads[&from] }
 }
 
 /// Delivers these updates from one member to another.
@@ -93,11 +93,11 @@ fn mass_restart() {
     let count = 60;
     let mut net = Net::members(1, count, count);
     assert!(net.run_slices(5.0, all_up));
-    net.weather.loss = 0.3;
+    net.conditions.loss = 0.3;
     let boots: Vec<u64> = net.nodes.iter().map(|node| node.disk.boot).collect();
     let mut order: Vec<usize> = (0..count).collect();
     for last in (1..count).rev() {
-        order.swap(last, net.dice.0.random_range(0..=last));
+        order.swap(last, net.rng.0.random_range(0..=last));
     }
     for place in &order {
         net.kill(*place);
@@ -105,7 +105,7 @@ fn mass_restart() {
         net.start(*place);
         net.run(0.02);
         // Claims still in flight: each node is down, as of its previous boot.
-        let (from, to) = (net.dice.0.random_range(0..count), net.dice.0.random_range(0..count));
+        let (from, to) = (net.rng.0.random_range(0..count), net.rng.0.random_range(0..count));
         if from != to && net.machine(from).view().is_some() && net.nodes[to].machine.is_some() {
             let down = |of: usize| {
                 claims(of, Claim { boot: boots[of], incarnation: 100, state: MemberState::Down })
@@ -123,7 +123,7 @@ fn mass_restart() {
     }
     let start = net.now;
     net.run(4.0);
-    net.weather.loss = 0.0;
+    net.conditions.loss = 0.0;
     assert!(net.run_slices(2.0, all_up), "{:?}", missed(&net));
     println!(
         "all are up {:.2} s after the last of {count} was started",
@@ -257,7 +257,7 @@ fn addr_chaos() {
         assert!(net.run_slices(5.0, all_up));
         let mut free: Vec<_> = (50..54).map(addr).collect();
         for _ in 0..12 {
-            let (a, b) = (net.dice.0.random_range(0..count), net.dice.0.random_range(0..count));
+            let (a, b) = (net.rng.0.random_range(0..count), net.rng.0.random_range(0..count));
             let moving: BTreeSet<usize> = BTreeSet::from([a, b]);
             moving.iter().for_each(|place| net.kill(*place));
             net.run(0.7);
@@ -312,7 +312,7 @@ fn packet_loss_gets_no_member_declared_down() {
         let count = 20;
         let mut net = Net::members(6, count, count);
         assert!(net.run_slices(5.0, all_up));
-        net.weather.loss = loss;
+        net.conditions.loss = loss;
         net.nodes.iter_mut().for_each(|node| node.said.clear());
         for _ in histories::some_of(0..1500) {
             net.run(0.2);

@@ -9,7 +9,7 @@ use ringdove::ring::{Epoch, Member, Ring};
 use ringdove::wire::control::ControlMessage;
 
 use super::changes::{change, leave, rests, settle, shards_report};
-use super::net::{Net, STEP, Weather, addr, seconds};
+use super::net::{Conditions, Net, STEP, addr, seconds};
 use crate::histories;
 
 /// Whether all of these nodes have one ring, with so many members.
@@ -123,20 +123,20 @@ fn a_join_survives_the_loss_of_leaders() {
     for seed in histories::some_of(0..24) {
         let mut net = Net::cluster(seed, 3);
         assert!(net.run_until(seconds(10.0), Net::settled), "seed {seed}");
-        net.weather = Weather::foul(&mut net.dice.0);
+        net.conditions = Conditions::foul(&mut net.rng.0);
         let late = net.add(&[0, 1, 2]);
         net.start(late);
         for _ in 0..6 {
-            let moment = net.dice.0.random_range(0.1..9.0);
+            let moment = net.rng.0.random_range(0.1..9.0);
             net.run(moment);
             let leads = leader(&net);
             net.kill(leads);
-            let moment = net.dice.0.random_range(0.1..4.0);
+            let moment = net.rng.0.random_range(0.1..4.0);
             net.run(moment);
             net.start(leads);
         }
         joined_in_storm += u32::from(net.nodes[late].view.is_some());
-        net.weather = Weather::fine();
+        net.conditions = Conditions::fine();
         let all = [0, 1, 2, late];
         let joined = net.run_until(seconds(60.0), |net| agree(net, &all, 4));
         assert!(joined, "seed {seed}: {}", net.waiting(late));
@@ -210,7 +210,7 @@ fn a_new_member_knows_all_members_after_one_round_trip() {
     let late = net.add(&[0, 1, 2]);
     net.start(late);
     assert!(net.run_until(seconds(20.0), |net| net.nodes[late].view.is_some()));
-    let round_trip = 2 * (net.weather.delay + STEP);
+    let round_trip = 2 * (net.conditions.delay + STEP);
     assert!(
         net.run_until(round_trip, |net| net.seen(late).len() == count + 1),
         "{:?}",
@@ -299,7 +299,7 @@ fn a_member_that_was_removed_while_down_is_told() {
         let old = net.machine(away).id();
         net.kill(away);
         let mut disk = net.nodes[away].disk.clone();
-        disk.reborn(&mut net.dice.0);
+        disk.reborn(&mut net.rng.0);
         net.nodes[away].disk = disk;
         net.start(away);
         assert!(net.run_until(seconds(20.0), |net| agree(net, &[0, 1, 2, 3, 4], 5)));

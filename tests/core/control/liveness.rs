@@ -76,7 +76,7 @@ fn a_paused_node_suspects_no_member() {
     for seed in histories::some_of(0..30) {
         let mut net = Net::cluster(seed, 5);
         assert!(net.run_until(seconds(10.0), Net::settled));
-        let pause = net.dice.0.random_range(0.3..60.0);
+        let pause = net.rng.0.random_range(0.3..60.0);
         net.nodes[0].paused = net.now + seconds(pause);
         net.nodes.iter_mut().for_each(|node| node.said.clear());
         net.run(pause - 0.001);
@@ -95,7 +95,7 @@ fn a_paused_node_suspects_no_member() {
 fn loss_of_a_tenth_makes_no_member_flap() {
     let mut net = Net::cluster(10, 5);
     assert!(net.run_until(seconds(10.0), Net::settled));
-    net.weather.loss = 0.1;
+    net.conditions.loss = 0.1;
     net.nodes.iter_mut().for_each(|node| node.said.clear());
     net.run(120.0);
     let accusations: Vec<&String> = net
@@ -466,7 +466,7 @@ fn status_promises_no_writes_that_full_disks_refuse() {
 #[test]
 fn a_full_disk_does_not_hide_that_replicas_are_missing() {
     let mut net = Net::members(23, 3, 0);
-    let mut ring = net.watch.given.clone().expect("given");
+    let mut ring = net.observer.given.clone().expect("given");
     ring.partitions[0].row.pop();
     net.add_all(3, &[]);
     for (place, member) in ring.members.iter().enumerate() {
@@ -490,7 +490,7 @@ fn a_full_disk_does_not_hide_that_replicas_are_missing() {
 #[test]
 fn a_settling_replica_counts_only_if_enough_former_replicas_are_up() {
     let mut net = Net::members(25, 5, 0);
-    let mut ring = net.watch.given.clone().expect("given");
+    let mut ring = net.observer.given.clone().expect("given");
     let [first, second, third, fourth] = [1, 2, 3, 4].map(MemberNumber);
     ring.partitions[0].row = vec![fourth, second, third];
     ring.partitions[0].former = vec![first];

@@ -45,9 +45,6 @@ mod change_requests;
 mod changes;
 mod datagrams;
 mod detector;
-#[allow(dead_code, reason = "the simulator throws them in more ways")]
-#[path = "../../../tools/sim/src/dice.rs"]
-mod dice;
 mod founding;
 mod gossip;
 #[path = "../../../src/core/histories.rs"]
@@ -59,6 +56,9 @@ mod machines;
 mod net;
 mod outages;
 mod planning;
+#[allow(dead_code, reason = "the simulator uses more of its methods")]
+#[path = "../../../tools/sim/src/random.rs"]
+mod random;
 mod reports;
 mod restored;
 mod salvaged;

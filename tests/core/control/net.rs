@@ -21,22 +21,22 @@ use ringdove::wire::gossip::{GossipHeader, Heartbeat, Protocols};
 use ringdove::wire::{Finding, split_raw};
 use siphasher::sip::SipHasher24;
 
-use crate::dice::Dice;
-use crate::machines::{Ids, Machines, Watch, new_state};
+use crate::machines::{Ids, Machines, Observer, new_state};
+use crate::random::SimRng;
 
-pub(crate) use crate::machines::{LEAST as STEP, Node, Weather, addr};
+pub(crate) use crate::machines::{Conditions, LEAST as STEP, Node, addr};
 
 pub fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
 
-impl Weather {
+impl Conditions {
     pub fn fine() -> Self {
-        Weather { double: 0.0, bounded: true, ..Weather::FAIR }
+        Conditions { double: 0.0, bounded: true, ..Conditions::HEALTHY }
     }
 
     pub fn foul(random: &mut ChaCha8Rng) -> Self {
-        Weather {
+        Conditions {
             loss: random.random_range(0.0..0.4),
             double: random.random_range(0.0..0.3),
             delay: Duration::from_millis(random.random_range(1..400)),
@@ -71,7 +71,7 @@ pub struct Checks {
     pub talk: u64,
 }
 
-impl Watch for Checks {
+impl Observer for Checks {
     fn rewrites(&mut self, from: usize, bytes: Vec<u8>) -> Vec<u8> {
         if !self.old.contains(&from) {
             return bytes;
@@ -157,8 +157,8 @@ pub type Net = Machines<Checks>;
 impl Net {
     /// A net without nodes.
     pub fn empty(seed: u64) -> Self {
-        let mut net = Machines::new(Dice::new(seed, "control"), Checks::default());
-        net.weather = Weather::fine();
+        let mut net = Machines::new(SimRng::new(seed, "control"), Checks::default());
+        net.conditions = Conditions::fine();
         net
     }
 
@@ -199,7 +199,7 @@ impl Net {
         let ring = Ring { members, ..ring }.with_all_features();
         ring.check().expect("a ring");
         net.nodes.iter_mut().for_each(|node| node.disk.ring = Some(ring.clone()));
-        net.watch.given = Some(ring);
+        net.observer.given = Some(ring);
         (0..running).for_each(|place| net.start(place));
         net
     }
@@ -229,7 +229,7 @@ impl Net {
     /// Kills a node and takes its directory away.
     pub fn wipe(&mut self, place: usize) {
         self.kill(place);
-        self.nodes[place].disk = new_state(&mut self.dice);
+        self.nodes[place].disk = new_state(&mut self.rng);
     }
 
     pub fn machine(&self, place: usize) -> &Control {

@@ -20,7 +20,7 @@ fn restore(net: &mut Net, place: usize, backup: &ControlState) {
 
 fn restored(net: &mut Net, mut state: ControlState) -> ControlState {
     let predecessor = state.as_predecessor(None);
-    state.succeed(None, false, &mut net.dice.0);
+    state.succeed(None, false, &mut net.rng.0);
     state.set_predecessor(predecessor);
     state
 }

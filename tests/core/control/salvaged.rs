@@ -17,7 +17,7 @@ fn three(seed: u64) -> Net {
 /// Starts the directory of the stopped node `from` as node `to`, under a new ID.
 fn salvage(net: &mut Net, from: usize, to: usize, sure: bool) {
     let mut state = net.nodes[from].disk.clone();
-    state.succeed_in_place(None, sure, &mut net.dice.0);
+    state.succeed_in_place(None, sure, &mut net.rng.0);
     net.nodes[to].disk = state;
     net.start(to);
 }

@@ -40,7 +40,7 @@ fn ghosts() {
     }
     for place in dead {
         net.kill(place);
-        let apart = net.dice.0.random_range(0.1..4.0);
+        let apart = net.rng.0.random_range(0.1..4.0);
         net.run(apart);
         let late = net.add(&[0, 1]);
         net.start(late);
@@ -56,7 +56,7 @@ fn ghosts() {
     next.members.retain(|member| !dead.map(number).contains(&member.number));
     next.highest = highest(&old);
     // Rebalancing does not matter here.
-    next.partitions.clone_from(&net.watch.given.as_ref().expect("a ring").partitions);
+    next.partitions.clone_from(&net.observer.given.as_ref().expect("a ring").partitions);
     next.check().expect("a ring");
     let from = net.machine(1).id();
     net.step(0, Event::Told(from, Box::new(ControlMessage::Ring(Box::new(next.clone())))));
@@ -79,8 +79,8 @@ fn ghosts() {
             let boot = net.nodes[of].disk.boot;
             let rank = if round % 2 == 0 { MemberState::Alive } else { MemberState::Down };
             let claim = Claim { boot, incarnation: round, state: rank };
-            let to = others[net.dice.0.random_range(0..others.len())];
-            let from = others[net.dice.0.random_range(0..others.len())];
+            let to = others[net.rng.0.random_range(0..others.len())];
+            let from = others[net.rng.0.random_range(0..others.len())];
             if from != to {
                 tell(&mut net, from, to, vec![claims(of, claim)]);
             }
@@ -106,13 +106,13 @@ fn clock_chaos() {
         }
         (0..5).for_each(|place| net.start(place));
         assert!(net.run_until(seconds(10.0), Net::settled));
-        net.weather.loss = 0.1;
+        net.conditions.loss = 0.1;
         net.run(30.0);
         net.kill(3);
         net.run(10.0);
         net.start(3);
         net.run(10.0);
-        net.watch.talk
+        net.observer.talk
     };
     let right = run([0; 5]);
     for years in [[0, 1, 2, 3, 4], [10, 0, 10, 0, 48_501], [30; 5]] {
@@ -124,9 +124,9 @@ fn clock_chaos() {
     net.nodes.iter_mut().for_each(|node| node.skew = seconds(1000.0));
     assert!(net.run_slices(5.0, all_up));
     for round in 0..20 {
-        let place = net.dice.0.random_range(0..10);
-        let jump = seconds(net.dice.0.random_range(0.1..30.0));
-        let ahead = net.dice.0.random_bool(0.5);
+        let place = net.rng.0.random_range(0..10);
+        let jump = seconds(net.rng.0.random_range(0.1..30.0));
+        let ahead = net.rng.0.random_bool(0.5);
         let skew = &mut net.nodes[place].skew;
         *skew = if ahead { *skew + jump } else { skew.saturating_sub(jump / 10) };
         net.nodes.iter_mut().for_each(|node| node.said.clear());
@@ -195,11 +195,11 @@ fn answers_that_came_in_a_pause_count() {
     for seed in 0..20 {
         let count = 10;
         let mut net = Net::members(seed, count, count);
-        net.weather.delay = seconds(0.2);
+        net.conditions.delay = seconds(0.2);
         assert!(net.run_slices(10.0, all_up));
         net.run(5.0);
         net.nodes.iter_mut().for_each(|node| node.said.clear());
-        let length = net.dice.0.random_range(1.0..1.7);
+        let length = net.rng.0.random_range(1.0..1.7);
         net.nodes[0].paused = net.now + seconds(length);
         net.run(length + 0.3);
         assert_eq!(downs(&net, 0), 0, "seed {seed}: {:?}", net.nodes[0].said);
@@ -317,7 +317,7 @@ fn a_clean_shutdown_is_noticed_at_once() {
             let mut net = Net::members(count as u64, count, count);
             assert!(net.run_slices(5.0, all_up));
             net.run(3.0);
-            net.weather.loss = loss;
+            net.conditions.loss = loss;
             let last = count - 1;
             net.stop(last);
             let left = |net: &Net, place: usize| {
@@ -334,7 +334,7 @@ fn a_clean_shutdown_is_noticed_at_once() {
             assert!((0..last).all(|place| left(&net, place)), "{count} members, {loss} lost");
             let status = net.machine(0).status_part().sentences;
             assert!(status.iter().any(|line| line.contains("it was stopped")), "{status:?}");
-            net.weather.loss = 0.0;
+            net.conditions.loss = 0.0;
             net.run(3.0);
             assert_eq!(running(&net).count(), last);
             assert!((0..last).all(|place| left(&net, place)), "nothing else is found out");
@@ -376,18 +376,18 @@ proptest! {
         let news = Vec::from_iter(news.into_iter().filter(refutable).map(strip));
         let mut net = Net::members(seed, 8, 3);
         prop_assert!(net.run_slices(5.0, all_up));
-        net.watch.lost = Some(|_| true);
+        net.observer.lost = Some(|_| true);
         let mut both = [news.clone(), news];
         let more = both[1].clone();
         both[1].extend(more);
-        both[1].shuffle(&mut net.dice.0);
+        both[1].shuffle(&mut net.rng.0);
         for (to, news) in both.into_iter().enumerate() {
             tell_facts(&mut net, 2, to, news);
         }
         prop_assert_eq!(knowledge(&net, 0), knowledge(&net, 1));
-        net.watch.lost = None;
+        net.observer.lost = None;
         net.run(20.0);
-        let prints: BTreeSet<u64> = (0..3).map(|place| net.watch.heads[&place].fingerprint).collect();
+        let prints: BTreeSet<u64> = (0..3).map(|place| net.observer.heads[&place].fingerprint).collect();
         prop_assert_eq!(prints.len(), 1, "they know the same");
     }
 }
@@ -405,7 +405,7 @@ fn essentials_before_bulk() {
     for only_told in [false, true] {
         let mut net = three_of(12, count);
         if only_told {
-            net.watch.lost = Some(|datagram| matches!(datagram, Datagram::Facts(_)));
+            net.observer.lost = Some(|datagram| matches!(datagram, Datagram::Facts(_)));
         }
         let most = |net: &Net| placed_and_named(net, 1).0 * 4 > count * 3;
         assert!(net.run_slices(60.0, most), "only told: {only_told}");

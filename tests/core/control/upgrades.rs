@@ -5,7 +5,7 @@ use ringdove::ring::{Epoch, Feature};
 use ringdove::wire::PROTOCOL_MAX;
 
 use super::changes::{change, go_on_until, leave, ring};
-use super::net::{Net, Weather, finding, seconds};
+use super::net::{Conditions, Net, finding, seconds};
 use crate::histories;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,8 +25,8 @@ fn start(net: &mut Net, place: usize, run: Run) -> bool {
         return false;
     }
     net.nodes[place].holds_protocol = run != Run::New;
-    net.watch.old.retain(|old| *old != place);
-    net.watch.old.extend((run == Run::Old).then_some(place));
+    net.observer.old.retain(|old| *old != place);
+    net.observer.old.extend((run == Run::Old).then_some(place));
     net.start(place);
     true
 }
@@ -153,7 +153,7 @@ fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
     for seed in histories::some_of(0..40) {
         let mut net = founded(seed, &[Run::Old, Run::New, Run::New]);
         net.run(2.0);
-        net.weather = Weather { loss: 0.1, disk: seconds(0.3), ..Weather::fine() };
+        net.conditions = Conditions { loss: 0.1, disk: seconds(0.3), ..Conditions::fine() };
         let is_safe = |net: &Net| {
             let switched = |disk: &ControlState| {
                 let accepted = disk.votes.accepted.iter().map(|vote| &*vote.ring);
@@ -164,14 +164,14 @@ fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
         };
         start(&mut net, 0, Run::New);
         for _ in 0..4 {
-            let pause = seconds(net.dice.index(1500) as f64 / 1000.0);
+            let pause = seconds(net.rng.index(1500) as f64 / 1000.0);
             assert!(!net.run_until(pause, |net| !is_safe(net)), "seed {seed}");
-            let (place, run) = (net.dice.index(3), [Run::Old, Run::New][net.dice.index(2)]);
+            let (place, run) = (net.rng.index(3), [Run::Old, Run::New][net.rng.index(2)]);
             if !start(&mut net, place, run) {
                 start(&mut net, place, Run::New);
             }
         }
-        for place in net.watch.old.clone() {
+        for place in net.observer.old.clone() {
             start(&mut net, place, Run::New);
         }
         assert!(
@@ -222,7 +222,7 @@ fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
         // A later boot counter, so that only its release can be held against it.
         backup.boot += 10;
         if !keeps_id {
-            backup.succeed(None, false, &mut net.dice.0);
+            backup.succeed(None, false, &mut net.rng.0);
         }
         net.nodes[0].disk = backup;
         let hash = ring(&net, 1).hash();

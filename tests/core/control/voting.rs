@@ -95,7 +95,7 @@ fn a_member_that_may_have_forgotten_votes_is_told_how_to_come_back() {
             assert!(matches!(said, Outcome::Decided(_)), "{said:?}");
         }
         let mut disk = net.nodes[back].disk.clone();
-        disk.reborn(&mut net.dice.0);
+        disk.reborn(&mut net.rng.0);
         net.nodes[back].disk = disk;
         net.start(back);
         let both = |net: &Net| net.settled() && net.ring_of(0) == net.ring_of(1);

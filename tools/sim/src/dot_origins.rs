@@ -22,7 +22,7 @@ use ringdove::wire::{
 
 use crate::history::{Basis, History, Kind, Op, OpId, RunKey};
 use crate::node::Node;
-use crate::observer::{OverwriteContext, Watch};
+use crate::observer::{Observer, OverwriteContext};
 
 /// Whether a write may be minted because of an event that is not its request.
 pub(crate) fn may_mint_late(event: &Event) -> bool {
@@ -93,7 +93,7 @@ fn awaited_delete(op: &Op) -> bool {
         && (op.dots.is_empty() || op.basis == Basis::Overwrite)
 }
 
-impl Watch {
+impl Observer {
     /// Notes the dots of writes that were minted long after their request, because an earlier
     /// attempt was looked for first.
     pub(crate) fn note_late_mints(&mut self, history: &mut History, node: &mut Node, shard: usize) {

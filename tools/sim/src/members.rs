@@ -22,8 +22,8 @@ use ringdove::ring::{ClusterId, Epoch, View};
 use ringdove::wire::ProposedChange;
 
 use crate::Violation;
-use crate::dice::Dice;
-use crate::machines::{Ids, Machines, Node, Watch};
+use crate::machines::{Ids, Machines, Node, Observer};
+use crate::random::SimRng;
 
 /// How many machines found the cluster.
 const FOUNDERS: usize = 3;
@@ -87,13 +87,13 @@ type Fleet = Machines<Checks>;
 /// One history of this many machines.
 pub fn run(seed: u64, nodes: usize) -> (Seen, Vec<Violation>) {
     let checks = Checks { seen: Seen { nodes, ..Seen::default() }, ..Checks::default() };
-    let mut fleet = Machines::new(Dice::new(seed, "members"), checks);
+    let mut fleet = Machines::new(SimRng::new(seed, "members"), checks);
     fleet.add_all(nodes, &Vec::from_iter(0..FOUNDERS));
     fleet.play();
-    (fleet.watch.seen, fleet.watch.bad)
+    (fleet.observer.seen, fleet.observer.bad)
 }
 
-impl Watch for Checks {
+impl Observer for Checks {
     fn published(&mut self, _nodes: &[Node], ids: &Ids, at: usize, view: &View) {
         let ring = &view.ring;
         let before = self.epochs.insert(at, ring.epoch);
@@ -142,23 +142,23 @@ impl Fleet {
         if !self.agree("the new members", AGREE) {
             return;
         }
-        (self.watch.seen.first, self.watch.seen.joined) = (first, self.now - begun);
+        (self.observer.seen.first, self.observer.seen.joined) = (first, self.now - begun);
         let end = self.now + FAULT_PERIOD;
         let mut next = FAULT_INTERVAL;
         while self.run_for(next.min(end - self.now)) && self.now < end {
             self.inject_fault();
-            next = self.dice.around(FAULT_INTERVAL);
+            next = self.rng.around(FAULT_INTERVAL);
         }
         self.heal();
         let healed = self.now;
         if !self.agree("all", AGREE) {
             return;
         }
-        self.watch.seen.agreed = self.now - healed;
+        self.observer.seen.agreed = self.now - healed;
         self.run_for(QUIET);
         let sent = self.sent.0;
         self.run_for(QUIET);
-        self.watch.seen.idle = (self.sent.0 - sent) / count as u64 / QUIET.as_secs();
+        self.observer.seen.idle = (self.sent.0 - sent) / count as u64 / QUIET.as_secs();
     }
 
     /// Runs until all running machines have one ring and see each other. Returns whether they do in
@@ -166,15 +166,15 @@ impl Fleet {
     fn agree(&mut self, who: &str, within: Duration) -> bool {
         let end = self.now + within;
         let mut why = self.disagreement();
-        while why.is_some() && self.watch.bad.is_empty() && self.now < end {
+        while why.is_some() && self.observer.bad.is_empty() && self.now < end {
             self.run_for(Duration::from_millis(100));
             why = self.disagreement();
         }
-        if let Some(why) = why.filter(|_| self.watch.bad.is_empty()) {
+        if let Some(why) = why.filter(|_| self.observer.bad.is_empty()) {
             let what = format!("{who} do not agree after {} s: {why}", within.as_secs());
-            self.watch.bad.push(Violation::new("members", what));
+            self.observer.bad.push(Violation::new("members", what));
         }
-        self.watch.bad.is_empty()
+        self.observer.bad.is_empty()
     }
 
     /// What keeps the running machines from agreeing, if anything does.
@@ -204,17 +204,17 @@ impl Fleet {
 
     /// Runs for so long, or until a checker objects. Returns whether none does.
     fn run_for(&mut self, time: Duration) -> bool {
-        !self.run_until(time, |fleet| !fleet.watch.bad.is_empty())
+        !self.run_until(time, |fleet| !fleet.observer.bad.is_empty())
     }
 
     /// Injects or repairs a fault. A fault of single machines hits one machine in fifty.
     fn inject_fault(&mut self) {
         let count = self.nodes.len();
-        let some: Vec<usize> = (0..count.div_ceil(50)).map(|_| self.dice.index(count)).collect();
-        match self.dice.range(0, 9) {
+        let some: Vec<usize> = (0..count.div_ceil(50)).map(|_| self.rng.index(count)).collect();
+        match self.rng.range(0, 9) {
             0..=2 => {
                 for at in some {
-                    self.watch.seen.kills += u64::from(self.runs(at));
+                    self.observer.seen.kills += u64::from(self.runs(at));
                     self.kill(at);
                 }
             }
@@ -226,23 +226,23 @@ impl Fleet {
                 }
             }
             6 => {
-                let until = self.now + self.dice.micros(100_000, 8_000_000);
-                self.watch.seen.pauses += some.len() as u64;
+                let until = self.now + self.rng.micros(100_000, 8_000_000);
+                self.observer.seen.pauses += some.len() as u64;
                 some.into_iter().for_each(|at| self.nodes[at].paused = until);
             }
             7 => {
-                self.watch.seen.splits += 1;
-                let dice = &mut self.dice;
-                self.nodes.iter_mut().for_each(|node| node.part = u8::from(dice.chance(0.3)));
+                self.observer.seen.splits += 1;
+                let rng = &mut self.rng;
+                self.nodes.iter_mut().for_each(|node| node.part = u8::from(rng.chance(0.3)));
             }
             8 => self.nodes.iter_mut().for_each(|node| node.part = 0),
-            _ => self.weather.loss = self.dice.pick(&[0.0, 0.05, 0.2]),
+            _ => self.conditions.loss = self.rng.pick(&[0.0, 0.05, 0.2]),
         }
     }
 
     /// Ends all faults, and starts every machine.
     fn heal(&mut self) {
-        self.weather.loss = 0.0;
+        self.conditions.loss = 0.0;
         for at in 0..self.nodes.len() {
             (self.nodes[at].paused, self.nodes[at].part) = (Duration::ZERO, 0);
             if !self.runs(at) {

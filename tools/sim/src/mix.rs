@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use ringdove::shard::ShardConfig;
 use ringdove::wire::Level;
 
-use crate::dice::Dice;
+use crate::random::SimRng;
 
 /// Replicas per key in every run.
 const COPIES: usize = 3;
@@ -173,7 +173,7 @@ impl Fault {
 
 /// How the network behaves apart from splits.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Weather {
+pub(crate) struct Conditions {
     /// Whether frames between two shards stay in order.
     pub(crate) ordered: bool,
     /// The least and greatest normal delay of a frame, in microseconds.
@@ -253,7 +253,7 @@ pub(crate) struct Mix {
     /// The clients.
     pub(crate) workload: Workload,
     /// The network during the safety phase.
-    pub(crate) weather: Weather,
+    pub(crate) conditions: Conditions,
     /// The disks.
     pub(crate) disks: Disks,
     /// How often a node checks which members are up.
@@ -282,39 +282,39 @@ pub(crate) struct Mix {
 impl Mix {
     /// Draws the mix of a seed.
     pub(crate) fn draw(seed: u64, nodes: Option<usize>, profile: Profile) -> Mix {
-        let dice = &mut Dice::new(seed, "mix");
+        let rng = &mut SimRng::new(seed, "mix");
         let nodes = nodes.unwrap_or_else(|| match profile {
-            Profile::Ring | Profile::Led => dice.pick(&[4, 4, 5, 5, 6]),
-            _ => dice.pick(&[3, 3, 4, 5, 5, 6]),
+            Profile::Ring | Profile::Led => rng.pick(&[4, 4, 5, 5, 6]),
+            _ => rng.pick(&[3, 3, 4, 5, 5, 6]),
         });
-        let odd_shards = dice.chance(0.1);
-        let shard_count = |dice: &mut Dice| if odd_shards { dice.pick(&[1, 2, 4]) } else { 2 };
+        let odd_shards = rng.chance(0.1);
+        let shard_count = |rng: &mut SimRng| if odd_shards { rng.pick(&[1, 2, 4]) } else { 2 };
         let mut mix = Mix {
-            shards: (0..nodes).map(|_| shard_count(dice)).collect(),
+            shards: (0..nodes).map(|_| shard_count(rng)).collect(),
             copies: COPIES as u8,
             workload: Workload {
-                ttls: Dice::new(seed, "lifetimes mix").pick(&[0.0, 0.0, 0.0, 0.5]),
-                ..Workload::draw(dice, &mut Dice::new(seed, "floor share"), profile)
+                ttls: SimRng::new(seed, "lifetimes mix").pick(&[0.0, 0.0, 0.0, 0.5]),
+                ..Workload::draw(rng, &mut SimRng::new(seed, "floor share"), profile)
             },
-            weather: Weather::draw(dice, profile),
-            disks: Disks::draw(dice),
-            detect_every: dice.micros(50_000, 500_000),
-            mistake: if profile == Profile::Calm { 0.0 } else { dice.pick(&[0.0, 0.0, 0.01, 0.1]) },
-            fault_every: dice.micros(100_000, 1_500_000),
-            faults: draw_faults(dice, &mut Dice::new(seed, "more faults"), profile),
-            restart_all: profile != Profile::Calm && dice.chance(0.3),
-            config: draw_config(dice, profile),
+            conditions: Conditions::draw(rng, profile),
+            disks: Disks::draw(rng),
+            detect_every: rng.micros(50_000, 500_000),
+            mistake: if profile == Profile::Calm { 0.0 } else { rng.pick(&[0.0, 0.0, 0.01, 0.1]) },
+            fault_every: rng.micros(100_000, 1_500_000),
+            faults: draw_faults(rng, &mut SimRng::new(seed, "more faults"), profile),
+            restart_all: profile != Profile::Calm && rng.chance(0.3),
+            config: draw_config(rng, profile),
             retirement: draw_retirement(seed, profile),
             moves: draw_moves(seed, profile, nodes),
             takes_new_id: false,
             led: profile == Profile::Led,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
-            mix.add_restores(&mut Dice::new(seed, "restores among moves"));
+            mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
         }
         mix.takes_new_id = mix.led || mix.moves.is_some() && mix.restores();
-        mix.workload.add_renewals(&mut Dice::new(seed, "renewals mix"), profile);
-        let lopsided = &mut Dice::new(seed, "lopsided");
+        mix.workload.add_renewals(&mut SimRng::new(seed, "renewals mix"), profile);
+        let lopsided = &mut SimRng::new(seed, "lopsided");
         if profile == Profile::Ring && lopsided.chance(0.5) {
             mix.favour_divergence(lopsided);
         }
@@ -329,13 +329,13 @@ impl Mix {
     }
 
     /// Adds disk rollbacks, with a probability of one half.
-    fn add_restores(&mut self, dice: &mut Dice) {
-        if dice.chance(0.5) {
+    fn add_restores(&mut self, rng: &mut SimRng) {
+        if rng.chance(0.5) {
             return;
         }
         for (fault, weight) in Fault::ALL.iter().zip(&mut self.faults) {
-            if fault.of_disks() && (*fault == Fault::Restore || dice.chance(0.6)) {
-                *weight = fault.typical_weight() * dice.pick(&[1.0, 3.0]);
+            if fault.of_disks() && (*fault == Fault::Restore || rng.chance(0.6)) {
+                *weight = fault.typical_weight() * rng.pick(&[1.0, 3.0]);
             }
         }
     }
@@ -353,11 +353,11 @@ impl Mix {
 
     /// Makes replicas diverge for long, while replica sets change fast and clients use strict
     /// quorums.
-    fn favour_divergence(&mut self, dice: &mut Dice) {
-        self.moves = Some(dice.micros(30_000, 300_000));
-        self.config.anti_entropy_interval = dice.micros(1_000_000, 4_000_000);
-        self.weather.loss = dice.pick(&[0.1, 0.3, 0.5]);
-        self.weather.ordered = false;
+    fn favour_divergence(&mut self, rng: &mut SimRng) {
+        self.moves = Some(rng.micros(30_000, 300_000));
+        self.config.anti_entropy_interval = rng.micros(1_000_000, 4_000_000);
+        self.conditions.loss = rng.pick(&[0.1, 0.3, 0.5]);
+        self.conditions.ordered = false;
         self.workload.levels = vec![Level::Quorum];
         self.workload.strict = 1.0;
         self.workload.kinds = [4.0, 1.0, 2.0, 1.0, 0.5, 0.0];
@@ -366,13 +366,13 @@ impl Mix {
     }
 }
 
-fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Fault::ALL.len()] {
+fn draw_faults(rng: &mut SimRng, more: &mut SimRng, profile: Profile) -> [f64; Fault::ALL.len()] {
     let some_more = more.chance(0.7);
     let mut place = 0;
     let mut weights = Fault::ALL.map(|fault| {
         place += 1;
         let older = place <= Fault::FIRST_STREAM;
-        let dice = if older { &mut *dice } else { &mut *more };
+        let rng = if older { &mut *rng } else { &mut *more };
         let allowed = match profile {
             Profile::Mixed | Profile::Still | Profile::Lanes => older || some_more,
             Profile::Calm => false,
@@ -382,7 +382,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
             Profile::Closings => !fault.of_network() && (older || some_more),
             Profile::Ring | Profile::Led => !fault.of_disks() && (older || some_more),
         };
-        let drawn = fault.cures() || dice.chance(if older { 0.6 } else { 0.4 });
+        let drawn = fault.cures() || rng.chance(if older { 0.6 } else { 0.4 });
         let restores = matches!(profile, Profile::Restores | Profile::Closings);
         let drawn = drawn || (restores && fault.of_disks() && older);
         let often = match profile {
@@ -392,12 +392,12 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
             _ => 1.0,
         };
         if allowed && drawn {
-            often * fault.typical_weight() * dice.pick(&[0.3, 1.0, 1.0, 3.0])
+            often * fault.typical_weight() * rng.pick(&[0.3, 1.0, 1.0, 3.0])
         } else {
             0.0
         }
     });
-    if matches!(profile, Profile::Mixed | Profile::Still) && dice.chance(0.04) {
+    if matches!(profile, Profile::Mixed | Profile::Still) && rng.chance(0.04) {
         weights = [0.0; Fault::ALL.len()];
     }
     weights
@@ -405,7 +405,7 @@ fn draw_faults(dice: &mut Dice, more: &mut Dice, profile: Profile) -> [f64; Faul
 
 /// Draws the interval of retirement from a separate stream, so that the rest of a mix is unchanged.
 fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
-    let dice = &mut Dice::new(seed, "closing mix");
+    let rng = &mut SimRng::new(seed, "closing mix");
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
@@ -414,17 +414,17 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         Profile::Closings => 1.0,
     };
     let slowest = if profile == Profile::Closings { 400_000 } else { 2_000_000 };
-    let every = dice.micros(50_000, slowest);
-    dice.chance(likely).then_some(every)
+    let every = rng.micros(50_000, slowest);
+    rng.chance(likely).then_some(every)
 }
 
 /// Draws the interval of ring steps from separate streams. A replica set can change only if some
 /// node is outside it.
 fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
-    let every = Dice::new(seed, "moves mix").micros(50_000, 1_500_000);
+    let every = SimRng::new(seed, "moves mix").micros(50_000, 1_500_000);
     let moves = match profile {
         Profile::Ring | Profile::Led => true,
-        Profile::Mixed => nodes > COPIES && Dice::new(seed, "moves or not").chance(MOVING),
+        Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
@@ -433,36 +433,36 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
 
 /// Limits small enough to be reached in some runs, and intervals short enough to matter in a
 /// minute.
-fn draw_config(dice: &mut Dice, profile: Profile) -> ShardConfig {
+fn draw_config(rng: &mut SimRng, profile: Profile) -> ShardConfig {
     let mut config = ShardConfig {
-        anti_entropy_interval: dice.micros(100_000, 2_000_000),
+        anti_entropy_interval: rng.micros(100_000, 2_000_000),
         scrub_interval: Duration::from_secs(5),
-        hint_timeout: dice.micros(300_000, 5_000_000),
-        hint_retry: dice.micros(100_000, 1_000_000),
+        hint_timeout: rng.micros(300_000, 5_000_000),
+        hint_retry: rng.micros(100_000, 1_000_000),
         replica_set_retry: Duration::from_millis(100),
-        ask_timeout: dice.micros(300_000, 5_000_000),
-        page_bytes: dice.pick(&[1, 200, 1 << 20]),
-        asks_max: dice.pick(&[1, 8]),
-        hints_in_flight_max: dice.pick(&[1, 64]),
-        strips_per_round: dice.pick(&[1, 4_096]),
-        delete_log_max: dice.pick(&[0, 3, 1 << 18]),
-        clocks_max: dice.pick(&[1, 4_096]),
+        ask_timeout: rng.micros(300_000, 5_000_000),
+        page_bytes: rng.pick(&[1, 200, 1 << 20]),
+        asks_max: rng.pick(&[1, 8]),
+        hints_in_flight_max: rng.pick(&[1, 64]),
+        strips_per_round: rng.pick(&[1, 4_096]),
+        delete_log_max: rng.pick(&[0, 3, 1 << 18]),
+        clocks_max: rng.pick(&[1, 4_096]),
         ..ShardConfig::default()
     };
-    if profile != Profile::Calm && dice.chance(0.3) {
-        config.siblings_max = dice.pick(&[3, 128]);
+    if profile != Profile::Calm && rng.chance(0.3) {
+        config.siblings_max = rng.pick(&[3, 128]);
         config.siblings_warn = config.siblings_warn.min(config.siblings_max);
-        config.requests_max = dice.pick(&[1, 3, 65_536]);
-        config.unsynced_max = dice.pick(&[1, 65_536]);
-        config.loads_max = dice.pick(&[1, 4_096]);
-        config.hint_bytes_max = dice.pick(&[500, 1 << 30]);
+        config.requests_max = rng.pick(&[1, 3, 65_536]);
+        config.unsynced_max = rng.pick(&[1, 65_536]);
+        config.loads_max = rng.pick(&[1, 4_096]);
+        config.hint_bytes_max = rng.pick(&[500, 1 << 30]);
     }
     config
 }
 
-impl Weather {
+impl Conditions {
     /// The network once everything is healed.
-    pub(crate) const FAIR: Weather = Weather {
+    pub(crate) const HEALTHY: Conditions = Conditions {
         ordered: true,
         delay: (100, 1_000),
         loss: 0.0,
@@ -471,28 +471,28 @@ impl Weather {
         straggle_mean: Duration::ZERO,
     };
 
-    fn draw(dice: &mut Dice, profile: Profile) -> Weather {
+    fn draw(rng: &mut SimRng, profile: Profile) -> Conditions {
         let rough = match profile {
             Profile::Mixed
             | Profile::Still
             | Profile::Restores
             | Profile::Closings
             | Profile::Ring
-            | Profile::Led => dice.chance(0.6),
-            Profile::Splits | Profile::Renewals => dice.chance(0.5),
+            | Profile::Led => rng.chance(0.6),
+            Profile::Splits | Profile::Renewals => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };
-        let slowest = dice.pick(&[1_000, 5_000, 50_000]);
+        let slowest = rng.pick(&[1_000, 5_000, 50_000]);
         if !rough {
-            return Weather { delay: (100, slowest), ..Weather::FAIR };
+            return Conditions { delay: (100, slowest), ..Conditions::HEALTHY };
         }
-        Weather {
+        Conditions {
             ordered: false,
             delay: (100, slowest),
-            loss: dice.pick(&[0.0, 0.01, 0.1, 0.3]),
-            duplicate: dice.pick(&[0.0, 0.05, 0.3]),
-            straggle: dice.pick(&[0.0, 0.02, 0.1]),
-            straggle_mean: dice.micros(50_000, 4_000_000),
+            loss: rng.pick(&[0.0, 0.01, 0.1, 0.3]),
+            duplicate: rng.pick(&[0.0, 0.05, 0.3]),
+            straggle: rng.pick(&[0.0, 0.02, 0.1]),
+            straggle_mean: rng.micros(50_000, 4_000_000),
         }
     }
 }
@@ -500,45 +500,45 @@ impl Weather {
 impl Workload {
     /// Adds renewals to most runs with TTLs. The profile `renewals` mostly uses strict quorums,
     /// because the promises are strongest there.
-    fn add_renewals(&mut self, dice: &mut Dice, profile: Profile) {
+    fn add_renewals(&mut self, rng: &mut SimRng, profile: Profile) {
         if profile == Profile::Renewals {
-            (self.ttls, self.renewals, self.strict) = (0.8, dice.pick(&[0.3, 0.6]), 1.0);
+            (self.ttls, self.renewals, self.strict) = (0.8, rng.pick(&[0.3, 0.6]), 1.0);
             self.levels = vec![Level::One, Level::Quorum, Level::Quorum];
             (self.slots, self.ops) = (1, 2 * self.ops);
         } else if self.ttls > 0.0 {
-            self.renewals = dice.pick(&[0.0, 0.15, 0.4, 0.4]);
+            self.renewals = rng.pick(&[0.0, 0.15, 0.4, 0.4]);
         }
     }
 
-    fn draw(dice: &mut Dice, floors: &mut Dice, profile: Profile) -> Workload {
+    fn draw(rng: &mut SimRng, floors: &mut SimRng, profile: Profile) -> Workload {
         let mut kinds = [3.0, 3.0, 1.0, 1.0, 1.0, 0.1];
         for weight in &mut kinds {
-            *weight *= dice.pick(&[0.2, 1.0, 1.0, 3.0]);
+            *weight *= rng.pick(&[0.2, 1.0, 1.0, 3.0]);
         }
-        let levels = match dice.index(4) {
+        let levels = match rng.index(4) {
             0 => vec![Level::Quorum],
             1 => vec![Level::One, Level::Quorum],
             2 => vec![Level::One],
             _ => vec![Level::One, Level::Quorum, Level::Quorum, Level::All, Level::Count(2)],
         };
         Workload {
-            slots: dice.pick(&[1, 1, 2, 4]),
-            keys_per_slot: dice.pick(&[1, 2, 3]),
-            sessions: dice.pick(&[1, 2, 3, 5]),
-            ops: dice.range(20, 120) as usize,
-            think: dice.micros(2_000, 150_000),
+            slots: rng.pick(&[1, 1, 2, 4]),
+            keys_per_slot: rng.pick(&[1, 2, 3]),
+            sessions: rng.pick(&[1, 2, 3, 5]),
+            ops: rng.range(20, 120) as usize,
+            think: rng.micros(2_000, 150_000),
             kinds,
             levels,
-            strict: dice.pick(&[0.0, 0.5, 1.0]),
-            stale: dice.pick(&[0.0, 0.1, 0.4]),
-            borrowed: dice.pick(&[0.0, 0.1]),
-            sticky: dice.pick(&[0.0, 0.8, 1.0]),
-            retry: dice.pick(&[0.0, 0.0, 0.5]),
+            strict: rng.pick(&[0.0, 0.5, 1.0]),
+            stale: rng.pick(&[0.0, 0.1, 0.4]),
+            borrowed: rng.pick(&[0.0, 0.1]),
+            sticky: rng.pick(&[0.0, 0.8, 1.0]),
+            retry: rng.pick(&[0.0, 0.0, 0.5]),
             floors: floors.pick(&[0.0, 0.0, 0.4, 1.0]),
             ttls: 0.0,
             renewals: 0.0,
-            value_len: dice.pick(&[0, 60, 400]),
-            timeout_ms: match (profile, dice.pick(&[(200, 800), (1_000, 3_000), (5_000, 5_000)])) {
+            value_len: rng.pick(&[0, 60, 400]),
+            timeout_ms: match (profile, rng.pick(&[(200, 800), (1_000, 3_000), (5_000, 5_000)])) {
                 (Profile::Calm, _) => (10_000, 10_000),
                 (_, timeout) => timeout,
             },
@@ -547,14 +547,14 @@ impl Workload {
 }
 
 impl Disks {
-    fn draw(dice: &mut Dice) -> Disks {
+    fn draw(rng: &mut SimRng) -> Disks {
         Disks {
-            sync: dice.pick(&[(100, 1_000), (1_000, 20_000), (1_000, 300_000)]),
-            later: dice.pick(&[0.0, 0.3, 1.0]),
-            read: dice.pick(&[(50, 500), (1_000, 50_000)]),
-            gather: dice.pick(&[0, 500, 5_000]),
+            sync: rng.pick(&[(100, 1_000), (1_000, 20_000), (1_000, 300_000)]),
+            later: rng.pick(&[0.0, 0.3, 1.0]),
+            read: rng.pick(&[(50, 500), (1_000, 50_000)]),
+            gather: rng.pick(&[0, 500, 5_000]),
             // Small enough that most logs are compacted.
-            segment_bytes: dice.pick(&[2 << 10, 4 << 10, 16 << 10]),
+            segment_bytes: rng.pick(&[2 << 10, 4 << 10, 16 << 10]),
         }
     }
 }
@@ -598,7 +598,7 @@ mod tests {
     fn a_profile_keeps_out_what_it_says() {
         for seed in 0..200 {
             let calm = Mix::draw(seed, None, Profile::Calm);
-            assert!(calm.faults.iter().all(|weight| *weight == 0.0) && calm.weather.loss == 0.0);
+            assert!(calm.faults.iter().all(|weight| *weight == 0.0) && calm.conditions.loss == 0.0);
             let splits = Mix::draw(seed, None, Profile::Splits);
             assert_eq!(weight(&splits, Fault::Power), 0.0);
             assert_eq!(weight(&splits, Fault::Io) + weight(&splits, Fault::BitFlip), 0.0);

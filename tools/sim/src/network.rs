@@ -13,8 +13,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::dice::Dice;
-use crate::mix::Weather;
+use crate::mix::Conditions;
+use crate::random::SimRng;
 
 /// The lane from one node's shard to another's.
 pub(crate) type Lane = (usize, usize, u16);
@@ -31,7 +31,7 @@ pub(crate) struct Delivery {
 /// All links of the cluster.
 #[derive(Debug)]
 pub(crate) struct Network {
-    dice: Dice,
+    rng: SimRng,
     /// `open[from][to]`.
     open: Vec<Vec<bool>>,
     /// When the last frame of a lane arrives.
@@ -39,7 +39,7 @@ pub(crate) struct Network {
     /// How often the lanes between two nodes broke, by node indexes, the smaller first.
     breaks: BTreeMap<(usize, usize), u32>,
     /// How the network behaves now.
-    pub(crate) weather: Weather,
+    pub(crate) conditions: Conditions,
 }
 
 fn pair(a: usize, b: usize) -> (usize, usize) {
@@ -48,13 +48,13 @@ fn pair(a: usize, b: usize) -> (usize, usize) {
 
 impl Network {
     /// A network in which all links work.
-    pub(crate) fn new(seed: u64, nodes: usize, weather: Weather) -> Self {
+    pub(crate) fn new(seed: u64, nodes: usize, conditions: Conditions) -> Self {
         Network {
-            dice: Dice::new(seed, "network"),
+            rng: SimRng::new(seed, "network"),
             open: vec![vec![true; nodes]; nodes],
             last: BTreeMap::new(),
             breaks: BTreeMap::new(),
-            weather,
+            conditions,
         }
     }
 
@@ -82,7 +82,7 @@ impl Network {
 
     /// Whether a frame sent when the lanes had broken `breaks` times still arrives.
     pub(crate) fn arrives(&self, from: usize, to: usize, breaks: u32) -> bool {
-        !self.weather.ordered || self.breaks.get(&pair(from, to)).copied().unwrap_or(0) == breaks
+        !self.conditions.ordered || self.breaks.get(&pair(from, to)).copied().unwrap_or(0) == breaks
     }
 
     /// Decides the fate of a frame that is sent now. With `once` it is never duplicated.
@@ -96,18 +96,18 @@ impl Network {
         let (from, to, _) = lane;
         let breaks = self.breaks.get(&pair(from, to)).copied().unwrap_or(0);
         let mut delivery = Delivery { arrivals: Vec::new(), breaks };
-        let weather = self.weather;
-        if !self.open[from][to] || self.dice.chance(weather.loss) {
+        let conditions = self.conditions;
+        if !self.open[from][to] || self.rng.chance(conditions.loss) {
             return delivery;
         }
-        let copies = if self.dice.chance(weather.duplicate) && !once { 2 } else { 1 };
+        let copies = if self.rng.chance(conditions.duplicate) && !once { 2 } else { 1 };
         for _ in 0..copies {
-            let mut delay = self.dice.micros(weather.delay.0, weather.delay.1) * slowdown;
-            if self.dice.chance(weather.straggle) {
-                delay += self.dice.around(weather.straggle_mean);
+            let mut delay = self.rng.micros(conditions.delay.0, conditions.delay.1) * slowdown;
+            if self.rng.chance(conditions.straggle) {
+                delay += self.rng.around(conditions.straggle_mean);
             }
             let mut arrival = now + delay;
-            if weather.ordered {
+            if conditions.ordered {
                 let last = self.last.entry(lane).or_default();
                 arrival = arrival.max(*last + Duration::from_nanos(1));
                 *last = arrival;
@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn a_lane_keeps_order_until_it_breaks() {
-        let mut network = Network::new(1, 2, Weather { delay: (1, 1_000_000), ..Weather::FAIR });
+        let mut network =
+            Network::new(1, 2, Conditions { delay: (1, 1_000_000), ..Conditions::HEALTHY });
         let mut last = Duration::ZERO;
         for step in 0..200 {
             let delivery = network.delivery(Duration::from_micros(step), (0, 1, 0), false, 1);
@@ -139,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_cut_is_one_way() {
-        let mut network = Network::new(1, 2, Weather::FAIR);
+        let mut network = Network::new(1, 2, Conditions::HEALTHY);
         network.set_open(0, 1, false);
         assert!(network.delivery(Duration::ZERO, (0, 1, 0), false, 1).arrivals.is_empty());
         assert!(!network.delivery(Duration::ZERO, (1, 0, 0), false, 1).arrivals.is_empty());

@@ -37,7 +37,7 @@ pub(crate) struct OverwriteContext {
 
 /// Everything observed so far.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct Observer {
     events: BTreeMap<(Slot, Dot), Event>,
     ops: BTreeMap<(Slot, Dot), OpId>,
     /// The contexts of overwrites that were minted long after their request.
@@ -48,7 +48,7 @@ pub(crate) struct Watch {
     pub(crate) violations: Vec<Violation>,
 }
 
-impl Watch {
+impl Observer {
     /// The operation that a dot was minted for, if that was seen.
     pub(crate) fn op(&self, slot: Slot, dot: Dot) -> Option<OpId> {
         self.ops.get(&(slot, dot)).copied()

@@ -16,11 +16,11 @@ use ringdove::ring::{
 use ringdove::storage::MemoryDisk;
 use ringdove::wire::{Content, Frame, encode};
 
-use crate::dice::Dice;
 use crate::history::RunKey;
 use crate::mix::{Mix, Workload};
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::random::SimRng;
 
 /// How many names are tried to find keys that share a slot.
 const NAMES: u32 = 100_000;
@@ -50,11 +50,11 @@ fn crowded_slots() -> &'static Vec<Vec<RunKey>> {
 /// Draws the keys of a run. Several lie in the same slot, so that they share its clock.
 pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<RunKey> {
     assert!(workload.keys_per_slot <= KEYS_PER_SLOT_MAX, "so many names are known per slot");
-    let dice = &mut Dice::new(seed, "keys");
+    let rng = &mut SimRng::new(seed, "keys");
     let crowded = crowded_slots();
     let mut keys: Vec<RunKey> = Vec::new();
     while keys.len() < workload.slots * workload.keys_per_slot {
-        let places = &crowded[dice.index(crowded.len())];
+        let places = &crowded[rng.index(crowded.len())];
         if keys.iter().all(|place| place.slot != places[0].slot) {
             keys.extend(places.iter().take(workload.keys_per_slot).cloned());
         }
@@ -91,11 +91,11 @@ pub(crate) fn ring(mix: &Mix) -> Ring {
 
 /// The nodes, none of them running, with empty disks.
 pub(crate) fn nodes(seed: u64, mix: &Mix, ring: &Arc<Ring>) -> Nodes {
-    let dice = &mut Dice::new(seed, "disk whims");
-    let clocks = &mut Dice::new(seed, "clocks");
+    let rng = &mut SimRng::new(seed, "disk whims");
+    let clocks = &mut SimRng::new(seed, "clocks");
     let node = |(place, shards): (usize, &u16)| {
         let disks = (0..*shards).map(|_| {
-            let disk = MemoryDisk::new(dice.bits());
+            let disk = MemoryDisk::new(rng.bits());
             disk.delay_reads(mix.disks.later);
             disk
         });

@@ -15,10 +15,10 @@ use ringdove::key::Key;
 use ringdove::ring::{Epoch, Ring};
 use ringdove::wire::{self, Action, Frame, Get, Level, Operation, Put, Renew, Request, Ttl, Write};
 
-use crate::dice::Dice;
 use crate::history::{Basis, History, Kind, Op, OpId, Outcome};
 use crate::mix::Workload;
 use crate::node::Node;
+use crate::random::SimRng;
 use crate::value::{self, compose};
 
 /// A causal context, and the writes shown by the response that gave it.
@@ -66,9 +66,9 @@ struct Sent {
 /// All clients of a run.
 #[derive(Debug)]
 pub(crate) struct Clients {
-    pub(crate) dice: Dice,
-    floor_dice: Dice,
-    ttl_dice: Dice,
+    pub(crate) rng: SimRng,
+    floor_rng: SimRng,
+    ttl_rng: SimRng,
     workload: Workload,
     /// The clients.
     pub(crate) sessions: Vec<Session>,
@@ -91,18 +91,18 @@ const TRIES_MAX: u32 = 4;
 impl Clients {
     /// The clients of this seed.
     pub(crate) fn new(seed: u64, workload: &Workload) -> Self {
-        let mut dice = Dice::new(seed, "clients");
-        let mut floor_dice = Dice::new(seed, "floors");
+        let mut rng = SimRng::new(seed, "clients");
+        let mut floor_rng = SimRng::new(seed, "floors");
         let session = |_| Session {
-            home: dice.range(0, 1 << 16) as usize,
-            guarded: floor_dice.chance(workload.floors),
+            home: rng.range(0, 1 << 16) as usize,
+            guarded: floor_rng.chance(workload.floors),
             ..Session::default()
         };
         let sessions = (0..workload.sessions).map(session).collect();
         Clients {
-            dice,
-            floor_dice,
-            ttl_dice: Dice::new(seed, "lifetimes"),
+            rng,
+            floor_rng,
+            ttl_rng: SimRng::new(seed, "lifetimes"),
             workload: workload.clone(),
             sessions,
             waiting: BTreeMap::new(),
@@ -115,7 +115,7 @@ impl Clients {
 
     /// Draws the time that a client waits before its next operation.
     pub(crate) fn think(&mut self) -> Duration {
-        self.dice.around(self.workload.think)
+        self.rng.around(self.workload.think)
     }
 
     /// Whether no client waits for an answer.
@@ -184,15 +184,15 @@ impl Clients {
     /// Chooses a context for this key: mostly the session's last, sometimes an older one or another
     /// session's.
     fn choose_context(&mut self, session: usize, key: usize) -> Option<SavedContext> {
-        let whose = if self.dice.chance(self.workload.borrowed) {
-            self.dice.index(self.sessions.len())
+        let whose = if self.rng.chance(self.workload.borrowed) {
+            self.rng.index(self.sessions.len())
         } else {
             session
         };
-        let stale = self.dice.chance(self.workload.stale);
+        let stale = self.rng.chance(self.workload.stale);
         let contexts =
             self.sessions[whose].contexts.get(&key).filter(|contexts| !contexts.is_empty())?;
-        let at = if stale { self.dice.index(contexts.len()) } else { contexts.len() - 1 };
+        let at = if stale { self.rng.index(contexts.len()) } else { contexts.len() - 1 };
         Some(contexts[at].clone())
     }
 
@@ -210,23 +210,23 @@ impl Clients {
         history: &History,
         now: Duration,
     ) -> Option<Op> {
-        let stays = self.dice.chance(self.workload.sticky);
+        let stays = self.rng.chance(self.workload.sticky);
         let home = &mut self.sessions[session].home;
-        let node = if stays { *home % nodes.len() } else { self.dice.index(nodes.len()) };
+        let node = if stays { *home % nodes.len() } else { self.rng.index(nodes.len()) };
         if nodes[node].process.is_none() {
             *home += 1;
             return None;
         }
         self.issued += 1;
-        let key = self.dice.index(history.keys.len());
-        let level = self.dice.pick(&self.workload.levels);
-        let kind = self.dice.weighted(&self.workload.kinds);
+        let key = self.rng.index(history.keys.len());
+        let level = self.rng.pick(&self.workload.levels);
+        let kind = self.rng.weighted(&self.workload.kinds);
         let saved = self.choose_context(session, key);
         let op = Op::read(history.next_id(), session, key, node, level, now);
-        if self.workload.renewals > 0.0 && self.ttl_dice.chance(self.workload.renewals) {
-            let persists = self.ttl_dice.chance(PERSISTS);
-            let deadline = nodes[node].now(now).wall_ms + self.ttl_dice.range(TTL_MS.0, TTL_MS.1);
-            let strict = self.ttl_dice.chance(self.workload.strict);
+        if self.workload.renewals > 0.0 && self.ttl_rng.chance(self.workload.renewals) {
+            let persists = self.ttl_rng.chance(PERSISTS);
+            let deadline = nodes[node].now(now).wall_ms + self.ttl_rng.range(TTL_MS.0, TTL_MS.1);
+            let strict = self.ttl_rng.chance(self.workload.strict);
             return Some(Op { kind: Kind::Renew((!persists).then_some(deadline)), strict, ..op });
         }
         let (basis, sent, seen) = match (kind, saved) {
@@ -241,13 +241,13 @@ impl Clients {
         let kind = if kind > 3 {
             Kind::Delete
         } else {
-            let len = self.dice.range(0, self.workload.value_len as u64) as usize;
+            let len = self.rng.range(0, self.workload.value_len as u64) as usize;
             let key = history.keys[key].name.clone();
             Kind::Put(compose(&value::Origin { key, session, seq: op.id.0 }, len))
         };
-        let expires = !matches!(kind, Kind::Delete) && self.ttl_dice.chance(self.workload.ttls);
-        let ttl_ms = expires.then(|| self.ttl_dice.range(TTL_MS.0, TTL_MS.1));
-        let strict = self.dice.chance(self.workload.strict);
+        let expires = !matches!(kind, Kind::Delete) && self.ttl_rng.chance(self.workload.ttls);
+        let ttl_ms = expires.then(|| self.ttl_rng.range(TTL_MS.0, TTL_MS.1));
+        let strict = self.rng.chance(self.workload.strict);
         self.sent.insert(op.id, Sent { basis: sent, strict, tries: 0 });
         Some(Op { kind, basis, seen, strict, ttl_ms, ..op })
     }
@@ -256,7 +256,7 @@ impl Clients {
     /// with the session's last context as its floor.
     fn with_floor(&mut self, read: Op, nodes: &[Node]) -> Op {
         let Some(floor) = self.floor(read.session, read.key) else { return read };
-        let any = self.floor_dice.index(nodes.len());
+        let any = self.floor_rng.index(nodes.len());
         let node = if nodes[any].process.is_some() { any } else { read.node };
         self.floors.insert(read.id, floor.bytes);
         Op { node, level: Level::One, basis: Basis::Context, seen: floor.shown, ..read }
@@ -273,7 +273,7 @@ impl Clients {
         self.requests += 1;
         let (request, op) = (self.requests, history.op(id));
         let (low, high) = self.workload.timeout_ms;
-        let timeout = if healed { 10_000 } else { self.dice.range(low, high) };
+        let timeout = if healed { 10_000 } else { self.rng.range(low, high) };
         let run_key = &history.keys[op.key];
         let message = match (&op.kind, self.sent.get_mut(&id)) {
             (Kind::Put(_) | Kind::Delete, Some(sent)) => {
@@ -320,6 +320,6 @@ impl Clients {
     /// Decides whether a client retries a write whose outcome is unknown.
     pub(crate) fn tries_again(&mut self, id: OpId) -> bool {
         let tries = self.sent.get(&id).map_or(TRIES_MAX, |sent| sent.tries);
-        tries < TRIES_MAX && self.dice.chance(self.workload.retry)
+        tries < TRIES_MAX && self.rng.chance(self.workload.retry)
     }
 }

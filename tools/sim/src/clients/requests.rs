@@ -66,8 +66,8 @@ impl Clients {
             return self.give_up(cluster, id, request);
         };
         let start = process.start;
-        let wait = self.dice.micros(50, 2_000);
-        let give_up_after = timeout + self.dice.micros(10_000, 1_000_000);
+        let wait = self.rng.micros(50, 2_000);
+        let give_up_after = timeout + self.rng.micros(10_000, 1_000_000);
         let origin = Origin { driver: 0, connection: id.0.into(), request };
         if let Some(frame) = cluster.round_trip(&frame) {
             cluster.schedule_in(wait, SimEvent::Request { node, start, origin, frame });
@@ -101,7 +101,7 @@ impl Clients {
             let what = format!("request {} is answered as {}", origin.request, frame.request);
             return cluster.violate("replies", what);
         }
-        let wait = self.dice.micros(50, 2_000);
+        let wait = self.rng.micros(50, 2_000);
         let op = OpId(origin.connection as u32);
         if let Some(frame) = cluster.round_trip(&frame) {
             cluster.schedule_in(wait, SimEvent::Reply { op, request: origin.request, frame });
@@ -114,7 +114,7 @@ impl Clients {
         let lost: Vec<(u64, OpId)> =
             lost.map(|(request, waiting)| (*request, waiting.op)).collect();
         for (request, op) in lost {
-            let wait = self.dice.micros(0, 50_000);
+            let wait = self.rng.micros(0, 50_000);
             cluster.schedule_in(wait, SimEvent::GiveUp { op, request });
         }
     }
@@ -168,7 +168,7 @@ impl Clients {
         let (key, session) = (cluster.history.op(id).key, cluster.history.op(id).session);
         let slot = cluster.history.keys[key].slot;
         if let Some(dot) = reply.dot {
-            cluster.watch.minted(&mut cluster.history, slot, dot, id);
+            cluster.observer.minted(&mut cluster.history, slot, dot, id);
         }
         if !reply.context.is_empty() {
             let op = cluster.history.op(id);
@@ -205,7 +205,7 @@ impl Clients {
 
     fn on_renew_reply(&mut self, cluster: &mut Cluster, id: OpId, reply: &PutReply) {
         if let Some(dot) = reply.dot {
-            cluster.watch.renewals.answered(cluster.history.op(id), dot);
+            cluster.observer.renewals.answered(cluster.history.op(id), dot);
         }
         if reply.outcome == wire::Outcome::Unknown {
             return self.ended(cluster, id, Outcome::Unknown);
@@ -233,7 +233,7 @@ impl Clients {
                 }
                 Err(violation) => cluster.violations.push(violation),
             }
-            cluster.watch.value(&mut cluster.history, slot, &place, *dot, &written);
+            cluster.observer.value(&mut cluster.history, slot, &place, *dot, &written);
             let (own, deadline) = (written.meta.expires_at(), value.meta.expires_at());
             let told = Shown { dot: *dot, stamp: value.meta.stamp, own, deadline };
             cluster.history.op_mut(id).deadlines.push(told);
@@ -284,7 +284,7 @@ impl Clients {
         }
         let unknown = write && outcome == Outcome::Unknown && !cluster.healed;
         if unknown && self.tries_again(id) {
-            cluster.history.op_mut(id).node = self.dice.index(cluster.nodes.len());
+            cluster.history.op_mut(id).node = self.rng.index(cluster.nodes.len());
             return self.issue(cluster, id);
         }
         let wait = self.think();

@@ -56,8 +56,8 @@ impl Cluster {
 
     /// Runs all checkers on the finished run, unless a violation was already found.
     pub(crate) fn check_final_state(&mut self, final_reads: &[OpId]) {
-        self.watch.complete_overwrite_contexts(&mut self.history);
-        self.violations.append(&mut self.watch.violations);
+        self.observer.complete_overwrite_contexts(&mut self.history);
+        self.violations.append(&mut self.observer.violations);
         if !self.violations.is_empty() {
             return;
         }
@@ -74,7 +74,7 @@ impl Cluster {
             for (key, dots) in &dump.entries {
                 let slot = self.history.keys[*key].slot;
                 for dot in dots {
-                    match self.watch.op(slot, *dot) {
+                    match self.observer.op(slot, *dot) {
                         Some(op) if self.history.op(op).key == *key => {
                             present[*key].insert(op);
                         }
@@ -98,7 +98,7 @@ impl Cluster {
             silent_restores: &self.silent_restores,
             actors: self.nodes.iter().flat_map(Node::actors).collect(),
             retired: &self.ring.dead,
-            renewals: &self.watch.renewals,
+            renewals: &self.observer.renewals,
             disks_kept: self.disks_kept(),
             replica_set: self.mix.moves.is_none().then_some(copies),
         };
@@ -133,7 +133,7 @@ impl Cluster {
         let apart = Duration::from_millis((ahead - behind) as u64);
         let own =
             op.ttl_ms.map(|ttl| op.invoked + Duration::from_millis(ttl).saturating_sub(apart));
-        let observed = &self.watch.renewals;
+        let observed = &self.observer.renewals;
         let deletes = self.history.ops.iter().filter(|other| {
             other.key == op.key
                 && observed.may_have_deleted(other)

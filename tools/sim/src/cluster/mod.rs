@@ -21,14 +21,14 @@ use ringdove::wire::{Content, Frame, Payload, SideEffect};
 
 use crate::checkers::{SilentRestore, Violation};
 use crate::counts::Counts;
-use crate::dice::Dice;
 use crate::event_queue::{EventQueue, SimEvent};
 use crate::history::History;
 use crate::idle::Idle;
 use crate::mix::Mix;
 use crate::network::Network;
 use crate::nodes::Nodes;
-use crate::observer::Watch;
+use crate::observer::Observer;
+use crate::random::SimRng;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Brief, Trace, brief};
 
@@ -41,7 +41,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Nodes,
     pub(crate) network: Network,
     pub(crate) history: History,
-    pub(crate) watch: Watch,
+    pub(crate) observer: Observer,
     pub(crate) counts: Counts,
     pub(crate) trace: Trace,
     pub(crate) violations: Vec<Violation>,
@@ -53,7 +53,7 @@ pub(crate) struct Cluster {
     pub(crate) clocks_ms: (i64, i64),
     /// The observed traffic of an idle cluster.
     pub(crate) idle: Option<Idle>,
-    pub(crate) disk_dice: Dice,
+    pub(crate) disk_rng: SimRng,
     pub(crate) replica_sets: ReplicaSets,
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
 
     /// Whether no promise was broken so far.
     pub(crate) fn has_no_violation(&self) -> bool {
-        self.violations.is_empty() && self.watch.violations.is_empty()
+        self.violations.is_empty() && self.observer.violations.is_empty()
     }
 
     pub(crate) fn violate(&mut self, checker: &'static str, what: String) {
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     pub(crate) fn send(&mut self, from: usize, member: MemberNumber, frame: Frame<Payload>) {
-        self.watch.frame(&mut self.history, &mut self.counts, &frame);
+        self.observer.frame(&mut self.history, &mut self.counts, &frame);
         let Some(to) = self.nodes.find(member).filter(|_| self.number(from) != member) else {
             let what = format!("n{} sends to member {member}: {}", from + 1, brief(&frame));
             return self.violate("effects", what);

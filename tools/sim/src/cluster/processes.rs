@@ -48,7 +48,7 @@ impl Cluster {
         let running = &mut process.shards[shard];
         if !running.flush_due {
             running.flush_due = true;
-            let wait = self.disk_dice.micros(0, self.mix.disks.gather) * slowdown;
+            let wait = self.disk_rng.micros(0, self.mix.disks.gather) * slowdown;
             self.queue.schedule(self.now + wait, SimEvent::Flush { node, start, shard });
         }
         if let Some(deadline) = running.shard.next_deadline() {
@@ -62,7 +62,7 @@ impl Cluster {
             let (low, high) = self.mix.disks.read;
             for (ticket, result) in self.nodes[node].disks[shard].take_due_reads() {
                 self.counts.later_reads += 1;
-                let wait = self.disk_dice.micros(low, high) * slowdown;
+                let wait = self.disk_rng.micros(low, high) * slowdown;
                 let read = SimEvent::Read { node, start, shard, ticket, result };
                 self.queue.schedule(self.now + wait, read);
             }
@@ -91,7 +91,7 @@ impl Cluster {
         if let Some(job) = running.unsynced.take() {
             running.syncing = true;
             let (low, high) = self.mix.disks.sync;
-            let wait = self.disk_dice.micros(low, high) * slowdown;
+            let wait = self.disk_rng.micros(low, high) * slowdown;
             self.schedule_in(wait, SimEvent::Synced { node, start, shard, job });
         }
     }

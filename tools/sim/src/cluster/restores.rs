@@ -101,7 +101,7 @@ impl Cluster {
     /// Excuses the writes that no disk has any more.
     pub(crate) fn excuse(&mut self) {
         let mut durable: BTreeSet<(Slot, Dot)> = BTreeSet::new();
-        let minted: Vec<(Slot, Dot)> = self.watch.dots().collect();
+        let minted: Vec<(Slot, Dot)> = self.observer.dots().collect();
         for (node, shard) in
             self.nodes.iter().flat_map(|node| (0..node.disks.len()).map(move |shard| (node, shard)))
         {

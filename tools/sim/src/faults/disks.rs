@@ -22,7 +22,7 @@ const FULL_FOR: Duration = Duration::from_secs(4);
 impl Faults {
     /// Copies a node's directory, running or not.
     pub(crate) fn back_up(&mut self, cluster: &mut Cluster, node: usize) {
-        let seed = self.dice.bits();
+        let seed = self.rng.bits();
         let node = &mut cluster.nodes[node];
         let copy = node.copy(seed);
         node.copies.push(copy);
@@ -41,14 +41,14 @@ impl Faults {
                 disk.refuse_overwrites();
             }
         }
-        let wait = self.dice.around(FULL_FOR);
+        let wait = self.rng.around(FULL_FOR);
         cluster.schedule_in(wait, SimEvent::FreeSpace { node });
     }
 
     /// Makes the next call of one of these kinds fail on one of a node's disks.
     pub(crate) fn fail_next(&mut self, cluster: &mut Cluster, node: usize, calls: &[DiskCall]) {
-        let call = self.dice.pick(calls);
-        let shard = self.dice.index(cluster.nodes[node].disks.len());
+        let call = self.rng.pick(calls);
+        let shard = self.rng.index(cluster.nodes[node].disks.len());
         let name = node + 1;
         cluster
             .trace
@@ -58,7 +58,7 @@ impl Faults {
 
     /// Flips a bit somewhere in what a node wrote.
     pub(crate) fn flip_bit(&mut self, cluster: &mut Cluster, node: usize) {
-        let shard = self.dice.index(cluster.nodes[node].disks.len());
+        let shard = self.rng.index(cluster.nodes[node].disks.len());
         let disk = &cluster.nodes[node].disks[shard];
         let written = disk.contents().into_iter().filter_map(|(name, bytes)| {
             let last = bytes.iter().rposition(|byte| *byte != 0)?;
@@ -68,8 +68,8 @@ impl Faults {
         if written.is_empty() {
             return;
         }
-        let (file, last) = &written[self.dice.index(written.len())];
-        let bit = self.dice.range(0, last * 8 + 7);
+        let (file, last) = &written[self.rng.index(written.len())];
+        let bit = self.rng.range(0, last * 8 + 7);
         disk.flip(file, bit);
         cluster.nodes[node].corrupt = true;
         // In the last batch a flipped bit looks like a torn tail. Recovery then cuts off fsynced

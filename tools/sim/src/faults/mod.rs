@@ -11,15 +11,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::dice::Dice;
 use crate::event_queue::SimEvent;
+use crate::random::SimRng;
 
 const FLAP_EVERY: Duration = Duration::from_millis(150);
 
 /// The faults of a run.
 #[derive(Debug)]
 pub(crate) struct Faults {
-    pub(crate) dice: Dice,
+    pub(crate) rng: SimRng,
 }
 
 impl Faults {
@@ -30,26 +30,26 @@ impl Faults {
             let Some(process) = &cluster.nodes[node].process else { continue };
             let start = process.start;
             let member = cluster.number(other);
-            let wait = self.dice.micros(0, 20_000);
+            let wait = self.rng.micros(0, 20_000);
             cluster.schedule_in(wait, SimEvent::LaneLost { node, start, member });
         }
     }
 
     /// Plans the next fault.
     pub(crate) fn schedule_next_fault(&mut self, cluster: &mut Cluster) {
-        let wait = self.dice.around(cluster.mix.fault_every);
+        let wait = self.rng.around(cluster.mix.fault_every);
         cluster.schedule_in(wait, SimEvent::Fault);
     }
 
     pub(crate) fn another(&mut self, cluster: &Cluster, node: usize) -> usize {
-        (node + 1 + self.dice.index(cluster.nodes.len() - 1)) % cluster.nodes.len()
+        (node + 1 + self.rng.index(cluster.nodes.len() - 1)) % cluster.nodes.len()
     }
 
     pub(crate) fn split(&mut self, cluster: &mut Cluster) {
         let nodes = cluster.nodes.len();
         let mut order: Vec<usize> = (0..nodes).collect();
-        self.dice.shuffle(&mut order);
-        let size = self.dice.range(1, nodes as u64 - 1) as usize;
+        self.rng.shuffle(&mut order);
+        let size = self.rng.range(1, nodes as u64 - 1) as usize;
         let (one, other) = order.split_at(size);
         for a in one {
             for b in other {
@@ -60,8 +60,8 @@ impl Faults {
     }
 
     pub(crate) fn cut_some_ways(&mut self, cluster: &mut Cluster) {
-        for _ in 0..self.dice.range(1, 3) {
-            let from = self.dice.index(cluster.nodes.len());
+        for _ in 0..self.rng.range(1, 3) {
+            let from = self.rng.index(cluster.nodes.len());
             let to = self.another(cluster, from);
             cut(cluster, from, to);
         }
@@ -83,7 +83,7 @@ impl Faults {
         }
         let open = !cluster.network.is_open(a, b);
         cluster.network.set_open(a, b, open);
-        if self.dice.chance(0.5) {
+        if self.rng.chance(0.5) {
             cluster.network.set_open(b, a, open);
         }
         cluster.counts.flaps += 1;
@@ -95,7 +95,7 @@ impl Faults {
             self.lose_lane(cluster, a, b);
         }
         if left > 1 {
-            let wait = self.dice.around(FLAP_EVERY);
+            let wait = self.rng.around(FLAP_EVERY);
             cluster.schedule_in(wait, SimEvent::Flap { a, b, left: left - 1 });
         }
     }
@@ -110,7 +110,7 @@ impl Faults {
         cluster.nodes[node].pauses += 1;
         cluster.counts.pauses += 1;
         cluster.trace.line(cluster.now, || format!("n{} is stopped", node + 1));
-        let wait = self.dice.around(Duration::from_secs(2));
+        let wait = self.rng.around(Duration::from_secs(2));
         cluster.schedule_in(wait, SimEvent::Resume { node, start });
     }
 }

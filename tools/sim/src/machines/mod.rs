@@ -22,9 +22,9 @@ use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Out
 use ringdove::ring::{NodeId, View};
 use ringdove::wire::control::ControlMessage;
 
-use crate::dice::Dice;
+use crate::random::SimRng;
 
-pub(crate) use network::{Weather, addr};
+pub(crate) use network::{Conditions, addr};
 
 /// The shortest time that anything takes.
 pub(crate) const LEAST: Duration = Duration::from_micros(50);
@@ -36,13 +36,13 @@ const WALL_START_MS: u64 = 1_700_000_000_000;
 pub(crate) type Ids = BTreeMap<NodeId, usize>;
 
 /// Hooks that observe the machines. Some of them may also change or drop what they are given.
-pub(crate) trait Watch {
+pub(crate) trait Observer {
     /// A machine sends a datagram. Returns whether it can arrive.
     fn sends(&mut self, _now: Duration, _from: usize, _to: Option<usize>, _bytes: &[u8]) -> bool {
         true
     }
 
-    /// The bytes of a datagram as they leave a machine, before [`Watch::sends`] sees them.
+    /// The bytes of a datagram as they leave a machine, before [`Observer::sends`] sees them.
     fn rewrites(&mut self, _from: usize, bytes: Vec<u8>) -> Vec<u8> {
         bytes
     }
@@ -109,11 +109,11 @@ pub(crate) struct Node {
 
 /// All machines, and the network between them.
 pub(crate) struct Machines<W> {
-    pub(crate) watch: W,
-    pub(crate) dice: Dice,
+    pub(crate) observer: W,
+    pub(crate) rng: SimRng,
     pub(crate) now: Duration,
     pub(crate) nodes: Vec<Node>,
-    pub(crate) weather: Weather,
+    pub(crate) conditions: Conditions,
     /// Links that are cut in one direction, by index in `nodes`.
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// The extra delay of slow links, by index in `nodes`.
@@ -133,18 +133,18 @@ pub(crate) struct Machines<W> {
 }
 
 /// The state of a new machine.
-pub(crate) fn new_state(dice: &mut Dice) -> ControlState {
-    ControlState::new(&mut ChaCha8Rng::seed_from_u64(dice.bits()))
+pub(crate) fn new_state(rng: &mut SimRng) -> ControlState {
+    ControlState::new(&mut ChaCha8Rng::seed_from_u64(rng.bits()))
 }
 
-impl<W: Watch> Machines<W> {
-    pub(crate) fn new(dice: Dice, watch: W) -> Self {
+impl<W: Observer> Machines<W> {
+    pub(crate) fn new(rng: SimRng, observer: W) -> Self {
         Machines {
-            watch,
-            dice,
+            observer,
+            rng,
             now: Duration::ZERO,
             nodes: Vec::new(),
-            weather: Weather::FAIR,
+            conditions: Conditions::HEALTHY,
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -172,7 +172,7 @@ impl<W: Watch> Machines<W> {
                 config,
                 addr: addr(index),
                 outside: None,
-                disk: new_state(&mut self.dice),
+                disk: new_state(&mut self.rng),
                 writing: Vec::new(),
                 full: false,
                 machine: None,
@@ -200,7 +200,7 @@ impl<W: Watch> Machines<W> {
     pub(crate) fn start(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         assert!(node.machine.is_none(), "started twice");
-        let machine = Control::new(node.config.clone(), node.disk.clone(), self.dice.bits());
+        let machine = Control::new(node.config.clone(), node.disk.clone(), self.rng.bits());
         node.machine
             .insert(machine.expect("a fine configuration"))
             .set_hold_protocol(node.holds_protocol);
@@ -213,13 +213,13 @@ impl<W: Watch> Machines<W> {
     pub(crate) fn kill(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         node.machine = None;
-        let written = self.dice.index(node.writing.len() + 1);
+        let written = self.rng.index(node.writing.len() + 1);
         self.writes_lost += (node.writing.len() - written) as u64;
         let writing = std::mem::take(&mut node.writing);
         if let Some((_, state)) = writing.into_iter().take(written).next_back() {
             node.disk = state;
         }
-        self.watch.wrote(&node.disk);
+        self.observer.wrote(&node.disk);
     }
 
     /// Runs for `length`, or until `done` is true. Returns the last value of `done`.
@@ -267,7 +267,7 @@ impl<W: Watch> Machines<W> {
                 if let Some(last) = last {
                     node.disk = node.writing.drain(..=last).next_back().expect("the last").1;
                 }
-                self.watch.wrote(&node.disk);
+                self.observer.wrote(&node.disk);
                 Event::Persisted(number)
             }
             Item::Resolved { seed, .. } => {
@@ -306,7 +306,7 @@ impl<W: Watch> Machines<W> {
         let node = &mut self.nodes[at];
         match effect {
             Effect::Datagram(to, bytes) => {
-                let bytes = self.watch.rewrites(at, bytes);
+                let bytes = self.observer.rewrites(at, bytes);
                 self.send(at, to, bytes);
             }
             Effect::Tell { to, at: known, message } => self.tell(at, to, known, message),
@@ -314,12 +314,12 @@ impl<W: Watch> Machines<W> {
                 self.later(LEAST, Item::Persisted { at, run_id, number, fits: false });
             }
             Effect::Persist(number, state) => {
-                node.writing.push((number, self.watch.writes(at, state)));
-                let after = self.weather.late(&mut self.dice, self.weather.disk);
+                node.writing.push((number, self.observer.writes(at, state)));
+                let after = self.conditions.late(&mut self.rng, self.conditions.disk);
                 self.later(after, Item::Persisted { at, run_id, number, fits: true });
             }
             Effect::Publish(view) => {
-                self.watch.published(&self.nodes, &self.ids, at, &view);
+                self.observer.published(&self.nodes, &self.ids, at, &view);
                 self.nodes[at].view = Some(view);
             }
             Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, run_id, seed }),

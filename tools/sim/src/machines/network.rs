@@ -10,12 +10,12 @@ use ringdove::ring::NodeId;
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::datagram::MAX_DATAGRAM;
 
-use super::{Item, Machines, Node, Watch};
-use crate::dice::Dice;
+use super::{Item, Machines, Node, Observer};
+use crate::random::SimRng;
 
 /// Faults and delays of the network and the disks.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Weather {
+pub(crate) struct Conditions {
     /// The fractions of datagrams that are lost and duplicated.
     pub(crate) loss: f64,
     pub(crate) double: f64,
@@ -25,8 +25,8 @@ pub(crate) struct Weather {
     pub(crate) bounded: bool,
 }
 
-impl Weather {
-    pub(crate) const FAIR: Weather = Weather {
+impl Conditions {
+    pub(crate) const HEALTHY: Conditions = Conditions {
         loss: 0.0,
         double: 0.1,
         delay: Duration::from_millis(2),
@@ -34,8 +34,8 @@ impl Weather {
         bounded: false,
     };
 
-    pub(super) fn late(&self, dice: &mut Dice, time: Duration) -> Duration {
-        if self.bounded { time.mul_f64(dice.fraction()) } else { dice.around(time) }
+    pub(super) fn late(&self, rng: &mut SimRng, time: Duration) -> Duration {
+        if self.bounded { time.mul_f64(rng.fraction()) } else { rng.around(time) }
     }
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn addr(index: usize) -> SocketAddr {
     ([10, 0, high, low], 7400).into()
 }
 
-impl<W: Watch> Machines<W> {
+impl<W: Observer> Machines<W> {
     /// The node at `addr`.
     pub(super) fn index_at(&mut self, addr: SocketAddr) -> Option<usize> {
         let listens = |node: &Node| node.addr == addr || node.outside == Some(addr);
@@ -61,18 +61,18 @@ impl<W: Watch> Machines<W> {
 
     fn delay(&mut self, from: usize, to: usize) -> Duration {
         let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
-        self.weather.late(&mut self.dice, self.weather.delay) + slow
+        self.conditions.late(&mut self.rng, self.conditions.delay) + slow
     }
 
     pub(super) fn send(&mut self, from: usize, to: SocketAddr, bytes: Vec<u8>) {
         assert!(bytes.len() <= MAX_DATAGRAM, "{} bytes", bytes.len());
         self.sent = (self.sent.0 + bytes.len() as u64, self.sent.1 + 1);
         let target = self.index_at(to);
-        let can_arrive = self.watch.sends(self.now, from, target, &bytes);
+        let can_arrive = self.observer.sends(self.now, from, target, &bytes);
         let Some(at) = target.filter(|at| can_arrive && !self.is_cut(from, *at)) else { return };
         let source = self.nodes[from].outside.unwrap_or(self.nodes[from].addr);
-        for _ in 0..1 + usize::from(self.dice.chance(self.weather.double)) {
-            if at == from || !self.dice.chance(self.weather.loss) {
+        for _ in 0..1 + usize::from(self.rng.chance(self.conditions.double)) {
+            if at == from || !self.rng.chance(self.conditions.loss) {
                 let after = self.delay(from, at);
                 self.later(after, Item::Datagram { to, from: source, bytes: bytes.clone() });
             }
@@ -87,7 +87,7 @@ impl<W: Watch> Machines<W> {
         at: Option<SocketAddr>,
         message: Box<ControlMessage>,
     ) {
-        let Some(message) = self.watch.tells(message) else { return };
+        let Some(message) = self.observer.tells(message) else { return };
         let at = match at {
             Some(at) => self.index_at(at),
             None => self.ids.get(&to).copied(),
@@ -96,7 +96,7 @@ impl<W: Watch> Machines<W> {
         let Some(at) = at.filter(|at| id(*at) == Some(to)) else { return };
         let Some(sender) = id(from) else { return };
         let broken = self.is_cut(from, at) || self.is_cut(at, from);
-        if !broken && !self.dice.chance(self.weather.loss / 2.0) {
+        if !broken && !self.rng.chance(self.conditions.loss / 2.0) {
             let (after, to) = (self.delay(from, at), self.nodes[at].addr);
             self.later(after, Item::Told { to, from: sender, message });
         }

@@ -22,9 +22,9 @@ use ringdove::ring::steps::{Report, Stage};
 use ringdove::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
 use crate::cluster::members::leaves;
-use crate::dice::Dice;
 use crate::mix::Mix;
 use crate::nodes::Nodes;
+use crate::random::SimRng;
 
 /// The probability that a new replica takes over before it has reported its copy as complete.
 const PREMATURE: f64 = 0.25;
@@ -36,7 +36,7 @@ const STEPS_MAX: u64 = 3;
 /// The steps that nodes have reported as done, and the random stream that chooses the next ones.
 #[derive(Debug)]
 pub(crate) struct Moves {
-    pub(crate) dice: Dice,
+    pub(crate) rng: SimRng,
     /// For each step that some shard has reported, the node's shards that have not reported it yet.
     reported: BTreeMap<Report, BTreeSet<usize>>,
     /// Since when each member that the leader considers down has been so.
@@ -45,7 +45,7 @@ pub(crate) struct Moves {
 
 impl Moves {
     pub(crate) fn new(seed: u64) -> Self {
-        Moves { dice: Dice::new(seed, "moves"), reported: BTreeMap::new(), down: BTreeMap::new() }
+        Moves { rng: SimRng::new(seed, "moves"), reported: BTreeMap::new(), down: BTreeMap::new() }
     }
 
     /// Records that one of a node's `shards` has completed a step.
@@ -90,9 +90,9 @@ impl Round<'_> {
         let mut ring = Arc::clone(self.ring);
         let mut busy: Vec<usize> = slots.iter().map(|slot| ring.partition_index(*slot)).collect();
         busy.dedup();
-        self.moves.dice.shuffle(&mut busy);
+        self.moves.rng.shuffle(&mut busy);
         let most = if self.healed { busy.len() as u64 } else { STEPS_MAX };
-        busy.truncate(self.moves.dice.range(1, most.max(1)) as usize);
+        busy.truncate(self.moves.rng.range(1, most.max(1)) as usize);
         let (mut moved, mut whole) = (false, BTreeSet::new());
         for index in &busy {
             if let Some(partition) = self.next_step(&ring.partitions[*index], epoch) {
@@ -104,7 +104,7 @@ impl Round<'_> {
                 moved = true;
             }
         }
-        let cuts = !self.healed && self.moves.dice.chance(0.1);
+        let cuts = !self.healed && self.moves.rng.chance(0.1);
         if cuts && !ring.partitions[busy[0]].row.iter().any(|replica| leaves(&ring, *replica)) {
             moved |= cut(Arc::make_mut(&mut ring), busy[0]);
         }
@@ -121,7 +121,7 @@ impl Round<'_> {
                     return Some(next);
                 }
                 let replace_settling =
-                    leaves(self.ring, *incoming) || !self.healed && self.moves.dice.chance(0.15);
+                    leaves(self.ring, *incoming) || !self.healed && self.moves.rng.chance(0.15);
                 replace_settling.then(|| self.replace_settling(partition, next))?
             }
             Some(Change::Cover { before, .. }) => {
@@ -136,17 +136,17 @@ impl Round<'_> {
                 let stay =
                     partition.row.iter().filter(|replica| !leaves(self.ring, **replica)).count();
                 let few = stay <= partition.row.len() / 2;
-                let gain = few || !self.healed && self.moves.dice.chance(0.1);
+                let gain = few || !self.healed && self.moves.rng.chance(0.1);
                 gain.then(|| self.gain_at_once(partition, before.clone(), next))?
             }
             Some(Change::Prepare { incoming, outgoing }) => {
                 let copied = self.moves.has_reached(*incoming, partition, Stage::Copied);
                 // A node that has not heard of any ring cannot be a replica.
                 let knows = self.nodes[self.nodes.index_of(*incoming)].joined;
-                if copied || !self.healed && self.moves.dice.chance(PREMATURE) && knows {
+                if copied || !self.healed && self.moves.rng.chance(PREMATURE) && knows {
                     return Some(switch(partition, next, *incoming, *outgoing));
                 }
-                let abort = !self.healed && self.moves.dice.chance(0.1);
+                let abort = !self.healed && self.moves.rng.chance(0.1);
                 abort.then(|| {
                     next.change = None;
                     next.former.push(*incoming);
@@ -167,7 +167,7 @@ impl Round<'_> {
                 let leaves =
                     partition.row.iter().copied().find(|replica| leaves(self.ring, *replica));
                 match leaves {
-                    Some(outgoing) if self.healed || self.moves.dice.chance(SUCCEEDED) => {
+                    Some(outgoing) if self.healed || self.moves.rng.chance(SUCCEEDED) => {
                         self.begin_to_succeed(partition, next, outgoing)
                     }
                     Some(_) | None if self.healed => None,
@@ -186,7 +186,7 @@ impl Round<'_> {
         let knows =
             |member: &MemberNumber| !at_once || self.nodes[self.nodes.index_of(*member)].joined;
         let others: Vec<MemberNumber> = others.filter(knows).collect();
-        (!others.is_empty()).then(|| others[self.moves.dice.index(others.len())])
+        (!others.is_empty()).then(|| others[self.moves.rng.index(others.len())])
     }
 
     /// Replaces a new replica by another member before it has settled.
@@ -227,15 +227,15 @@ impl Round<'_> {
 
     fn begin_move(&mut self, partition: &Partition, mut next: Partition) -> Option<Partition> {
         let copies = usize::from(self.mix.copies);
-        if partition.row.len() > copies && self.moves.dice.chance(0.5) {
-            let out = next.row.remove(self.moves.dice.index(partition.row.len()));
+        if partition.row.len() > copies && self.moves.rng.chance(0.5) {
+            let out = next.row.remove(self.moves.rng.index(partition.row.len()));
             next.former.push(out);
             next.change = Some(Change::Cover { lost: out, before: partition.row.clone() });
             return Some(next);
         }
         let incoming = self.outsider(partition, false)?;
-        let gain = partition.row.len() <= copies && self.moves.dice.chance(0.3);
-        let outgoing = (!gain).then(|| partition.row[self.moves.dice.index(partition.row.len())]);
+        let gain = partition.row.len() <= copies && self.moves.rng.chance(0.3);
+        let outgoing = (!gain).then(|| partition.row[self.moves.rng.index(partition.row.len())]);
         next.former.retain(|member| *member != incoming);
         next.change = Some(Change::Prepare { incoming, outgoing });
         Some(next)

@@ -41,7 +41,7 @@ impl Moves {
     /// Plans the next step of the ring, if it takes any in this run.
     pub(crate) fn schedule_next_move(&mut self, cluster: &mut Cluster) {
         if let Some(every) = cluster.mix.moves {
-            let wait = self.dice.around(if cluster.healed { HEALED_EVERY } else { every });
+            let wait = self.rng.around(if cluster.healed { HEALED_EVERY } else { every });
             cluster.schedule_in(wait, SimEvent::Move);
         }
     }
@@ -99,20 +99,20 @@ impl Moves {
         cluster: &mut Cluster,
         is_up: impl Fn(MemberNumber) -> bool,
     ) -> Option<Ring> {
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         let ring_changes = if cluster.healed {
             cluster.ring.paused.then_some(RingChange::Resume)?
-        } else if !dice.chance(CHANGE_REQUESTED) {
+        } else if !rng.chance(CHANGE_REQUESTED) {
             return None;
         } else {
-            let member = cluster.ring.members[dice.index(cluster.ring.members.len())].number;
+            let member = cluster.ring.members[rng.index(cluster.ring.members.len())].number;
             let stay = cluster.ring.members.iter().filter(|member| !member.leaving).count();
-            match dice.weighted(&[4.0, 2.0, 1.0, 1.0, 1.0, 2.0, 1.0]) {
+            match rng.weighted(&[4.0, 2.0, 1.0, 1.0, 1.0, 2.0, 1.0]) {
                 // A client that asks for two replicas must find them.
                 0 if stay <= 2 => return None,
                 0 => RingChange::Leave(member),
-                1 => RingChange::Weight(member, dice.pick(&[1, 2, 4])),
-                2 => RingChange::Zone(member, dice.pick(&["", "a", "b"]).to_owned()),
+                1 => RingChange::Weight(member, rng.pick(&[1, 2, 4])),
+                2 => RingChange::Zone(member, rng.pick(&["", "a", "b"]).to_owned()),
                 3 => RingChange::Rebalance,
                 4 => RingChange::Pause,
                 5 => RingChange::Resume,
@@ -157,13 +157,13 @@ impl Moves {
             node.answers() && !node.joined && cluster.ring.member(node.number).is_none()
         };
         let ready: Vec<usize> = (0..cluster.nodes.len()).filter(ready).collect();
-        if !ready.is_empty() && (cluster.healed || self.dice.chance(ADMITTED)) {
+        if !ready.is_empty() && (cluster.healed || self.rng.chance(ADMITTED)) {
             let mut next = Ring::clone(&cluster.ring);
             ready.into_iter().for_each(|node| cluster.admit(&mut next, node));
             return Some(next);
         }
         let lost = cluster.awaited_lost_members();
-        if !lost.is_empty() && (cluster.healed || self.dice.chance(GIVEN_UP)) {
+        if !lost.is_empty() && (cluster.healed || self.rng.chance(GIVEN_UP)) {
             cluster
                 .trace
                 .line(cluster.now, || format!("the copies of members {lost:?} are given up"));

@@ -22,8 +22,8 @@ use ringdove::wire::control::ControlMessage;
 
 use super::Seen;
 use crate::Violation;
-use crate::dice::Dice;
-use crate::machines::{Ids, LEAST, Machines, Node, Watch, new_state};
+use crate::machines::{Ids, LEAST, Machines, Node, Observer, new_state};
+use crate::random::SimRng;
 
 /// Virtual time of a history.
 const LENGTH: Duration = Duration::from_secs(15);
@@ -41,24 +41,24 @@ type Founders = Machines<Checks>;
 
 /// One history of a founding.
 pub(super) fn run(seed: u64) -> (Seen, Vec<Violation>) {
-    let mut dice = Dice::new(seed, "founding");
-    let count = dice.range(3, 5) as usize;
-    let mut founders = Machines::new(dice, Checks::default());
+    let mut rng = SimRng::new(seed, "founding");
+    let count = rng.range(3, 5) as usize;
+    let mut founders = Machines::new(rng, Checks::default());
     founders.add_all(count, &Vec::from_iter(0..count));
-    founders.draw_weather();
+    founders.draw_conditions();
     (0..count).for_each(|at| founders.start(at));
     let mut next = LEAST;
-    while !founders.run_until(next.min(LENGTH - founders.now), |it| !it.watch.bad.is_empty())
+    while !founders.run_until(next.min(LENGTH - founders.now), |it| !it.observer.bad.is_empty())
         && founders.now < LENGTH
     {
         founders.inject_fault();
-        next = founders.dice.around(Duration::from_millis(1500));
+        next = founders.rng.around(Duration::from_millis(1500));
     }
-    let Machines { watch: Checks { rings, bad, seen, .. }, writes_lost, .. } = founders;
+    let Machines { observer: Checks { rings, bad, seen, .. }, writes_lost, .. } = founders;
     (Seen { histories: 1, founded: u64::from(!rings.is_empty()), writes_lost, ..seen }, bad)
 }
 
-impl Watch for Checks {
+impl Observer for Checks {
     /// Drops all messages on connections, because other histories test the later rings.
     fn tells(&mut self, _message: Box<ControlMessage>) -> Option<Box<ControlMessage>> {
         None
@@ -101,35 +101,35 @@ impl Watch for Checks {
 }
 
 impl Founders {
-    fn draw_weather(&mut self) {
-        self.weather.loss = self.dice.pick(&[0.0, 0.1, 0.4]);
-        self.weather.delay = Duration::from_millis(self.dice.pick(&[2, 50, 800]));
-        self.weather.disk = Duration::from_millis(self.dice.pick(&[3, 100, 2000]));
+    fn draw_conditions(&mut self) {
+        self.conditions.loss = self.rng.pick(&[0.0, 0.1, 0.4]);
+        self.conditions.delay = Duration::from_millis(self.rng.pick(&[2, 50, 800]));
+        self.conditions.disk = Duration::from_millis(self.rng.pick(&[3, 100, 2000]));
     }
 
     fn inject_fault(&mut self) {
-        let (at, other) = (self.dice.index(self.nodes.len()), self.dice.index(self.nodes.len()));
-        match self.dice.range(0, 9) {
+        let (at, other) = (self.rng.index(self.nodes.len()), self.rng.index(self.nodes.len()));
+        match self.rng.range(0, 9) {
             0..=2 => {
                 self.kill(at);
                 // The vote must stand, even if the node now reports another zone.
-                if self.dice.chance(0.3) {
+                if self.rng.chance(0.3) {
                     self.nodes[at].config.zone.push('z');
                 }
                 self.start(at);
             }
             3..=4 => {
                 self.kill(at);
-                self.nodes[at].disk = new_state(&mut self.dice);
-                self.watch.seen.disks_back += 1;
+                self.nodes[at].disk = new_state(&mut self.rng);
+                self.observer.seen.disks_back += 1;
                 self.start(at);
             }
-            5 => self.nodes[at].paused = self.now + self.dice.micros(100_000, 6_000_000),
+            5 => self.nodes[at].paused = self.now + self.rng.micros(100_000, 6_000_000),
             6..=7 if at != other => {
                 self.cut.insert((at, other));
             }
             8 => self.cut.clear(),
-            _ => self.draw_weather(),
+            _ => self.draw_conditions(),
         }
     }
 }

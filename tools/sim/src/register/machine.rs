@@ -16,8 +16,8 @@ use ringdove::rules::{Rule, holds};
 use ringdove::wire::control::ControlMessage;
 
 use super::messages::{MACHINES, Message, SEEDS, To, founding_ring};
-use crate::dice::Dice;
 use crate::machines::new_state;
+use crate::random::SimRng;
 
 /// For how many steps an answer counts as recent.
 const LATELY: u64 = 1500;
@@ -59,9 +59,9 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub fn new(index: usize, dice: &mut Dice) -> Self {
-        let disk = Disk { state: new_state(dice), founding: None };
-        let register = Register::new(disk.state.id, dice.bits(), disk.state.kept());
+    pub fn new(index: usize, rng: &mut SimRng) -> Self {
+        let disk = Disk { state: new_state(rng), founding: None };
+        let register = Register::new(disk.state.id, rng.bits(), disk.state.kept());
         let id = disk.state.id;
         Machine {
             index,
@@ -84,31 +84,31 @@ impl Machine {
     }
 
     /// Wipes the machine's disk, and restarts it with a new node ID.
-    pub fn format(&mut self, dice: &mut Dice) {
-        self.synced = Disk { state: new_state(dice), founding: None };
+    pub fn format(&mut self, rng: &mut SimRng) {
+        self.synced = Disk { state: new_state(rng), founding: None };
         if !holds(Rule::WipeIsNew) {
             self.synced.state.id = self.id;
         }
-        self.start(dice);
+        self.start(rng);
     }
 
     /// Restores the machine's disk from a backup, and restarts it as a node that knows of the
     /// restore.
-    pub fn restore(&mut self, dice: &mut Dice) {
-        self.synced = self.copies[dice.index(self.copies.len())].clone();
+    pub fn restore(&mut self, rng: &mut SimRng) {
+        self.synced = self.copies[rng.index(self.copies.len())].clone();
         let before = self.synced.state.id;
-        self.synced.state.reborn(&mut ChaCha8Rng::seed_from_u64(dice.bits()));
+        self.synced.state.reborn(&mut ChaCha8Rng::seed_from_u64(rng.bits()));
         if self.synced.state.id != before {
             self.synced.founding = None;
         }
-        self.start(dice);
+        self.start(rng);
     }
 
     /// Stops the process. A random prefix of its writes in flight reaches the disk. Returns the
     /// number of lost writes.
-    pub fn stop(&mut self, dice: &mut Dice) -> u64 {
+    pub fn stop(&mut self, rng: &mut SimRng) -> u64 {
         self.up = false;
-        let written = dice.index(self.writing.len() + 1);
+        let written = rng.index(self.writing.len() + 1);
         if written > 0 {
             self.synced = self.writing[written - 1].1.clone();
         }
@@ -118,14 +118,14 @@ impl Machine {
     }
 
     /// Starts a process from the state on the disk.
-    pub fn start(&mut self, dice: &mut Dice) {
+    pub fn start(&mut self, rng: &mut SimRng) {
         self.up = true;
         self.writing.clear();
         self.number = 0;
         self.founding.clone_from(&self.synced.founding);
         self.id = self.synced.state.id;
         self.ids.insert(self.id);
-        self.register = Register::new(self.id, dice.bits(), self.synced.state.kept());
+        self.register = Register::new(self.id, rng.bits(), self.synced.state.kept());
         (self.heard, self.ready, self.seen) = (BTreeMap::new(), BTreeMap::new(), [None; SEEDS]);
         self.founding_votes.clear();
         (self.outbox, self.messages) = (Vec::new(), Vec::new());

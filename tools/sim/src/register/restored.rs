@@ -26,8 +26,8 @@ use ringdove::ring::{Epoch, NodeId, Ring, View};
 use super::Seen;
 use super::world::quorum;
 use crate::Violation;
-use crate::dice::Dice;
-use crate::machines::{Ids, Machines, Node, Watch};
+use crate::machines::{Ids, Machines, Node, Observer};
+use crate::random::SimRng;
 
 /// How long faults happen.
 const FAULT_PERIOD: Duration = Duration::from_secs(60);
@@ -54,17 +54,17 @@ type Restored = Machines<Checks>;
 
 /// One history of a cluster that is restored.
 pub(super) fn run(seed: u64) -> (Seen, Vec<Violation>) {
-    let mut dice = Dice::new(seed, "restored");
-    let founders = dice.range(1, 3) as usize;
-    let count = founders + dice.range(0, 2) as usize;
-    let mut play = Machines::new(dice, Checks::default());
+    let mut rng = SimRng::new(seed, "restored");
+    let founders = rng.range(1, 3) as usize;
+    let count = founders + rng.range(0, 2) as usize;
+    let mut play = Machines::new(rng, Checks::default());
     play.add_all(count, &Vec::from_iter(0..founders));
     play.play(founders);
-    let Machines { watch: Checks { bad, seen, .. }, writes_lost, .. } = play;
+    let Machines { observer: Checks { bad, seen, .. }, writes_lost, .. } = play;
     (Seen { histories: 1, writes_lost, ..seen }, bad)
 }
 
-impl Watch for Checks {
+impl Observer for Checks {
     fn writes(&mut self, at: usize, state: Box<ControlState>) -> ControlState {
         self.files.insert(at, (*state).clone());
         *state
@@ -119,19 +119,19 @@ impl Restored {
         let mut next = FAULT_INTERVAL;
         while self.run_for(next.min(end - self.now)) && self.now < end {
             self.inject_fault();
-            next = self.dice.around(FAULT_INTERVAL);
+            next = self.rng.around(FAULT_INTERVAL);
         }
         self.heal();
         let end = self.now + AGREE;
         let mut operator_at = self.now + Duration::from_secs(60);
-        while self.watch.bad.is_empty()
+        while self.observer.bad.is_empty()
             && let Some(why) = self.disagreement()
         {
             if self.now >= end {
                 let said = self.nodes.iter().filter_map(|node| node.machine.as_ref());
                 let said = said.map(|control| format!("{:?}", control.doctor().first()));
                 let said = Vec::from_iter(said).join("; ");
-                return self.watch.bad.push(Violation::new("stuck", format!("{why}: {said}")));
+                return self.observer.bad.push(Violation::new("stuck", format!("{why}: {said}")));
             }
             if self.now >= operator_at {
                 operator_at = self.now + OPERATOR_INTERVAL;
@@ -139,12 +139,12 @@ impl Restored {
             }
             self.run_for(Duration::from_millis(500));
         }
-        self.watch.seen.founded = 1;
+        self.observer.seen.founded = 1;
     }
 
     /// Runs for so long, or until a checker objects. Returns whether none does.
     fn run_for(&mut self, time: Duration) -> bool {
-        !self.run_until(time, |it| !it.watch.bad.is_empty())
+        !self.run_until(time, |it| !it.observer.bad.is_empty())
     }
 
     /// The first machine that is not in the ring of the others, if any.
@@ -163,42 +163,42 @@ impl Restored {
 
     /// Replaces a disk by its backup, and starts the machine, as `server` does.
     fn restore_backup(&mut self, at: usize, file: bool) {
-        let Some(copy) = self.watch.copies.get(&at).cloned() else { return };
+        let Some(copy) = self.observer.copies.get(&at).cloned() else { return };
         self.kill(at);
-        let (seed, disk) = (self.dice.bits(), &mut self.nodes[at].disk);
+        let (seed, disk) = (self.rng.bits(), &mut self.nodes[at].disk);
         *disk = copy;
-        let file = self.watch.files.remove(&at).filter(|_| file);
+        let file = self.observer.files.remove(&at).filter(|_| file);
         let mut random = <rand::rngs::ChaCha8Rng as rand::SeedableRng>::seed_from_u64(seed);
         disk.succeed(file.as_ref(), file.is_some(), &mut random);
         disk.go_on_alone(false);
-        self.watch.files.insert(at, disk.clone());
-        self.watch.seen.disks_back += 1;
+        self.observer.files.insert(at, disk.clone());
+        self.observer.seen.disks_back += 1;
     }
 
     fn inject_fault(&mut self) {
         let count = self.nodes.len();
-        let at = self.dice.index(count);
-        match self.dice.range(0, 11) {
+        let at = self.rng.index(count);
+        match self.rng.range(0, 11) {
             0..=1 => {
                 for at in 0..count {
                     let disk = &self.nodes[at].disk;
                     if disk.ring.is_some() {
-                        self.watch.copies.insert(at, disk.clone());
+                        self.observer.copies.insert(at, disk.clone());
                     }
                 }
             }
             2..=3 => {
                 // All at once, or most of them.
-                let file = self.dice.chance(0.8);
-                let all = self.dice.chance(0.5);
-                let some = (0..count).filter(|_| all || self.dice.chance(0.7));
+                let file = self.rng.chance(0.8);
+                let all = self.rng.chance(0.5);
+                let some = (0..count).filter(|_| all || self.rng.chance(0.7));
                 for at in Vec::from_iter(some) {
                     self.restore_backup(at, file);
                 }
                 self.start_all();
             }
             4 => {
-                let file = self.dice.chance(0.8);
+                let file = self.rng.chance(0.8);
                 self.restore_backup(at, file);
                 self.come_back(at);
             }
@@ -208,16 +208,16 @@ impl Restored {
             }
             7 => self.kill(at),
             8 => {
-                let until = self.now + self.dice.micros(100_000, 8_000_000);
+                let until = self.now + self.rng.micros(100_000, 8_000_000);
                 self.nodes[at].paused = until;
             }
             9 => {
-                let dice = &mut self.dice;
-                self.nodes.iter_mut().for_each(|node| node.part = u8::from(dice.chance(0.3)));
+                let rng = &mut self.rng;
+                self.nodes.iter_mut().for_each(|node| node.part = u8::from(rng.chance(0.3)));
             }
             10 => self.nodes.iter_mut().for_each(|node| node.part = 0),
             _ => {
-                self.weather.loss = self.dice.pick(&[0.0, 0.05, 0.2]);
+                self.conditions.loss = self.rng.pick(&[0.0, 0.05, 0.2]);
                 self.start_all();
             }
         }
@@ -234,7 +234,7 @@ impl Restored {
     }
 
     fn heal(&mut self) {
-        self.weather.loss = 0.0;
+        self.conditions.loss = 0.0;
         self.nodes.iter_mut().for_each(|node| (node.paused, node.part) = (Duration::ZERO, 0));
         self.start_all();
     }
@@ -247,8 +247,8 @@ impl Restored {
             next.filter_map(|next| command(&next)).next().map(|left| (at, left))
         };
         let Some((at, left)) = (0..self.nodes.len()).find_map(said) else { return };
-        self.watch.seen.adopted += 1;
-        self.step(at, Event::Asked(self.watch.seen.adopted, Ask::Force { left }));
+        self.observer.seen.adopted += 1;
+        self.step(at, Event::Asked(self.observer.seen.adopted, Ask::Force { left }));
     }
 }
 

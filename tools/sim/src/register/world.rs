@@ -13,7 +13,7 @@ use super::Seen;
 use super::machine::{Machine, plan};
 use super::messages::{MACHINES, Message, To};
 use crate::Violation;
-use crate::dice::Dice;
+use crate::random::SimRng;
 
 /// Steps of a history before it is healed.
 const STEPS: u64 = 2500;
@@ -24,7 +24,7 @@ const ROUNDS: usize = 40;
 type Attempt = (ClusterId, Epoch, Ballot, u64);
 
 pub(super) struct World {
-    dice: Dice,
+    rng: SimRng,
     now: u64,
     tags: u32,
     net: Vec<(To, Message)>,
@@ -49,10 +49,10 @@ pub(super) struct World {
 
 impl World {
     pub fn new(seed: u64) -> Self {
-        let mut dice = Dice::new(seed, "register");
-        let machines = (0..MACHINES).map(|index| Machine::new(index, &mut dice)).collect();
+        let mut rng = SimRng::new(seed, "register");
+        let machines = (0..MACHINES).map(|index| Machine::new(index, &mut rng)).collect();
         World {
-            dice,
+            rng,
             now: 0,
             tags: 1,
             net: Vec::new(),
@@ -87,11 +87,11 @@ impl World {
     // Events and faults.
 
     fn step(&mut self) {
-        let at = self.dice.index(MACHINES);
+        let at = self.rng.index(MACHINES);
         let weights = [0.81, 0.04, 0.04, 0.04, 0.015, 0.025, 0.005, 0.015, 0.0035, 0.002];
-        match self.dice.weighted(&weights) {
+        match self.rng.weighted(&weights) {
             0 if !self.net.is_empty() => {
-                let message = self.dice.index(self.net.len());
+                let message = self.rng.index(self.net.len());
                 self.deliver(message);
             }
             1 => {
@@ -102,7 +102,7 @@ impl World {
                 self.machines[at].hello();
                 self.settle(at);
             }
-            3 if self.machines[at].up && (self.leads(at) || self.dice.chance(0.3)) => {
+            3 if self.machines[at].up && (self.leads(at) || self.rng.chance(0.3)) => {
                 self.propose(at, true);
             }
             4 if self.machines[at].up => self.stop(at),
@@ -114,12 +114,12 @@ impl World {
             7 => (0..MACHINES).for_each(|index| self.throw_away(index)),
             8 if !self.machines[at].copies.is_empty() => {
                 self.lost.insert(self.machines[at].synced.state.id);
-                self.machines[at].restore(&mut self.dice);
+                self.machines[at].restore(&mut self.rng);
                 self.seen.disks_back += 1;
             }
             9 => {
                 self.lost.insert(self.machines[at].synced.state.id);
-                self.machines[at].format(&mut self.dice);
+                self.machines[at].format(&mut self.rng);
                 self.seen.disks_back += 1;
             }
             _ => {}
@@ -127,22 +127,22 @@ impl World {
     }
 
     fn stop(&mut self, at: usize) {
-        self.seen.writes_lost += self.machines[at].stop(&mut self.dice);
+        self.seen.writes_lost += self.machines[at].stop(&mut self.rng);
     }
 
     /// A machine returns, or is killed and started again at once.
     fn come_back(&mut self, at: usize) {
         if self.machines[at].up {
-            if !self.dice.chance(0.3) {
+            if !self.rng.chance(0.3) {
                 return;
             }
             self.stop(at);
         }
-        self.machines[at].start(&mut self.dice);
+        self.machines[at].start(&mut self.rng);
         if let Some(ring) = self.machines[at].ring().cloned() {
             self.uses(self.machines[at].id, &ring);
         }
-        if self.leads(at) && self.dice.chance(0.5) {
+        if self.leads(at) && self.rng.chance(0.5) {
             self.propose(at, true);
         }
     }
@@ -162,7 +162,7 @@ impl World {
         }
         self.gone.insert(id);
         self.seen.thrown_away += 1;
-        self.machines[at].format(&mut self.dice);
+        self.machines[at].format(&mut self.rng);
     }
 
     fn deliver(&mut self, message: usize) {
@@ -177,7 +177,7 @@ impl World {
             // A real founder first asks whether any of the others has founded a cluster: here that
             // may have happened.
             self.lost.insert(self.machines[at].id);
-            self.machines[at].format(&mut self.dice);
+            self.machines[at].format(&mut self.rng);
         }
         self.settle(at);
     }
@@ -186,7 +186,7 @@ impl World {
     fn settle(&mut self, at: usize) {
         loop {
             self.machines[at].save();
-            if self.calm || self.dice.chance(0.6) {
+            if self.calm || self.rng.chance(0.6) {
                 self.machines[at].sync();
             }
             let outputs = std::mem::take(&mut self.machines[at].outbox);
@@ -216,8 +216,8 @@ impl World {
     }
 
     fn send(&mut self, to: To, message: Message) {
-        let doubled = !self.calm && self.dice.chance(0.1);
-        if self.calm || !self.dice.chance(0.1) {
+        let doubled = !self.calm && self.rng.chance(0.1);
+        if self.calm || !self.rng.chance(0.1) {
             if doubled {
                 self.net.push((to, message.clone()));
             }
@@ -248,17 +248,17 @@ impl World {
         let (mut gone, mut new) = (BTreeSet::new(), Vec::new());
         if change {
             let mut members: Vec<NodeId> = ring.members.iter().map(|member| member.id).collect();
-            self.dice.shuffle(&mut members);
-            let some = self.dice.index(members.len().min(3) + 1);
+            self.rng.shuffle(&mut members);
+            let some = self.rng.index(members.len().min(3) + 1);
             gone.extend(members.into_iter().take(some));
             new = machine
                 .ready_lately(self.now)
                 .filter(|id| ring.member_by_id(*id).is_none())
                 .collect();
-            self.dice.shuffle(&mut new);
-            new.truncate(self.dice.index(4));
-            if self.dice.chance(0.1) {
-                let ghost = NodeId(u128::from(self.dice.bits()));
+            self.rng.shuffle(&mut new);
+            new.truncate(self.rng.index(4));
+            if self.rng.chance(0.1) {
+                let ghost = NodeId(u128::from(self.rng.bits()));
                 self.ghosts.insert(ghost);
                 new.push(ghost);
             }
@@ -365,7 +365,7 @@ impl World {
         self.calm = true;
         for at in 0..MACHINES {
             if !self.machines[at].up {
-                self.machines[at].start(&mut self.dice);
+                self.machines[at].start(&mut self.rng);
             }
             self.settle(at);
         }

@@ -23,11 +23,11 @@ use ringdove::shard::Event;
 
 use crate::checkers::Dump;
 use crate::cluster::Cluster;
-use crate::dice::Dice;
 use crate::event_queue::SimEvent;
 use crate::history::History;
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::random::SimRng;
 use crate::world::World;
 
 /// The mean time between rounds once everything is healed.
@@ -44,7 +44,7 @@ const ASKED: f64 = 0.8;
 /// The state of the retirement of actor IDs.
 #[derive(Debug)]
 pub(crate) struct RetirementPlan {
-    pub(crate) dice: Dice,
+    pub(crate) rng: SimRng,
     /// The actor IDs that each shard of each node reported.
     seen: BTreeMap<(usize, usize), Vec<Actor>>,
     /// Actor IDs that their own member reported as in use.
@@ -58,7 +58,7 @@ pub(crate) struct RetirementPlan {
 impl RetirementPlan {
     pub(crate) fn new(seed: u64) -> Self {
         RetirementPlan {
-            dice: Dice::new(seed, "closing"),
+            rng: SimRng::new(seed, "closing"),
             seen: BTreeMap::new(),
             in_use: BTreeSet::new(),
             healed: false,
@@ -90,14 +90,14 @@ impl RetirementPlan {
         // Once everything is healed, IDs hardly go out of use any more. Each is then asked about
         // only once, because asking causes a write and the cluster must become idle.
         let before = std::mem::replace(&mut self.healed, healed);
-        if healed != before || !healed && self.dice.chance(ASKED_AGAIN) {
+        if healed != before || !healed && self.rng.chance(ASKED_AGAIN) {
             self.in_use.clear();
         }
         let seen: BTreeSet<Actor> = self.seen.values().flatten().copied().collect();
         let open = |actor: &Actor| !ring.dead.contains(*actor) && !self.in_use.contains(actor);
         let mut open: Vec<Actor> = seen.into_iter().filter(open).collect();
         if !healed {
-            self.dice.shuffle(&mut open);
+            self.rng.shuffle(&mut open);
             open.truncate(AT_A_TIME);
         }
         open
@@ -180,7 +180,7 @@ impl RetirementPlan {
     /// Schedules the next round of retirement, if this run retires actor IDs.
     pub(crate) fn schedule_next_round(&mut self, cluster: &mut Cluster) {
         if let Some(every) = cluster.mix.retirement {
-            let wait = self.dice.around(if cluster.healed { HEALED_EVERY } else { every });
+            let wait = self.rng.around(if cluster.healed { HEALED_EVERY } else { every });
             cluster.schedule_in(wait, SimEvent::RetirementRound);
         }
     }
@@ -212,7 +212,7 @@ impl RetirementPlan {
         };
         self.in_use.remove(&old);
         for other in (0..cluster.nodes[node].disks.len()).filter(|other| *other != shard) {
-            let wait = self.dice.around(BETWEEN_SHARDS);
+            let wait = self.rng.around(BETWEEN_SHARDS);
             cluster.schedule_in(wait, SimEvent::Retire { node, start, shard: other, old, new });
         }
     }
@@ -226,7 +226,7 @@ impl World {
             // Nodes are skipped at random, so that they begin to refuse the ID in different rounds.
             for node in self.actor_gc.to_ask(&self.cluster.ring, &self.cluster.nodes, actor) {
                 if self.cluster.nodes[node].answers()
-                    && (self.cluster.healed || self.actor_gc.dice.chance(ASKED))
+                    && (self.cluster.healed || self.actor_gc.rng.chance(ASKED))
                 {
                     self.cluster
                         .trace

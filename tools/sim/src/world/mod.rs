@@ -28,7 +28,6 @@ use crate::checkers::Violation;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::counts::Counts;
-use crate::dice::Dice;
 use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
 use crate::event_queue::{EventQueue, SimEvent};
 use crate::faults::Faults;
@@ -38,7 +37,8 @@ use crate::history::History;
 use crate::mix::Mix;
 use crate::moves::Moves;
 use crate::network::Network;
-use crate::observer::Watch;
+use crate::observer::Observer;
+use crate::random::SimRng;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
 use crate::world::actor_gc::RetirementPlan;
@@ -55,8 +55,8 @@ pub(crate) struct World {
     pub(crate) moves: Moves,
     /// Reads with a floor that are not answered yet.
     pub(crate) floors: Floors,
-    actor_nonce_dice: Dice,
-    detector_dice: Dice,
+    actor_nonce_rng: SimRng,
+    detector_rng: SimRng,
     effects: Vec<Effect>,
     steps: u64,
 }
@@ -72,9 +72,9 @@ impl World {
             now: Duration::ZERO,
             queue: EventQueue::default(),
             nodes: crate::setup::nodes(seed, &mix, &ring),
-            network: Network::new(seed, mix.shards.len(), mix.weather),
+            network: Network::new(seed, mix.shards.len(), mix.conditions),
             history,
-            watch: Watch::default(),
+            observer: Observer::default(),
             counts: Counts::default(),
             trace: Trace::new(options.trace),
             violations: Vec::new(),
@@ -82,19 +82,19 @@ impl World {
             healed: false,
             clocks_ms: (0, 0),
             idle: None,
-            disk_dice: Dice::new(seed, "disks"),
+            disk_rng: SimRng::new(seed, "disks"),
             replica_sets: ReplicaSets::new(&mix),
             ring,
             mix,
         };
         let mut world = World {
             clients: Clients::new(seed, &cluster.mix.workload),
-            faults: Faults { dice: Dice::new(seed, "faults") },
+            faults: Faults { rng: SimRng::new(seed, "faults") },
             actor_gc: RetirementPlan::new(seed),
             moves: Moves::new(seed),
             floors: Floors::default(),
-            actor_nonce_dice: Dice::new(seed, "lives"),
-            detector_dice: Dice::new(seed, "detectors"),
+            actor_nonce_rng: SimRng::new(seed, "lives"),
+            detector_rng: SimRng::new(seed, "detectors"),
             effects: Vec::new(),
             steps: 0,
             cluster,
@@ -228,7 +228,7 @@ impl World {
         process.shards[shard].shard.step(now, event, &mut effects);
         if self.cluster.mix.workload.renewals > 0.0 {
             let stepped = (&process.shards[shard].shard, &effects[..]);
-            let found = self.cluster.watch.renewals.after_step(
+            let found = self.cluster.observer.renewals.after_step(
                 &self.cluster.history,
                 stepped,
                 self.cluster.now,
@@ -236,22 +236,22 @@ impl World {
             self.cluster.violations.extend(found.map(|what| Violation::new("renewals grow", what)));
         }
         let doing = snapshot.as_ref().map(|(op, _)| *op);
-        let (history, watch) = (&mut self.cluster.history, &mut self.cluster.watch);
+        let (history, observer) = (&mut self.cluster.history, &mut self.cluster.observer);
         let it = &mut self.cluster.nodes[node];
         if let Some(snapshot) = snapshot {
-            watch.after_mint(history, it, shard, snapshot);
+            observer.after_mint(history, it, shard, snapshot);
         } else if may_mint_late {
-            watch.note_late_mints(history, it, shard);
+            observer.note_late_mints(history, it, shard);
         }
         // This must precede the observation of the frames, which carry the same dots.
-        watch.note_hints(history, it, shard, |history, key, context| {
+        observer.note_hints(history, it, shard, |history, key, context| {
             self.clients.deleting(history, &self.cluster.ring, node, key, context, doing)
         });
-        watch.note_seconds(history, &effects);
+        observer.note_seconds(history, &effects);
         if may_write_second && history.awaits_overwrite() {
-            watch.note_second_puts(history, it, shard);
+            observer.note_second_puts(history, it, shard);
         }
-        watch.note_late_deletes(history, it, shard, late);
+        observer.note_late_deletes(history, it, shard, late);
         self.cluster.count_actor_gc(node, shard);
         let (counts, at) = (&mut self.cluster.counts, (node, shard));
         self.cluster.violations.extend(self.cluster.replica_sets.check_drops(
@@ -297,7 +297,7 @@ impl World {
     /// Runs a node's failure detector, and tells its shards what changed.
     pub(crate) fn detect(&mut self, node: usize) {
         let wait = self.cluster.mix.detect_every / 2
-            + self.detector_dice.around(self.cluster.mix.detect_every / 2);
+            + self.detector_rng.around(self.cluster.mix.detect_every / 2);
         self.cluster.schedule_in(wait, SimEvent::Detect { node });
         if !self.cluster.nodes[node].answers() {
             return;
@@ -315,7 +315,7 @@ impl World {
                 .false_down
                 .get(&member)
                 .is_some_and(|until| self.cluster.now < *until);
-            let up = heard != self.detector_dice.chance(mistake) && !forced_down;
+            let up = heard != self.detector_rng.chance(mistake) && !forced_down;
             let before = self.cluster.nodes[node].peer_is_up.insert(member, up);
             changed |= before != Some(up);
             if before == Some(true) && !up {

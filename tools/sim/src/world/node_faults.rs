@@ -28,8 +28,8 @@ impl World {
     pub(crate) fn restore(&mut self, node: usize) {
         self.kill(node);
         let copies = self.cluster.nodes[node].copies.len();
-        let wiped = copies == 0 || self.faults.dice.chance(WIPED);
-        let chosen = if wiped { None } else { Some(self.faults.dice.index(copies)) };
+        let wiped = copies == 0 || self.faults.rng.chance(WIPED);
+        let chosen = if wiped { None } else { Some(self.faults.rng.index(copies)) };
         self.cluster.restore_backup(node, chosen);
         if wiped && self.cluster.mix.takes_new_id {
             self.reset_identity(node);
@@ -46,7 +46,7 @@ impl World {
         self.cluster.counts.damaged_logs += 1;
         self.cluster.nodes[node].ever_restored = true;
         self.actor_gc.note_rollback(node);
-        let salvaged = self.faults.dice.chance(SALVAGED) && self.cluster.salvage(node);
+        let salvaged = self.faults.rng.chance(SALVAGED) && self.cluster.salvage(node);
         if salvaged {
             self.cluster.counts.salvages += 1;
         } else {
@@ -59,7 +59,7 @@ impl World {
 
     /// Handles a rollback of a node's disks. If it is not `noticed`, most operators declare it.
     fn note_rollback(&mut self, node: usize, noticed: bool) {
-        let told = !noticed && self.faults.dice.chance(TOLD);
+        let told = !noticed && self.faults.rng.chance(TOLD);
         let it = &mut self.cluster.nodes[node];
         it.restore_file_knows = noticed;
         // A restore to a former identity is always declared, whatever the restore-detection file of
@@ -117,8 +117,8 @@ impl World {
         if self.cluster.healed {
             return;
         }
-        let fault = Fault::ALL[self.faults.dice.weighted(&self.cluster.mix.faults)];
-        let node = self.faults.dice.index(self.cluster.nodes.len());
+        let fault = Fault::ALL[self.faults.rng.weighted(&self.cluster.mix.faults)];
+        let node = self.faults.rng.index(self.cluster.nodes.len());
         self.cluster.trace.line(self.cluster.now, || format!("fault {fault:?}"));
         match fault {
             Fault::Split => self.faults.split(&mut self.cluster),
@@ -139,8 +139,8 @@ impl World {
             Fault::Restart => self.restart_one(),
             Fault::Pause => self.faults.pause(&mut self.cluster, node),
             Fault::Slow => {
-                self.cluster.nodes[node].slowdown = self.faults.dice.pick(&[5, 20, 100]);
-                let wait = self.faults.dice.around(Duration::from_secs(2));
+                self.cluster.nodes[node].slowdown = self.faults.rng.pick(&[5, 20, 100]);
+                let wait = self.faults.rng.around(Duration::from_secs(2));
                 self.cluster.schedule_in(wait, SimEvent::Recover { node });
             }
             Fault::Lanes => {
@@ -149,13 +149,13 @@ impl World {
             }
             Fault::Clock => {
                 let hour_ms = 3_600_000;
-                let skew = self.faults.dice.range(0, 2 * hour_ms) as i64 - hour_ms as i64;
+                let skew = self.faults.rng.range(0, 2 * hour_ms) as i64 - hour_ms as i64;
                 self.cluster.nodes[node].wall_skew_ms += skew;
                 self.cluster.note_clocks();
             }
             Fault::FalseDown => {
                 let other = self.faults.another(&self.cluster, node);
-                let until = self.cluster.now + self.faults.dice.around(Duration::from_secs(1));
+                let until = self.cluster.now + self.faults.rng.around(Duration::from_secs(1));
                 let other = self.cluster.number(other);
                 self.cluster.nodes[node].false_down.insert(other, until);
             }
@@ -164,7 +164,7 @@ impl World {
             Fault::Restore => self.restore(node),
             Fault::Flap => {
                 let other = self.faults.another(&self.cluster, node);
-                let left = self.faults.dice.range(2, FLAPS_MAX) as u32;
+                let left = self.faults.rng.range(2, FLAPS_MAX) as u32;
                 self.faults.flap(&mut self.cluster, node, other, left);
             }
             Fault::Full => self.faults.fill_disks(&mut self.cluster, node),
@@ -198,7 +198,7 @@ impl World {
             .filter(|node| self.cluster.nodes[*node].process.is_none());
         let down: Vec<usize> = down.collect();
         if !down.is_empty() {
-            let node = self.faults.dice.pick(&down);
+            let node = self.faults.rng.pick(&down);
             self.start(node);
         }
     }

@@ -19,7 +19,7 @@ use crate::counts::Counts;
 use crate::event_queue::SimEvent;
 use crate::history::{OpId, Outcome};
 use crate::idle::{Idle, residue};
-use crate::mix::Weather;
+use crate::mix::Conditions;
 use crate::world::World;
 use crate::world::actor_gc::unfolded_actor;
 
@@ -114,7 +114,7 @@ impl World {
         self.cluster.trace.line(self.cluster.now, || "everything is healed".to_owned());
         self.cluster.healed = true;
         self.faults.heal_network(&mut self.cluster);
-        self.cluster.network.weather = Weather::FAIR;
+        self.cluster.network.conditions = Conditions::HEALTHY;
         self.cluster.set_clocks();
         for node in 0..self.cluster.nodes.len() {
             self.cluster.nodes[node].false_down.clear();

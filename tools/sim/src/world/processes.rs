@@ -26,8 +26,8 @@ impl World {
         let was_member = self.cluster.nodes[node].joined
             || self.cluster.ring.member(self.cluster.number(node)).is_some();
         let start = Start {
-            drawn: self.actor_nonce_dice.bits(),
-            seed: self.actor_nonce_dice.bits(),
+            drawn: self.actor_nonce_rng.bits(),
+            seed: self.actor_nonce_rng.bits(),
             at: self.cluster.now,
             config: self.cluster.mix.config.clone(),
             options: Options {

@@ -67,9 +67,9 @@ impl World {
 
     /// Schedules when a node learns of the newest ring.
     pub(crate) fn schedule_learning(&mut self, node: usize) {
-        let late = !self.cluster.healed && self.actor_gc.dice.chance(LATE);
+        let late = !self.cluster.healed && self.actor_gc.rng.chance(LATE);
         let mean = Duration::from_millis(if late { 8_000 } else { 300 });
-        let wait = self.actor_gc.dice.around(mean);
+        let wait = self.actor_gc.rng.around(mean);
         self.cluster.schedule_in(wait, SimEvent::Learn { node });
     }
 

@@ -13,9 +13,9 @@ use rand::{Rng, RngExt, SeedableRng};
 
 /// A deterministic random stream, identified by a seed and the name of a concern.
 #[derive(Debug)]
-pub(crate) struct Dice(pub(crate) ChaCha8Rng);
+pub(crate) struct SimRng(pub(crate) ChaCha8Rng);
 
-impl Dice {
+impl SimRng {
     /// The stream of one concern in the run of this seed. The name is part of the stream's key, so
     /// changing it makes every recorded seed replay a different history.
     pub(crate) fn new(seed: u64, concern: &str) -> Self {
@@ -24,7 +24,7 @@ impl Dice {
         let name = concern.as_bytes();
         assert!(name.len() <= 24, "a concern's name fits beside the seed");
         key[8..8 + name.len()].copy_from_slice(name);
-        Dice(ChaCha8Rng::from_seed(key))
+        SimRng(ChaCha8Rng::from_seed(key))
     }
 
     /// True with this probability.
@@ -90,13 +90,13 @@ impl Dice {
 
 #[cfg(test)]
 mod tests {
-    use super::Dice;
+    use super::SimRng;
 
     #[test]
     fn a_seed_and_a_concern_name_one_stream() {
         let draw = |seed, concern| {
-            let mut dice = Dice::new(seed, concern);
-            (0..8).map(|_| dice.bits()).collect::<Vec<_>>()
+            let mut rng = SimRng::new(seed, concern);
+            (0..8).map(|_| rng.bits()).collect::<Vec<_>>()
         };
         assert_eq!(draw(1, "network"), draw(1, "network"));
         assert_ne!(draw(1, "network"), draw(1, "faults"));
