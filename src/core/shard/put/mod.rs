@@ -251,8 +251,8 @@ impl Puts {
         let live = if replica {
             core.apply(slot, &put.key, delta.clone())
         } else {
-            // This node is a fallback, so it must not apply the write. It keeps a hint for every
-            // replica, because it cannot know which will be back first.
+            // This node is a fallback, so it must not apply the write. No replica is sent the write
+            // directly, so each of them needs a hint.
             for replica in view.ring.replica_set(slot) {
                 hints.keep(core, *replica, slot, &put.key, delta.clone());
             }
