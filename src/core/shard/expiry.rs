@@ -88,7 +88,8 @@ fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
 impl Removals {
     /// When the next step is due, if any value expires.
     pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
-        // The end of a removal frees a place, and a failed disk cannot store a delete.
+        // No timer is needed at the limit, because the end of a removal makes room for the next. A
+        // failed disk could not store the delete.
         if self.removal_count >= MAX_REMOVALS_IN_FLIGHT || core.store.poisoned().is_some() {
             return None;
         }

@@ -1,7 +1,7 @@
 //! The encoded body of the latest overload rejection.
 //!
 //! An overloaded shard rejects many requests in a row for the same reason, and must spend as little
-//! as possible on each. Not here: when requests are rejected (`overload`).
+//! as possible on each. Not here: when requests are rejected (`load_shedding`).
 
 use crate::wire::FailureReason;
 

@@ -290,7 +290,8 @@ impl Gets {
         from: MemberNumber,
         fetched: Fetched,
     ) {
-        // A duplicate, or an answer from a member that was given up.
+        // The answer is a duplicate, or comes from a replica for which the read has stopped
+        // waiting.
         if !get.pending.remove(&from) {
             return self.waiting.restore(id, get);
         }

@@ -76,8 +76,8 @@ impl Hints {
         if let Some(decline) = self.reason_to_decline(core, head.slot, owed_to, &key, &delta) {
             return core.send(from, head, PeerMessage::Declined(decline));
         }
-        // The delta stays out of this node's entries and clocks. This node is no replica of the
-        // slot, and the write must reach one, which only the delivery of a hint ensures.
+        // The delta stays out of this node's entries and clocks. This node is not a replica of the
+        // slot, so only the delivery of a hint ensures that the write reaches one.
         if holds(Rule::HintIsNoCopy) {
             self.keep(core, owed_to, head.slot, &key, delta);
         } else {

@@ -160,7 +160,7 @@ impl<D: Disk> Core<D> {
 
     /// Makes a slot that was reset catch up from the beginning.
     pub(in crate::shard) fn restart_recovery(&mut self, slot: Slot) {
-        // Otherwise `start_recovery_if_needed` includes the slot if recovery begins.
+        // If recovery has not begun yet, `start_recovery_if_needed` adds the slot when it does.
         if self.recovery.begun {
             self.recovery.slots.insert(slot, BTreeMap::new());
         }

@@ -314,7 +314,8 @@ impl Puts {
         self.advance(core, id, put);
     }
 
-    /// Continues a write for which this node cannot count, because its disk has failed.
+    /// Continues a write for which this node cannot count, because its fsync has failed or a
+    /// sibling of an overwrite is unreadable.
     pub(super) fn on_local_failed<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         let Some(mut put) = self.waiting.take(id) else { return };
         // The other replicas may still meet the level, so the write goes on.
