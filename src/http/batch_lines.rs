@@ -37,7 +37,7 @@ impl BatchParameters {
     ) -> Result<Self, Problem> {
         headers::check_known(headers)?;
         headers::check_unconditional(headers)?;
-        let shared = BatchParameters {
+        let parameters = BatchParameters {
             bucket,
             read: query.level("r")?,
             write: query.level("w")?,
@@ -46,7 +46,7 @@ impl BatchParameters {
             writer: writer(headers)?,
         };
         query.end()?;
-        Ok(shared)
+        Ok(parameters)
     }
 
     /// How long each request may take, in milliseconds.
@@ -111,7 +111,7 @@ pub(crate) enum LineRequest {
 /// Parses the request in a line.
 pub(crate) fn request(
     line: &[u8],
-    shared: &BatchParameters,
+    parameters: &BatchParameters,
     now_ms: u64,
 ) -> Result<(Request, LineRequest), Problem> {
     let line = std::str::from_utf8(line).map_err(|_| {
@@ -131,7 +131,7 @@ pub(crate) fn request(
         })?;
     let key = bytes("key", line.key, line.key_base64)?;
     let key = key.ok_or_else(|| Problem::invalid("this line has no key", "add `key`"))?;
-    let key = Key::new(&shared.bucket, &key)?;
+    let key = Key::new(&parameters.bucket, &key)?;
     let value = bytes("value", line.value, line.value_base64)?;
     let expires = line.ttl.is_some() || line.expires_at.is_some();
     let misplaced = match line.op {
@@ -149,11 +149,11 @@ pub(crate) fn request(
         let message = "this line has `ttl` and `expires_at`; it had no effect";
         return Err(Problem::invalid(message, "leave out one of the two"));
     }
-    let token =
+    let decode_context =
         |text: Option<String>| text.map(|text| headers::context(text.as_bytes())).transpose();
     if line.op == Op::Get {
-        let floor = token(line.floor)?.unwrap_or_default().into();
-        let (level, timeout_ms) = (shared.read, shared.timeout_ms);
+        let floor = decode_context(line.floor)?.unwrap_or_default().into();
+        let (level, timeout_ms) = (parameters.read, parameters.timeout_ms);
         let get = Get { key: key.clone(), floor, level, timeout_ms, forwarded: false };
         return Ok((Request::Get(get), LineRequest::Read(key)));
     }
@@ -166,13 +166,13 @@ pub(crate) fn request(
     let put = Put {
         key,
         value: value.map(Into::into),
-        basis: basis(token(line.context)?, line.blind)?,
-        level: shared.write,
-        strict: shared.strict,
+        basis: basis(decode_context(line.context)?, line.blind)?,
+        level: parameters.write,
+        strict: parameters.strict,
         operation: operation.unwrap_or_else(rand::random),
         again: operation.is_some(),
-        writer: shared.writer.clone(),
-        timeout_ms: shared.timeout_ms,
+        writer: parameters.writer.clone(),
+        timeout_ms: parameters.timeout_ms,
         forwarded: false,
     };
     let at_ms = line.expires_at.map(|text| deadline("`expires_at`", &text)).transpose()?;
@@ -217,12 +217,12 @@ pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
         (LineRequest::Read(key), Some(Response::GetReply(reply))) => {
             return get_json(key, &reply.into());
         }
-        (LineRequest::Write(written), Some(Response::PutReply(reply))) => match reply.outcome {
-            Outcome::Ok => return put_json(&written.done(reply), None),
-            Outcome::Unknown => written.timed_out(&reply),
+        (LineRequest::Write(summary), Some(Response::PutReply(reply))) => match reply.outcome {
+            Outcome::Ok => return put_json(&summary.done(reply), None),
+            Outcome::Unknown => summary.timed_out(&reply),
         },
         (_, Some(Response::Failure(failure))) => failure.into(),
-        (LineRequest::Write(written), _) => written.node_stopped(),
+        (LineRequest::Write(summary), _) => summary.node_stopped(),
         (LineRequest::Read(_), None) => Problem::stopping(),
         (LineRequest::Read(_), Some(_)) => Problem::wrong_answer(),
     };
@@ -235,10 +235,10 @@ mod tests {
     use crate::wire::{Basis, Ttl, Write};
 
     fn read(line: &str) -> Result<Request, Problem> {
-        let shared =
+        let parameters =
             BatchParameters::of("b".to_owned(), Query::default(), &hyper::HeaderMap::new())
                 .unwrap();
-        request(line.as_bytes(), &shared, 1_000).map(|(message, _)| message)
+        request(line.as_bytes(), &parameters, 1_000).map(|(message, _)| message)
     }
 
     #[test]
@@ -288,8 +288,8 @@ mod tests {
             (r#"{"op":"put","key":"k","value":"v","value_base64":""}"#, "value_base64"),
             (r#"{"op":"get","key":"k","context":"AQL_"}"#, "does not take"),
         ] {
-            let told = read(line).unwrap_err();
-            assert!(told.message.contains(why), "{line}: {told:?}");
+            let problem = read(line).unwrap_err();
+            assert!(problem.message.contains(why), "{line}: {problem:?}");
         }
     }
 }

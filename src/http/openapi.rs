@@ -34,10 +34,10 @@ mod tests {
             let named = path.replace("{bucket}", "b").replace("{key}", "k");
             let route = Route::of(&named).unwrap_or_else(|_| panic!("{path} is no route"));
             for method in [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE] {
-                let told = item.get(method.as_str().to_lowercase()).is_some();
+                let described = item.get(method.as_str().to_lowercase()).is_some();
                 // HEAD works wherever GET does, but is documented only where it is useful.
-                let takes = route.allows_method(&method) && (method != Method::HEAD || told);
-                assert_eq!(told, takes, "{method} {path}");
+                let takes = route.allows_method(&method) && (method != Method::HEAD || described);
+                assert_eq!(described, takes, "{method} {path}");
             }
         }
         let count = document["paths"].as_object().unwrap().len();
@@ -83,8 +83,8 @@ mod tests {
         let Some(fields) = answer.as_object() else { return };
         let properties = schema["properties"].as_object().unwrap_or_else(|| panic!("{name}"));
         for (field, value) in fields {
-            let told = properties.get(field).unwrap_or_else(|| panic!("{name} lacks {field}"));
-            compare(&format!("{name}.{field}"), told, value);
+            let described = properties.get(field).unwrap_or_else(|| panic!("{name} lacks {field}"));
+            compare(&format!("{name}.{field}"), described, value);
         }
         for field in schema["required"].as_array().unwrap() {
             assert!(fields.contains_key(field.as_str().unwrap()), "{name} has no {field}");

@@ -253,13 +253,13 @@ impl WriteSummary {
 
     /// The error when too few replicas acknowledged the write in time.
     pub(super) fn timed_out(self, reply: &PutReply) -> Problem {
-        let (who, said) = match self.strict {
+        let (counted, confirmed) = match self.strict {
             true => ("replicas", reply.owners),
             false => ("replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks)),
         };
         let needed = reply.needed;
         self.unknown(format!(
-            "{said} of {needed} required {who} confirmed the write in time; it may have happened"
+            "{confirmed} of {needed} required {counted} confirmed the write in time; it may have happened"
         ))
     }
 
@@ -411,10 +411,10 @@ mod tests {
 
     #[test]
     fn a_value_has_a_ttl_if_a_header_says_so() {
-        let lives =
+        let ttl =
             |text| write("", &[("ringdove-ttl", text)]).map(|write| write.ttl.map(|ttl| ttl.ms));
-        assert_eq!(lives("90s"), Ok(Some(90_000)));
+        assert_eq!(ttl("90s"), Ok(Some(90_000)));
         assert_eq!(write("", &[]).map(|write| write.ttl.map(|ttl| ttl.ms)), Ok(None));
-        assert!(lives("0s").is_err() && lives("soon").is_err());
+        assert!(ttl("0s").is_err() && ttl("soon").is_err());
     }
 }

@@ -71,10 +71,10 @@ fn members_know_each_other_by_the_secret_and_clients_know_members() {
         let host = security(&[&ours], false);
         assert_eq!(host.check(&token, 0).map(|grant| grant.role), Ok(Role::Read));
 
-        let why = security(&[&theirs], false).connect(at, LIMIT).await.expect_err("a stranger");
+        let why = security(&[&theirs], false).connect(at, LIMIT).await.expect_err("another secret");
         assert!(why.to_string().contains("another secret"), "{why}");
         assert!(met.recv().await.expect("told").is_err());
-        let why = credentials(&theirs).connect(at, LIMIT).await.expect_err("a stranger");
+        let why = credentials(&theirs).connect(at, LIMIT).await.expect_err("another secret");
         assert!(why.to_string().contains("another secret"), "{why}");
         assert!(met.recv().await.expect("told").is_err());
     });

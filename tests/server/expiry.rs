@@ -1,4 +1,4 @@
-//! Values that expire: on every node, at every level, and over restarts.
+//! Values with a TTL expire on every node, at every level, and across restarts.
 
 use std::time::Duration;
 

@@ -79,7 +79,7 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
     let restored =
         eventually("n1 starts", || Node::start(restored()).map_err(|error| error.to_string()));
     cluster.nodes[1] = Some(restored);
-    let findings = eventually("the doctor says whom n1 misses, and what gives that up", || {
+    let findings = eventually("doctor names the member that n1 waits for, and the remedy", || {
         let answer = rt::block_on(cluster.client(0).ask(Question::Doctor));
         let Ok(Answer::Doctor(findings)) = answer else { return Err(format!("{answer:?}")) };
         let told = findings.iter().any(|one| {

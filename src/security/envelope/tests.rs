@@ -124,8 +124,8 @@ proptest! {
 #[test]
 fn nothing_counts_from_another_secret_or_without_one() {
     let mut net = Net::new(ClusterSecret::random().into());
-    let mut stranger = Envelope::new(Some(&ClusterSecret::random().into()));
-    for packet in stranger.seal(at(1), b"b is down".to_vec()) {
+    let mut outsider = Envelope::new(Some(&ClusterSecret::random().into()));
+    for packet in outsider.seal(at(1), b"b is down".to_vec()) {
         assert_eq!(net.nodes[1].open(at(0), &packet), Opened::Foreign);
     }
     let plain = b"RDOV\x02\0\0\0b is down";

@@ -55,14 +55,14 @@ pub(super) async fn answer(
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
-    let shared = BatchParameters::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
+    let parameters = BatchParameters::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
     let ttl = BatchTtl::of(&head.headers)?;
     check_type(&head.headers, &CONTENT_TYPES)?;
-    context.startup_gate.wait(Some(shared.timeout_ms())).await;
+    context.startup_gate.wait(Some(parameters.timeout_ms())).await;
     let mut batch = Batch {
         reservation: context.http.body_budget.try_reserve(0)?,
         context: context.clone(),
-        shared,
+        parameters,
         ttl,
         body: body.stream(),
         text: BatchText::default(),
@@ -77,8 +77,8 @@ pub(super) async fn answer(
     };
     // hyper sends `100 Continue` only if the body is polled before the answer begins.
     if body.waits() {
-        let came = batch.wait(true).await;
-        batch.handle(came);
+        let event = batch.wait(true).await;
+        batch.handle(event);
     }
     let lines = stream::unfold(batch, |mut batch| async move {
         let line = batch.next().await?;
@@ -93,7 +93,7 @@ pub(super) async fn answer(
 /// The state of a batch that is being processed.
 struct Batch {
     context: RequestContext,
-    shared: BatchParameters,
+    parameters: BatchParameters,
     ttl: BatchTtl,
     /// The request body. `None` once all of it is read.
     body: Option<Incoming>,
@@ -159,16 +159,16 @@ impl Batch {
             if self.in_flight.is_empty() && !(reads && self.body.is_some()) {
                 return self.final_error.take().map(|problem| problem.document().into());
             }
-            let came = self.wait(reads).await;
-            if let Some(line) = self.handle(came) {
+            let event = self.wait(reads).await;
+            if let Some(line) = self.handle(event) {
                 return Some(line);
             }
         }
     }
 
     /// Handles an event. A reply gives the next line of the answer.
-    fn handle(&mut self, came: BatchEvent) -> Option<Bytes> {
-        match came {
+    fn handle(&mut self, event: BatchEvent) -> Option<Bytes> {
+        match event {
             BatchEvent::Reply(reply) => return Some(self.line(reply)),
             BatchEvent::Body(Some(Ok(frame))) => self.take(frame),
             BatchEvent::Body(None) => {
@@ -192,7 +192,7 @@ impl Batch {
     /// Waits for the answer to the oldest request or, if `reads`, for more of the body.
     async fn wait(&mut self, reads: bool) -> BatchEvent {
         let Batch { body, in_flight, context, .. } = self;
-        let reply = in_flight.front().and_then(|turn| match turn {
+        let reply = in_flight.front().and_then(|entry| match entry {
             PendingLine::InFlight { pending, deadline, .. } => {
                 Some(async { BatchEvent::Reply(deadline.wait(pending.reply()).await) })
             }
@@ -202,7 +202,7 @@ impl Batch {
             .as_mut()
             .filter(|_| reads)
             .map(|body| async { BatchEvent::Body(body.frame().await) });
-        let lapse = async {
+        let invalidated = async {
             BatchEvent::CredentialsEnded(
                 context.secrets.wait_until(|_| context.credentials_error()).await,
             )
@@ -210,9 +210,9 @@ impl Batch {
         match (reply, more) {
             (Some(reply), Some(more)) => reply.or(more).await,
             (Some(reply), None) => reply.await,
-            (None, Some(more)) => {
-                rt::timeout(IDLE_TIMEOUT, more.or(lapse)).await.unwrap_or(BatchEvent::IdleTimeout)
-            }
+            (None, Some(more)) => rt::timeout(IDLE_TIMEOUT, more.or(invalidated))
+                .await
+                .unwrap_or(BatchEvent::IdleTimeout),
             (None, None) => BatchEvent::IdleTimeout,
         }
     }
@@ -237,7 +237,7 @@ impl Batch {
             if !self.context.is_open() {
                 return self.stop(Problem::stopping());
             }
-            let request = batch_lines::request(&line, &self.shared, wall_ms());
+            let request = batch_lines::request(&line, &self.parameters, wall_ms());
             match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
                 Err(problem) => self.in_flight.push_back(PendingLine::Rejected(problem)),
@@ -247,7 +247,7 @@ impl Batch {
 
     fn start(&mut self, message: Request, asked: LineRequest, bytes: usize) {
         let Some(key) = message.spec().keyed().map(|keyed| keyed.key.clone()) else { return };
-        let same = |turn: &PendingLine| matches!(turn, PendingLine::InFlight { key: other, .. } if *other == key);
+        let same = |entry: &PendingLine| matches!(entry, PendingLine::InFlight { key: other, .. } if *other == key);
         // Two requests for one key could otherwise overtake each other.
         if self.in_flight.iter().any(same) {
             self.next = Some((message, asked, bytes));
@@ -265,9 +265,9 @@ impl Batch {
         match LocalClient::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
-                let turn =
+                let entry =
                     PendingLine::InFlight { key, asked, kind, began, bytes, pending, deadline };
-                self.in_flight.push_back(turn);
+                self.in_flight.push_back(entry);
             }
             Err(_stopped) => self.stop(Problem::stopping()),
         }
@@ -298,8 +298,8 @@ impl Batch {
     }
 
     /// Adds a piece of the body to the unread bytes.
-    fn append(&mut self, piece: &[u8], final_error: bool) {
-        let data = match self.text.decode(piece, final_error) {
+    fn append(&mut self, piece: &[u8], is_last: bool) {
+        let data = match self.text.decode(piece, is_last) {
             Ok(data) => data,
             Err(problem) => return self.stop(problem),
         };
@@ -327,9 +327,9 @@ impl Batch {
         else {
             return Bytes::new();
         };
-        let end =
+        let outcome =
             if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
-        self.context.http.timings.record(kind, end, began.elapsed());
+        self.context.http.timings.record(kind, outcome, began.elapsed());
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);
         let line = match reply {

@@ -42,10 +42,9 @@ pub(super) async fn answer(
     request: Request<Incoming>,
 ) -> Response<Content> {
     let (head, body) = request.into_parts();
-    let mut reply_to =
-        RequestContext { context: Arc::clone(context), access: access.clone(), from };
+    let mut context = RequestContext { context: Arc::clone(context), access: access.clone(), from };
     let mut body = Upload::of(&head, body);
-    let response = respond(&mut reply_to, &head, &mut body).await;
+    let response = respond(&mut context, &head, &mut body).await;
     let mut response = response
         .unwrap_or_else(|problem| body::sized(&context.http.body_budget, problem.response()));
     // hyper closes a connection whose body is unread. Without this header the client would send its
@@ -57,39 +56,39 @@ pub(super) async fn answer(
 }
 
 async fn respond(
-    reply_to: &mut RequestContext,
+    context: &mut RequestContext,
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
-    let route = route_and_authenticate(reply_to, head)?;
-    let room = &reply_to.http.body_budget;
+    let route = route_and_authenticate(context, head)?;
+    let budget = &context.http.body_budget;
     if !route.allows_method(&head.method) {
-        return Ok(body::sized(room, wrong_method(&head.method, route.allow_header())));
+        return Ok(body::sized(budget, wrong_method(&head.method, route.allow_header())));
     }
     content::check(head)?;
     let response = match (route, &head.method) {
         (Route::Bucket(bucket), &Method::POST) => {
-            return batch::answer(reply_to, bucket, head, body).await;
+            return batch::answer(context, bucket, head, body).await;
         }
         (route, &Method::GET | &Method::HEAD) => {
-            negotiation::select(&head.headers, handle_route(reply_to, route, head, body).await?)?
+            negotiation::select(&head.headers, handle_route(context, route, head, body).await?)?
         }
-        (route, _) => handle_route(reply_to, route, head, body).await?,
+        (route, _) => handle_route(context, route, head, body).await?,
     };
-    Ok(body::sized(room, response))
+    Ok(body::sized(budget, response))
 }
 
 /// Determines a request's route and its client's rights, before any of the body is read.
-fn route_and_authenticate(reply_to: &mut RequestContext, head: &Parts) -> Result<Route, Problem> {
-    guard::check((&head.uri, head.version, &head.headers), &reply_to.http.names)?;
+fn route_and_authenticate(context: &mut RequestContext, head: &Parts) -> Result<Route, Problem> {
+    guard::check((&head.uri, head.version, &head.headers), &context.http.names)?;
     check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
     // The connection may have been opened before plaintext was turned off.
-    if matches!(reply_to.access, Access::Unrestricted) && !reply_to.secrets.accepts_plaintext() {
+    if matches!(context.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
         return Err(Problem::forbidden(NEEDS_TLS));
     }
-    if reply_to.access.is_unauthenticated() && !route.is_public() {
-        reply_to.access = granted(reply_to, bearer(&head.headers)?)?;
+    if context.access.is_unauthenticated() && !route.is_public() {
+        context.access = granted(context, bearer(&head.headers)?)?;
     }
     Ok(route)
 }
@@ -125,7 +124,7 @@ async fn handle_route(
             query.end()?;
             check_unconditional(&head.headers)?;
             check_type(&head.headers, &["application/json"])?;
-            let (body, _held) = read_body(context, body, MAX_CHANGES_BYTES).await?;
+            let (body, _reservation) = read_body(context, body, MAX_CHANGES_BYTES).await?;
             match route {
                 Route::Plan => plan(context, &body).await,
                 _ => apply(context, &body).await,
@@ -181,7 +180,7 @@ async fn write(
 ) -> Result<FullResponse, Problem> {
     let mut write = writes::put(key, query, &head.headers)?;
     let expiry = writes::expiry(&head.method, &head.headers)?;
-    let (value, _held) = read_body(context, body, VALUE_BYTES_MAX).await?;
+    let (value, _reservation) = read_body(context, body, VALUE_BYTES_MAX).await?;
     if head.method == Method::PUT {
         write.put.value = Some(value);
     } else if !value.is_empty() {
@@ -223,7 +222,7 @@ async fn cluster(
     view: View,
     mut query: Query,
 ) -> Result<FullResponse, Problem> {
-    let handle_route = match view {
+    let asked = match view {
         View::Siblings => {
             let (bucket, limit) =
                 (query.take("bucket"), query.number("limit", DEFAULT_SIBLINGS_LIMIT)?);
@@ -237,7 +236,7 @@ async fn cluster(
         View::Doctor => Question::Doctor,
     };
     query.end()?;
-    let body: Bytes = match question(context, handle_route).await? {
+    let body: Bytes = match question(context, asked).await? {
         Answer::Siblings(list) => return Ok(reads::siblings(&list)),
         Answer::Status(status) => render::json_line(&status).into(),
         Answer::Members(members) => render::json_line(&members).into(),
@@ -249,9 +248,8 @@ async fn cluster(
 }
 
 async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
-    let (handle_route, changes) = changes::plan(body)?;
-    let Answer::Plan(plan) = question(context, handle_route).await.map_err(changes::refused)?
-    else {
+    let (asked, changes) = changes::plan(body)?;
+    let Answer::Plan(plan) = question(context, asked).await.map_err(changes::refused)? else {
         return Err(Problem::wrong_answer());
     };
     let bytes = match question(context, Question::Status).await? {
@@ -280,6 +278,7 @@ async fn read_body(
     body: &mut Upload,
     most: usize,
 ) -> Result<(Bytes, Reservation), Problem> {
-    let lapse = async { Err(context.secrets.wait_until(|_| context.credentials_error()).await) };
-    body.read(&context.http.body_budget, most).or(lapse).await
+    let invalidated =
+        async { Err(context.secrets.wait_until(|_| context.credentials_error()).await) };
+    body.read(&context.http.body_budget, most).or(invalidated).await
 }
