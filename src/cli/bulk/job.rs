@@ -17,7 +17,7 @@ use super::collect::{collect, progress, watch_interrupts};
 use super::key_locks::KeyLocks;
 use super::read_only::Refusals;
 use super::report::Summary;
-use super::request::{ImportCounts, Line, Request, Worker};
+use super::request::{BulkAction, ImportCounts, Line, Worker};
 use super::source::{InputFormat, Source, TextStream};
 use super::ttls::Ttls;
 use super::{AS_SAID, LineSource, NOTHING_SENT};
@@ -42,7 +42,7 @@ pub(super) struct Job<'a> {
     pub common: &'a Common,
     pub bucket: Option<&'a str>,
     pub lines: LinesArgs,
-    pub request: Request,
+    pub request: BulkAction,
 }
 
 impl Job<'_> {
@@ -94,7 +94,7 @@ impl Job<'_> {
         let records = records.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
         let records = records.map_err(|invalid| refused(&name, &invalid.what(), AS_SAID))?;
         // Only writes need locks: of several lines with the same key, the last one must win.
-        let locks = (!matches!(self.request, Request::Get { .. } | Request::Export { .. }))
+        let locks = (!matches!(self.request, BulkAction::Get { .. } | BulkAction::Export { .. }))
             .then(KeyLocks::default);
         let from = self.lines.from_line.unwrap_or(1);
         let reader = {
@@ -168,9 +168,9 @@ impl Job<'_> {
 
     fn wanted(&self) -> Wanted {
         match self.request {
-            Request::Put { .. } | Request::Import { .. } => Wanted::Values,
-            Request::Get { .. } | Request::Export { .. } => Wanted::Keys,
-            Request::Delete { .. } => Wanted::KeysAlone,
+            BulkAction::Put { .. } | BulkAction::Import { .. } => Wanted::Values,
+            BulkAction::Get { .. } | BulkAction::Export { .. } => Wanted::Keys,
+            BulkAction::Delete { .. } => Wanted::KeysAlone,
         }
     }
 
@@ -195,7 +195,7 @@ impl Job<'_> {
             }
             Some((what, Objection::WrongFormat(next))) => {
                 let next = match self.request {
-                    Request::Import { .. } => IMPORT_FORMAT_ADVICE,
+                    BulkAction::Import { .. } => IMPORT_FORMAT_ADVICE,
                     _ if self.lines.format.is_none() => next,
                     _ => AS_SAID,
                 };

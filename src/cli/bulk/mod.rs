@@ -34,7 +34,7 @@ use std::path::Path;
 
 use self::job::Job;
 use self::report::Summary;
-use self::request::Request;
+use self::request::BulkAction;
 use super::args::{
     Common, DeleteArgs, ExportArgs, Format, GetArgs, ImportArgs, LinesArgs, LinesFormat, PutArgs,
 };
@@ -63,7 +63,7 @@ pub(crate) async fn put(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let (level, strict) = (args.level.write_level, args.level.strict);
-    let request = Request::Put { level, strict, blind: args.blind, ttl: args.ttl };
+    let request = BulkAction::Put { level, strict, blind: args.blind, ttl: args.ttl };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     change(&job, LineSource::Path(path), Summary::of_writes(), output).await
@@ -76,7 +76,7 @@ pub(crate) async fn delete(
     text: LineSource<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let request = Request::Delete { level: args.level.write_level, strict: args.level.strict };
+    let request = BulkAction::Delete { level: args.level.write_level, strict: args.level.strict };
     let (bucket, lines) = match text {
         LineSource::Path(_) => (args.bucket.bucket.as_deref(), args.many),
         LineSource::Listed(_) => (None, of_json(args.many.in_flight)),
@@ -94,7 +94,7 @@ pub(crate) async fn import(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let (level, strict) = (args.level.write_level, args.level.strict);
-    let request = Request::Import { level, strict, skip_existing: args.skip_existing };
+    let request = BulkAction::Import { level, strict, skip_existing: args.skip_existing };
     let lines = LinesArgs { from_line: args.from_line, ..of_json(args.pace.in_flight) };
     let job = Job { common, bucket: None, lines, request };
     let mut summary = Summary::of_imports();
@@ -128,7 +128,7 @@ pub(crate) async fn get(
     path: &Path,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let request = Request::Get { level: args.level.read_level };
+    let request = BulkAction::Get { level: args.level.read_level };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     let mut summary = Summary::of_reads();
@@ -162,7 +162,7 @@ pub(crate) async fn export(
     keys: Box<dyn Read + Send>,
     output: &mut Output,
 ) -> (Result<Exit, CliError>, u64) {
-    let request = Request::Export { level: args.level.read_level };
+    let request = BulkAction::Export { level: args.level.read_level };
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
     let ended = job.run(LineSource::Listed(keys), output, &mut summary).await;

@@ -18,7 +18,7 @@ use crate::cli::input::{Entry, RecordError};
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::rt;
-use crate::wire::{self, Level, Response};
+use crate::wire::{Level, Request, Response};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -84,7 +84,7 @@ pub(super) struct Worker {
     /// The bucket from the command line, if any.
     pub bucket: Option<String>,
     pub stop: Arc<AtomicBool>,
-    pub request: Request,
+    pub request: BulkAction,
     pub refusals: Refusals,
     /// Whether problems name the key, because line numbers mean nothing to the user.
     pub named: bool,
@@ -103,8 +103,9 @@ pub(super) struct ImportCounts {
     pub expired: Counter,
 }
 
+/// What a bulk command does with each line.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Request {
+pub(super) enum BulkAction {
     Put { level: Level, strict: bool, blind: bool, ttl: Option<Duration> },
     Get { level: Level },
     Export { level: Level },
@@ -155,21 +156,21 @@ impl Worker {
             Err(why) => return LineOutcome::Failed(why.to_string()),
         };
         let outcome = match self.request {
-            Request::Get { level } => {
+            BulkAction::Get { level } => {
                 self.send(&key, self.client.get(&key).level(level).into_request(), done).await
             }
-            Request::Export { level } => self.export(&key, level, entry.siblings, done).await,
-            Request::Delete { level, strict } => {
+            BulkAction::Export { level } => self.export(&key, level, entry.siblings, done).await,
+            BulkAction::Delete { level, strict } => {
                 let mut delete = self.client.delete(&key).level(level);
                 if strict {
                     delete = delete.strict();
                 }
-                self.send(&key, wire::Request::Put(delete.into_write()), done).await
+                self.send(&key, Request::Put(delete.into_write()), done).await
             }
-            Request::Import { level, strict, skip_existing } => {
+            BulkAction::Import { level, strict, skip_existing } => {
                 self.import(&key, entry, (level, strict), skip_existing, done).await
             }
-            Request::Put { level, strict, blind, ttl } => {
+            BulkAction::Put { level, strict, blind, ttl } => {
                 self.put(&key, entry, (level, strict), blind, ttl, done).await
             }
         };
@@ -185,7 +186,7 @@ impl Worker {
     pub(super) async fn send(
         &self,
         key: &Key,
-        request: wire::Request,
+        request: Request,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
         self.send_expiring(key, request, None, done).await
@@ -195,7 +196,7 @@ impl Worker {
     pub(super) async fn send_expiring(
         &self,
         key: &Key,
-        request: wire::Request,
+        request: Request,
         expiry: Option<Expiry>,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
@@ -204,16 +205,14 @@ impl Worker {
         for attempt in 1.. {
             // Every attempt has the same operation ID, so a retried write never shows twice.
             let request = match &request {
-                wire::Request::Put(write) => {
+                Request::Put(write) => {
                     let Some(mut write) = expiry::attempt(write, expiry) else {
                         return LineOutcome::Expired;
                     };
                     write.put.again = attempt > 1;
-                    wire::Request::Put(write)
+                    Request::Put(write)
                 }
-                wire::Request::Get(_)
-                | wire::Request::Question(_)
-                | wire::Request::Operation(_) => request.clone(),
+                Request::Get(_) | Request::Question(_) | Request::Operation(_) => request.clone(),
             };
             let answer = self.client.execute(request).await;
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
