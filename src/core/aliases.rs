@@ -44,6 +44,7 @@ macro_rules! released_names {
         #[doc(hidden)]
         pub use self::{
             RingChange as Wish, apply_changes as wish, replica_sets_follow as rows_follow,
+            retire_actors as list_dead,
         };
     };
     (shard) => {

@@ -39,7 +39,7 @@ use super::membership::Membership;
 use super::problems::{Diagnosis, Found, Problem, RetirementBlocker, Subject};
 use super::register::Output;
 use crate::causality::Actor;
-use crate::ring::steps::{Verdict, list_dead};
+use crate::ring::steps::{Verdict, retire_actors};
 use crate::ring::{Away, MemberNumber, NodeId, Ring};
 use crate::wire::control::ControlMessage;
 
@@ -328,7 +328,7 @@ impl ActorGc {
         };
         let confirmed = self.candidates.iter().filter(|(_, candidate)| is_confirmed(candidate));
         let confirmed: Vec<Actor> = confirmed.map(|(actor, _)| *actor).collect();
-        if confirmed.is_empty() { None } else { list_dead(ring, &confirmed) }
+        if confirmed.is_empty() { None } else { retire_actors(ring, &confirmed) }
     }
 }
 

@@ -216,10 +216,10 @@ impl RingDriver {
         let Some(ring) = core.register.ring().cloned() else { return };
         // Clients wait for their requests, so those go before the leader's own changes.
         let wanted = requests.requested_ring(core, &ring);
-        let ring_change = match wanted
+        let next = match wanted
             .map_or_else(|| self.next_ring(core, actor_gc, &ring), |wanted| Ok(Some(wanted)))
         {
-            Ok(Some(ring_change)) => ring_change,
+            Ok(Some(next)) => next,
             Ok(None) => {
                 self.attempts = 0;
                 return;
@@ -238,14 +238,10 @@ impl RingDriver {
         leadership.note_failed_attempts(core, self.attempts);
         self.attempts += 1;
         self.next_attempt = core.me.now + Duration::from_secs_f64(wait);
-        let sentence = format!(
-            "proposing epoch {}: {}",
-            ring_change.epoch,
-            describe_change(&ring, &ring_change)
-        );
+        let sentence = format!("proposing epoch {}: {}", next.epoch, describe_change(&ring, &next));
         core.effects.push(Effect::Log(log::Level::Info, sentence));
         let (living, mut out) = (core.live_voters(), Vec::new());
-        if let Err(why) = core.register.propose(ring_change, |id| living.contains(&id), &mut out) {
+        if let Err(why) = core.register.propose(next, |id| living.contains(&id), &mut out) {
             core.effects
                 .push(Effect::Log(log::Level::Warn, format!("the ring stays as it is: {why}")));
         }

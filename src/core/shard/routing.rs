@@ -221,7 +221,7 @@ impl<D: Disk> Shard<D> {
         self.update_requests(&view);
         self.run_ready();
         let Some(before) = before else {
-            self.look_for_retired_actors();
+            self.look_for_actors_to_retire();
             return self.hints.deliver_all(&mut self.core);
         };
         // A member that went down will not answer, so no request may wait for it any longer.
@@ -364,7 +364,7 @@ impl<D: Disk> Shard<D> {
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
         self.anti_entropy_tick();
-        self.look_for_retired_actors();
+        self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
         let gets = &self.gets;
         let corrupt = self.compactor.step(&mut self.core, |victims| gets.needs_segments(victims));

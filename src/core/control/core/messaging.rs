@@ -103,26 +103,25 @@ impl Core {
         }
     }
 
-    pub(in crate::control) fn on_hello(&mut self, from: SocketAddr, on_hello: Hello) {
+    pub(in crate::control) fn on_hello(&mut self, from: SocketAddr, hello: Hello) {
         match &mut self.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => {}
             Phase::Founding(founding) => {
-                founding.on_hello(&self.me, from, on_hello, &mut self.effects)
+                founding.on_hello(&self.me, from, hello, &mut self.effects)
             }
             Phase::Member(members) => {
                 // Answers are not answered, so that two nodes do not exchange hellos for ever.
-                if !on_hello.answer && on_hello.card.id != self.me.state.id {
+                if !hello.answer && hello.card.id != self.me.state.id {
                     let (proposal, ring) = self.founded;
                     let stage =
                         FoundingStage::Founded { cluster: members.ring.cluster, proposal, ring };
                     let leader = members.others.get(&members.leader()).map(|known| known.addr);
-                    let answer = self.me.hello(true, on_hello.round, on_hello.at, stage, leader);
-                    let sighting =
-                        on_hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
+                    let answer = self.me.hello(true, hello.round, hello.at, stage, leader);
+                    let sighting = hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
                     let answer = Hello { sighting, ..answer };
                     self.effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
                 }
-                let (id, boot, addr) = (on_hello.card.id, on_hello.boot, on_hello.card.addr);
+                let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);
                 members.seen_at(self.me.now, id, boot, addr, &mut self.effects);
             }
         }

@@ -112,7 +112,7 @@ impl Membership {
                 {
                     (known.doubted, known.unreachable) = (false, false);
                 }
-                self.note_sign_of_activity(of);
+                self.note_sign_of_life(of);
             }
             MemberState::Suspect => {
                 // Every member runs the suspicion timer, so that it does not depend on the accuser.
@@ -261,9 +261,9 @@ fn add_accusers(known: &mut Vec<MemberNumber>, more: &[MemberNumber]) -> bool {
 fn outlived(claim: Claim, mine: u64) -> String {
     let why = "this data directory is an older copy, or a second process runs on a copy";
     if claim.boot > mine {
-        let on_new_claim = claim.boot;
+        let claimed_boot = claim.boot;
         format!(
-            "members know start {on_new_claim} of this node, but this is start {mine}: {why}. Members ignore this node until it is \
+            "members know start {claimed_boot} of this node, but this is start {mine}: {why}. Members ignore this node until it is \
              restarted"
         )
     } else {

@@ -390,7 +390,7 @@ impl Membership {
         known.on_heartbeat(beat, now);
         self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
         // The probe shows that its sender runs, even if this node's probes do not reach it.
-        self.note_sign_of_activity(from);
+        self.note_sign_of_life(from);
         self.send_ack(from, at, beat.seq, effects);
         Ok(())
     }

@@ -180,7 +180,7 @@ impl Membership {
     }
 
     /// Notes a sign that a member is alive, other than an ack to this node.
-    pub(super) fn note_sign_of_activity(&mut self, of: MemberNumber) {
+    pub(super) fn note_sign_of_life(&mut self, of: MemberNumber) {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         (inquiry.reached, inquiry.doubt_at) = (true, Duration::MAX);
         if let Some(known) = self.others.get_mut(&of) {
@@ -285,7 +285,7 @@ impl Membership {
         // An ack proves that the member runs, whichever round it is from. A nack counts only for
         // its own round.
         if errand.answered {
-            self.note_sign_of_activity(errand.target);
+            self.note_sign_of_life(errand.target);
         } else if errand.seq == inquiry.seq {
             inquiry.nacks += 1;
         }

@@ -275,7 +275,7 @@ impl Membership {
                 self.merge_all(now, gossip.news, Source::Gossip, effects);
             }
             Datagram::Root(root) => self.on_root(now, from, &root, effects),
-            Datagram::Digests(digests) => self.digests(from, &digests, effects),
+            Datagram::Digests(digests) => self.on_digests(from, &digests, effects),
             Datagram::Pull(pull) => self.on_pull(now, from, pull, effects),
             Datagram::Facts(gossip) => self.on_facts(now, from, gossip.news, effects),
         }

@@ -168,7 +168,12 @@ impl Membership {
 
     /// Answers a member's digests with a pull, which asks for what is newer there and offers what
     /// is newer here.
-    pub(super) fn digests(&self, from: MemberNumber, digests: &Digests, effects: &mut Vec<Effect>) {
+    pub(super) fn on_digests(
+        &self,
+        from: MemberNumber,
+        digests: &Digests,
+        effects: &mut Vec<Effect>,
+    ) {
         // Only one comparison runs at a time, so digests from another member are late or were never
         // asked for.
         if self.reconciliation.asked.is_none_or(|asked| asked.with != from) {
@@ -224,8 +229,8 @@ impl Membership {
         for _ in 0..FACTS_MAX {
             let news = gossip::take_fitting(&mut first, 0, News::bytes);
             if !news.is_empty() {
-                let on_facts = Gossip { head: self.head(pull.head.from), news };
-                self.send(from, Datagram::Facts(on_facts), effects);
+                let facts = Gossip { head: self.head(pull.head.from), news };
+                self.send(from, Datagram::Facts(facts), effects);
             }
         }
     }

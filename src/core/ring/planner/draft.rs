@@ -227,16 +227,16 @@ impl<'a> Draft<'a> {
     }
 
     /// Puts a member at a position of a partition's replica set, replacing any member there.
-    pub(super) fn assign(&mut self, at: usize, assign: usize, member: MemberIndex) {
+    pub(super) fn assign(&mut self, at: usize, position: usize, member: MemberIndex) {
         let part = &mut self.parts[at];
         let slots = f64::from(part.slots);
-        if let Some(old) = part.replica_set[assign].take() {
+        if let Some(old) = part.replica_set[position].take() {
             self.pairs.count(old, part.replicas(), -i32::from(part.slots));
             self.load[old] -= slots;
             self.held[old].remove(&at);
         }
         self.pairs.count(member, part.replicas(), part.slots.into());
-        part.replica_set[assign] = Some(member);
+        part.replica_set[position] = Some(member);
         self.load[member] += slots;
         self.held[member].insert(at);
     }

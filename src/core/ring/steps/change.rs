@@ -154,7 +154,7 @@ pub(super) fn successor(ring: &Ring) -> Ring {
 }
 
 /// The next ring, with these actors retired; `None` if one of them is retired already.
-pub fn list_dead(ring: &Ring, over: &[Actor]) -> Option<Ring> {
+pub fn retire_actors(ring: &Ring, over: &[Actor]) -> Option<Ring> {
     let dead = ring.dead.and(over.iter().copied()).ok()?;
     Some(Ring { dead, ..successor(ring) })
 }

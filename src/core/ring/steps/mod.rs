@@ -22,7 +22,9 @@ use serde::{Deserialize, Serialize};
 use super::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
 pub use advance::{Limits, advance};
-pub use change::{Newcomer, Refused, RingChange, apply_changes, list_dead, plan_around, set_goals};
+pub use change::{
+    Newcomer, Refused, RingChange, apply_changes, plan_around, retire_actors, set_goals,
+};
 pub use follows::replica_sets_follow;
 
 crate::released_names!(ring::steps);

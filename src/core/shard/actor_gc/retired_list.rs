@@ -47,8 +47,8 @@ impl<D: Disk> Shard<D> {
 
     /// Looks for actor IDs that the ring has not retired yet. After each scan, slots that no other
     /// member holds fold their retired actor IDs, because no replica will report on them.
-    pub(in crate::shard) fn look_for_retired_actors(&mut self) {
-        if self.actor_votes.look_for_retired_actors(&mut self.core) {
+    pub(in crate::shard) fn look_for_actors_to_retire(&mut self) {
+        if self.actor_votes.look_for_actors_to_retire(&mut self.core) {
             self.anti_entropy.folding.fold_unshared_slots(&mut self.core);
         }
     }

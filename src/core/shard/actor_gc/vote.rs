@@ -94,7 +94,7 @@ impl ActorVotes {
 impl ActorVotes {
     /// Takes the next step of the scan for actors that the ring does not list. Returns `true` when
     /// the scan is complete.
-    pub(in crate::shard) fn look_for_retired_actors<D: Disk>(
+    pub(in crate::shard) fn look_for_actors_to_retire<D: Disk>(
         &mut self,
         core: &mut Core<D>,
     ) -> bool {

@@ -169,11 +169,8 @@ impl Index {
     }
 
     /// Forgets the garbage of segments that were removed.
-    pub(in crate::storage) fn on_segments_removed(
-        &mut self,
-        on_segments_removed: &RemovedSegments,
-    ) {
-        self.space.on_segments_removed(on_segments_removed);
+    pub(in crate::storage) fn on_segments_removed(&mut self, removed: &RemovedSegments) {
+        self.space.on_segments_removed(removed);
     }
 
     /// Empties the slot.

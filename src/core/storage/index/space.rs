@@ -91,11 +91,8 @@ impl SpaceUsage {
     }
 
     /// Forgets the removed segments, and the checkpoint's records, which are charged to segment 0.
-    pub(in crate::storage) fn on_segments_removed(
-        &mut self,
-        on_segments_removed: &RemovedSegments,
-    ) {
-        self.segments.retain(|one| one.segment > 0 && !on_segments_removed.contains(one.segment));
+    pub(in crate::storage) fn on_segments_removed(&mut self, removed: &RemovedSegments) {
+        self.segments.retain(|one| one.segment > 0 && !removed.contains(one.segment));
         self.garbage_bytes = self.segments.iter().map(|one| one.garbage).sum();
     }
 
