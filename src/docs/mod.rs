@@ -1,13 +1,14 @@
 //! The pages: how to use and operate Ringdove, what it promises, and how it works.
 //!
-//! The same files are linked from the README. Every command on them is run by a test (`tests/docs`), and every
-//! table of flags, variables and configuration keys is held against the binary.
+//! The same files are linked from the README. Every command on them is run by a test
+//! (`tests/docs`), and every table of flags, variables and configuration keys is held against the
+//! binary.
 
 #[cfg(all(test, feature = "cli"))]
 mod tables;
 
-/// A page. Its links lead to files where the text is read as a file, and into this documentation here: `links.md` comes first,
-/// and the first definition of a link counts.
+/// A page. Its links lead to files where the text is read as a file, and into this documentation
+/// here: `links.md` comes first, and the first definition of a link counts.
 #[cfg(doc)]
 macro_rules! pages {
     ($($name:ident: $file:literal,)*) => {

@@ -32,7 +32,7 @@ const BANNED: [(&str, &str); 54] = [
     ("lives of members", "retired actor IDs"),
     ("somebody new", "a new node ID"),
     ("somebody else", "another node"),
-    ("how-many", "version counter"),
+    (" how-many", "version counter"),
     ("rows on the move", "rebalancing"),
     ("row on the move", "rebalancing"),
     ("changes of owners", "rebalancing"),
@@ -114,4 +114,42 @@ fn people_read_the_words_of_the_field() {
         }
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// Old names of things that have a standard term, with that term.
+const OLD_WORDS: [(&str, &str); 8] = [
+    ("usual path", "fast path"),
+    ("general path", "slow path"),
+    ("slot sync", "anti-entropy"),
+    ("under way", "in flight, in progress"),
+    (" seat", "replica"),
+    (" asker", "client, coordinator"),
+    (" rotten", "corrupt"),
+    (" the dead ", "retired actors"),
+];
+
+/// The width of comments, which rustfmt does not wrap.
+const COMMENT_COLUMNS_MAX: usize = 100;
+
+#[test]
+fn comments_are_wrapped_and_use_the_standard_terms() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let all = ["examples", "src", "tests", "tools"].map(|path| files(&root.join(path)));
+    let is_code = |file: &&PathBuf| file.extension().is_some_and(|extension| extension == "rs");
+    let (mut comments, mut found) = (0, Vec::new());
+    for file in all.iter().flatten().filter(is_code) {
+        let text = std::fs::read_to_string(file).expect("a source file");
+        let lines = (1..).zip(text.lines());
+        for (number, line) in lines.filter(|(_, line)| line.trim_start().starts_with("//")) {
+            comments += 1;
+            let place = || format!("{}:{number}", file.display());
+            if line.chars().count() > COMMENT_COLUMNS_MAX {
+                found.push(format!("{}: wider than {COMMENT_COLUMNS_MAX} columns", place()));
+            }
+            let line = line.to_lowercase();
+            let old = OLD_WORDS.iter().filter(|(old, _)| line.contains(old));
+            found.extend(old.map(|(old, term)| format!("{}: {old:?} ({term})", place())));
+        }
+    }
+    assert!(comments > 10_000 && found.is_empty(), "{}", found.join("\n"));
 }

@@ -1,8 +1,8 @@
 //! The measurements, the same for all contestants.
 //!
-//! All nodes know each other when they start; cost and detection times are measured after [`WARM_UP`].
-//! A contestant is observed only through [`Contestant::survey`]: after every event at a node, or
-//! every 50 ms where that takes too long.
+//! All nodes know each other when they start; cost and detection times are measured after
+//! [`WARM_UP`]. A contestant is observed only through [`Contestant::survey`]: after every event at
+//! a node, or every 50 ms where that takes too long.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
