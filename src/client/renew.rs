@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::request::{Boxed, millis, whole_millis};
 use super::{Client, ClientError, RequestError, retry_policy};
 use crate::key::Key;
-use crate::wire::{Action, Conditions, Level, Operation, PutReply, Renew, Request, Response};
+use crate::wire::{Action, Level, Operation, PutReply, Renew, Request, Response};
 
 impl<E: From<RequestError>> Client<E> {
     /// Builds a request that gives the values of a key a new TTL. The TTL is counted in whole
@@ -98,7 +98,8 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     }
 
     /// Sets all conditions at once.
-    pub(crate) fn conditions(mut self, conditions: Conditions) -> Self {
+    #[cfg(feature = "cli")]
+    pub(crate) fn conditions(mut self, conditions: crate::wire::Conditions) -> Self {
         self.renew.conditions = conditions;
         self
     }

@@ -60,7 +60,8 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
     }
 
     pub(super) async fn execute(self) -> Result<GetResponse, RequestError> {
-        match self.client.execute(Request::Get(self.get)).await? {
+        let client = self.client;
+        match client.execute(self.into_request()).await? {
             Response::GetReply(reply) => Ok(reply.into()),
             other => Err(RequestError::Protocol(format!(
                 "the node answered a get with {}",
