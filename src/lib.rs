@@ -98,8 +98,8 @@
 //!
 //! A program that uses only these four modules compiles with every later release. Their structs
 //! gain no public field and their enums no variant, unless they are marked `#[non_exhaustive]`.
-//! The exceptions are the messages between members inside [`client::Message`] and the ring inside
-//! [`client::Explanation`], which grow with the protocol.
+//! The exceptions grow with the protocol: the frame kinds and the messages between members behind
+//! [`client::Message`], and the ring inside [`client::Explanation`].
 //!
 //! [`security`] has the secrets and tokens, and `cli` is the command. The modules `causality`,
 //! `control`, `fields`, `resp`, `ring`, `rules`, `shard`, `storage` and `wire` are internal and

@@ -1,4 +1,6 @@
 //! `expire` and `persist`: change the TTL of one key, without writing its values again.
+//!
+//! Both commands send an `Action::Renew` through the client.
 
 use std::time::{Duration, SystemTime};
 
