@@ -89,6 +89,7 @@ fn every_exit_code_has_its_row() {
         Exit::Unreachable,
         Exit::Refused,
         Exit::Degraded,
+        Exit::ConditionNotMet,
         Exit::Interrupted,
     ];
     assert_eq!(told, all.map(Exit::number));
