@@ -10,7 +10,7 @@ use crate::wire::{Action, BadWriter, Level, Operation, Request, Requirement, Wel
 pub(super) fn check_request(request: &Request) -> Result<(), InvalidRequest> {
     match request {
         Request::Put(write) => check_write(write),
-        Request::Get(get) => check_level(get.level),
+        Request::Get(read) => check_level(read.get.level),
         Request::Operation(operation) => check_operation(operation),
         Request::Question(_) => Ok(()),
     }

@@ -51,7 +51,7 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
     }
 
     pub(crate) fn into_request(self) -> Request {
-        Request::Get(self.get)
+        self.get.into()
     }
 
     /// Sends the request and waits for the reply. Awaiting the request does the same.

@@ -155,7 +155,7 @@ pub(crate) fn request(
         let floor = decode_context(line.floor)?.unwrap_or_default().into();
         let (level, timeout_ms) = (parameters.read, parameters.timeout_ms);
         let get = Get { key: key.clone(), floor, level, timeout_ms, forwarded: false };
-        return Ok((Request::Get(get), LineRequest::Read(key)));
+        return Ok((get.into(), LineRequest::Read(key)));
     }
     if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
         let message =
@@ -243,7 +243,9 @@ mod tests {
 
     #[test]
     fn a_line_is_a_request() {
-        let Ok(Request::Get(get)) = read(r#"{"op":"get","key":"k","floor":"AQL_"}"#) else {
+        let Ok(Request::Get(crate::wire::Read { get, .. })) =
+            read(r#"{"op":"get","key":"k","floor":"AQL_"}"#)
+        else {
             panic!("a read");
         };
         assert_eq!((get.key.key(), get.floor.as_ref()), (&b"k"[..], &[1, 2, 255][..]));

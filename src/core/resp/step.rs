@@ -112,7 +112,7 @@ impl Settings {
 
     /// A read with this level.
     pub fn get_at(&self, key: Key, level: Level) -> Request {
-        Request::Get(Get {
+        Request::from(Get {
             key,
             floor: Bytes::new(),
             level,

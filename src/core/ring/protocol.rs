@@ -18,11 +18,13 @@ pub const PROTOCOL_UNSWITCHED: u16 = 6;
 pub enum Feature {
     /// A TTL is changed by a renewal record, without writing the value again.
     Renewals,
+    /// Requests may be local or available.
+    RequestOptions,
 }
 
 impl Feature {
     /// Every feature, by ascending protocol.
-    pub const ALL: &[Feature] = &[Feature::Renewals];
+    pub const ALL: &[Feature] = &[Feature::Renewals, Feature::RequestOptions];
 
     /// The protocol of the newest feature.
     pub const NEWEST_PROTOCOL: u16 = Self::ALL[Self::ALL.len() - 1].protocol();
@@ -30,7 +32,7 @@ impl Feature {
     /// The first protocol that has it.
     pub const fn protocol(self) -> u16 {
         match self {
-            Feature::Renewals => 7,
+            Feature::Renewals | Feature::RequestOptions => 7,
         }
     }
 
@@ -40,6 +42,7 @@ impl Feature {
             Feature::Renewals => {
                 "Until the switch, EXPIRE rewrites the value, so it can race with DEL and SET and undo them."
             }
+            Feature::RequestOptions => "Local and available requests are refused until then.",
         }
     }
 }

@@ -82,6 +82,16 @@ impl View {
         partition.is_party(self.me) && partition.is_party(other)
     }
 
+    /// The zone of a member, if the ring knows the member.
+    pub fn zone_of(&self, member: MemberNumber) -> Option<&str> {
+        self.ring.member(member).map(|member| member.zone.as_str())
+    }
+
+    /// Whether a member is in this node's zone. The members without a zone form one zone.
+    pub fn is_near(&self, member: MemberNumber) -> bool {
+        self.zone_of(member) == self.zone_of(self.me)
+    }
+
     /// Whether a member seems to be up. This node itself always is.
     pub fn is_up(&self, member: MemberNumber) -> bool {
         member == self.me

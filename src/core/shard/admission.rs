@@ -137,7 +137,7 @@ impl<D: Disk> Shard<D> {
             return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
         }
         match request {
-            Request::Get(get) => self.core.floor_of(get),
+            Request::Get(read) => self.core.floor_of(&read.get),
             Request::Put(write) => write
                 .check()
                 .map(|()| DotSet::EMPTY)
@@ -151,8 +151,8 @@ impl<D: Disk> Shard<D> {
         let core = &mut self.core;
         match request {
             Request::Put(write) => self.puts.coordinate(core, &mut self.hints, reply_to, write),
-            Request::Get(get) => {
-                self.gets.coordinate(core, reply_to, head.token, get, floor, Purpose::Show);
+            Request::Get(read) => {
+                self.gets.coordinate(core, reply_to, head.token, read.get, floor, Purpose::Show);
             }
             Request::Operation(operation) => {
                 let put = operation.to_put();

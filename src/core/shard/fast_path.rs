@@ -36,7 +36,9 @@ use crate::causality::Resolve;
 use crate::ring::{MemberNumber, Token};
 use crate::rules;
 use crate::storage::Disk;
-use crate::wire::{self, Content, FailureCode, Frame, Header, Kind, MessageRef, Payload, Response};
+use crate::wire::{
+    self, Content, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Response,
+};
 
 /// The sender of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,9 +86,10 @@ impl<D: Disk> Shard<D> {
         self.core.now = now;
         let message = MessageRef::read(header.kind, body).filter(|_| is_enabled());
         let taken = message.is_some_and(|message| match from {
-            Sender::Client(origin) => message
-                .token()
-                .is_some_and(|token| self.try_request(ReplyTo::Client(origin), token, message)),
+            Sender::Client(origin) => message.token().is_some_and(|token| {
+                let options = Options::from_flags(header.flags);
+                self.try_request(ReplyTo::Client(origin), token, options, message)
+            }),
             Sender::Member(member) => self.try_peer_frame(member, header, message),
         });
         if taken {
@@ -125,7 +128,13 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Tries the fast path for a read or a write that this node coordinates.
-    fn try_request(&mut self, reply_to: ReplyTo, token: Token, message: MessageRef<'_>) -> bool {
+    fn try_request(
+        &mut self,
+        reply_to: ReplyTo,
+        token: Token,
+        options: Options,
+        message: MessageRef<'_>,
+    ) -> bool {
         let (key, value) = match &message {
             MessageRef::Put(put) => (put.key, put.value),
             MessageRef::Get(get) => (get.key, &[][..]),
@@ -139,6 +148,9 @@ impl<D: Disk> Shard<D> {
                 return true;
             }
             Err(_) => return false,
+        }
+        if options.is_local_or_available() {
+            return false;
         }
         let core = &mut self.core;
         match message {
@@ -166,7 +178,8 @@ impl<D: Disk> Shard<D> {
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
         match message {
             MessageRef::Put(_) | MessageRef::Get(_) => {
-                self.try_request(ReplyTo::Member(from, request), token, message)
+                let options = Options::from_flags(header.flags);
+                self.try_request(ReplyTo::Member(from, request), token, options, message)
             }
             MessageRef::Store(store) => store_fast(core, from, head, &store),
             MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),

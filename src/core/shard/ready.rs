@@ -19,7 +19,7 @@ use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request};
+use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Read, Request};
 
 impl<D: Disk> Shard<D> {
     /// Runs the queued continuations, and those that they queue, until none is left.
@@ -142,7 +142,9 @@ impl<D: Disk> Shard<D> {
             Request::Put(write) if !write.put.strict && !counted => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, write)
             }
-            Request::Get(get) if get.level == Level::One && self.hints.has_any(&get.key) => {
+            Request::Get(Read { get, .. })
+                if get.level == Level::One && self.hints.has_any(&get.key) =>
+            {
                 get_from_hints(&mut self.core, &self.hints, reply_to, get);
             }
             // An operation must know the key's values, so a fallback cannot coordinate it.

@@ -258,10 +258,11 @@ mod packed {
     }
 }
 
-/// Operations: MessagePack, with `forwarded` in the header as for other requests about a key.
+/// Operations: MessagePack, with `forwarded` and the options in the header as for other requests
+/// about a key.
 mod operation {
     use super::{Bytes, Header, WireError, packed};
-    use crate::wire::{FLAG_FORWARDED, Operation};
+    use crate::wire::{FLAG_FORWARDED, Operation, Options};
 
     pub(super) fn write(
         protocol: u16,
@@ -269,14 +270,15 @@ mod operation {
         body: &Operation,
         out: &mut Vec<u8>,
     ) -> Result<(), WireError> {
-        let flags = if body.forwarded { FLAG_FORWARDED } else { 0 };
+        let flags = body.options.to_flags() | if body.forwarded { FLAG_FORWARDED } else { 0 };
         packed::write(protocol, Header { flags, ..header }, body, out)
     }
 
     pub(super) fn read(header: &Header, bytes: &Bytes) -> Result<Operation, WireError> {
         let operation: Operation = packed::read(header, bytes)?;
         operation.check().map_err(|why| WireError::Body { kind: header.kind, why })?;
-        Ok(Operation { forwarded: header.flags & FLAG_FORWARDED != 0, ..operation })
+        let forwarded = header.flags & FLAG_FORWARDED != 0;
+        Ok(Operation { forwarded, options: Options::from_flags(header.flags), ..operation })
     }
 }
 

@@ -28,8 +28,8 @@ pub struct Header {
     pub checksum: u32,
     /// The kind of body.
     pub kind: Kind,
-    /// See [`FLAG_FORWARDED`](super::FLAG_FORWARDED) and
-    /// [`FLAG_OVERWRITES`](super::FLAG_OVERWRITES).
+    /// See [`FLAG_FORWARDED`](super::FLAG_FORWARDED), [`FLAG_OVERWRITES`](super::FLAG_OVERWRITES)
+    /// and [`Options`](super::Options).
     pub flags: u8,
     /// The slot that the message is about.
     pub slot: Slot,

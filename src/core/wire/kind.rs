@@ -3,7 +3,7 @@
 //! Invariant: a released number keeps its meaning for ever, and is never given to another message.
 //! The golden vectors in `tests/vectors/wire` ensure that.
 
-use super::WireError;
+use super::{Options, WireError};
 
 /// The flag of a request that a node has forwarded. Such a request is not forwarded again.
 pub const FLAG_FORWARDED: u8 = 1;
@@ -109,11 +109,11 @@ kinds! {
     Refused = 3, Opened, Answers, 0;
 
     /// Writes or deletes one key.
-    Put = 16, Request, Brings, FLAG_FORWARDED;
+    Put = 16, Request, Brings, FLAG_FORWARDED | Options::FLAGS;
     /// A put's outcome.
     PutReply = 17, Reply, Answers, 0;
     /// Reads one key.
-    Get = 18, Request, Asks, FLAG_FORWARDED;
+    Get = 18, Request, Asks, FLAG_FORWARDED | Options::FLAGS;
     /// A read's result.
     GetReply = 19, Reply, Answers, 0;
     /// The request had no effect.
@@ -123,7 +123,7 @@ kinds! {
     /// The answer to a question.
     Answer = 22, Reply, Answers, 0;
     /// Any other request about one key. Since protocol 7.
-    Operation = 23, Request, Brings, FLAG_FORWARDED;
+    Operation = 23, Request, Brings, FLAG_FORWARDED | Options::FLAGS;
 
     /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES;

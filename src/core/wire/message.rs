@@ -212,6 +212,15 @@ pub struct PutReply {
     pub siblings: u16,
 }
 
+impl PutReply {
+    /// Whether the write succeeded below its level, which only an
+    /// [available](super::Options::available) one does. It is on at least one disk. The numbers of
+    /// such a reply leave out the nodes that do not count for the level.
+    pub fn is_short(&self) -> bool {
+        self.outcome == Outcome::Ok && self.owners.saturating_add(self.fallbacks) < self.needed
+    }
+}
+
 /// A client's read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Get {
@@ -244,6 +253,14 @@ pub struct GetReply {
     pub needed: u8,
     /// Where the values came from.
     pub source: Source,
+}
+
+impl GetReply {
+    /// Whether the read was answered below its level, so that it may miss writes which the level
+    /// would have shown.
+    pub fn is_short(&self) -> bool {
+        self.answered < self.needed
+    }
 }
 
 /// Where the values of a read came from.

@@ -11,7 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Basis, Level, Put, Renew};
+use super::{Basis, Level, Options, Put, Renew};
 use crate::fields::Malformed;
 use crate::key::Key;
 
@@ -31,6 +31,9 @@ pub struct Operation {
     /// Whether a node has forwarded the operation. It travels as a flag of the frame's header.
     #[serde(skip)]
     pub forwarded: bool,
+    /// How the levels are met. The options travel as flags of the frame's header.
+    #[serde(skip)]
+    pub options: Options,
     /// What is done with the key.
     pub action: Action,
 }
@@ -47,8 +50,8 @@ pub enum Action {
 impl Operation {
     /// An operation with a sloppy quorum and the node's default timeout.
     pub fn new(key: Key, action: Action) -> Self {
-        let level = Level::default();
-        Operation { key, level, strict: false, timeout_ms: 0, forwarded: false, action }
+        let (level, options) = (Level::default(), Options::NONE);
+        Operation { key, level, strict: false, timeout_ms: 0, forwarded: false, options, action }
     }
 
     /// Sets how many nodes must have what the operation writes, and whether only replicas count.
@@ -61,6 +64,12 @@ impl Operation {
     #[must_use]
     pub fn with_timeout_ms(self, timeout_ms: u32) -> Self {
         Operation { timeout_ms, ..self }
+    }
+
+    /// Sets how the levels are met.
+    #[must_use]
+    pub fn with_options(self, options: Options) -> Self {
+        Operation { options, ..self }
     }
 
     /// A put without a value and without an operation ID that has the key, the level and the

@@ -7,8 +7,8 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use super::{
-    Answer, Failure, FailureReason, Get, GetReply, Kind, Message, Operation, PeerMessage, Put,
-    PutReply, Question, WireError, Write, legacy,
+    Answer, Failure, FailureReason, Get, GetReply, Kind, Message, Operation, Options, PeerMessage,
+    Put, PutReply, Question, Read, WireError, Write, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -17,7 +17,7 @@ pub enum Request {
     /// Writes or deletes one key.
     Put(Write),
     /// Reads one key.
-    Get(Get),
+    Get(Read),
     /// Asks about the cluster or the history of a key, or changes the ring.
     Question(Question),
     /// Does anything else with one key.
@@ -76,17 +76,50 @@ impl Request {
     pub fn hop_mut(&mut self) -> Option<Hop<'_>> {
         match self {
             Request::Put(Write { put: Put { timeout_ms, forwarded, .. }, .. })
-            | Request::Get(Get { timeout_ms, forwarded, .. })
+            | Request::Get(Read { get: Get { timeout_ms, forwarded, .. }, .. })
             | Request::Operation(Operation { timeout_ms, forwarded, .. }) => {
                 Some(Hop { timeout_ms, forwarded })
             }
             Request::Question(_) => None,
         }
     }
+
+    /// How the request meets its level. Requests without a key have no options.
+    #[inline]
+    pub fn options(&self) -> Options {
+        self.spec().keyed().map_or(Options::NONE, |keyed| keyed.options)
+    }
+
+    /// The options, if the request is about a key.
+    #[inline]
+    pub fn options_mut(&mut self) -> Option<&mut Options> {
+        match self {
+            Request::Put(Write { options, .. })
+            | Request::Get(Read { options, .. })
+            | Request::Operation(Operation { options, .. }) => Some(options),
+            Request::Question(_) => None,
+        }
+    }
+
+    /// The request with these options, if it is about a key.
+    #[must_use]
+    pub fn with_options(mut self, options: Options) -> Self {
+        if let Some(own) = self.options_mut() {
+            *own = options;
+        }
+        self
+    }
+}
+
+impl From<Get> for Request {
+    /// A read without options.
+    fn from(get: Get) -> Self {
+        Request::Get(get.into())
+    }
 }
 
 impl From<Put> for Request {
-    /// A write without a TTL.
+    /// A write without a TTL and without options.
     fn from(put: Put) -> Self {
         Request::Put(put.into())
     }
@@ -116,7 +149,7 @@ impl TryFrom<Message> for Request {
     fn try_from(message: Message) -> Result<Self, WireError> {
         match message {
             Message::Put(put) => Ok(Request::Put(legacy::unfold_ttl(put.into()))),
-            Message::Get(get) => Ok(Request::Get(get)),
+            Message::Get(get) => Ok(get.into()),
             Message::Question(question) => Ok(Request::Question(question)),
             Message::PutReply(_)
             | Message::GetReply(_)

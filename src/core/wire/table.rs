@@ -15,8 +15,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, Answer, Basis, Get, Kind, Level, Operation, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS,
-    Payload, PeerMessage, Put, Question, Request, Response, StoreReason,
+    Action, Answer, Basis, Get, Kind, Level, Operation, Options, Outcome, PROTOCOL_KEYS,
+    PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Request, Response, StoreReason,
+    Write,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
@@ -84,6 +85,8 @@ pub struct Keyed<'a> {
     pub timeout_ms: u32,
     /// Whether a node has forwarded the request.
     pub forwarded: bool,
+    /// How the level is met.
+    pub options: Options,
 }
 
 /// What a request may change. A request with an effect is sent again only after a failure, which
@@ -157,8 +160,8 @@ impl Request {
     #[inline]
     pub fn spec(&self) -> RequestSpec<'_> {
         match self {
-            Request::Get(get) => get_spec(get),
-            Request::Put(write) => put_spec(&write.put),
+            Request::Get(read) => get_spec(read),
+            Request::Put(write) => put_spec(write),
             Request::Operation(operation) => operation_spec(operation),
             Request::Question(question) => question_spec(question),
         }
@@ -172,6 +175,10 @@ impl Request {
             feature: Some(feature),
             ability,
         };
+        // An older node closes the connection when it meets the flag of an option.
+        if self.options().is_local_or_available() {
+            return Some(switch(Feature::RequestOptions, "serve local or available requests"));
+        }
         match self {
             Request::Get(_) => None,
             // An older node would store the value and show it for ever.
@@ -198,11 +205,11 @@ impl Request {
 }
 
 #[inline]
-fn get_spec(get: &Get) -> RequestSpec<'_> {
+fn get_spec(Read { get, options }: &Read) -> RequestSpec<'_> {
     let Get { ref key, level, timeout_ms, forwarded, .. } = *get;
     RequestSpec {
         role: HeaderSpec::READ.role,
-        scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded }),
+        scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded, options: *options }),
         effect: SideEffect::None,
         bytes: key.as_bytes().len(),
         epoch: EpochRule::ReplicaSet,
@@ -211,13 +218,13 @@ fn get_spec(get: &Get) -> RequestSpec<'_> {
 }
 
 #[inline]
-fn put_spec(put: &Put) -> RequestSpec<'_> {
+fn put_spec(Write { put, options, .. }: &Write) -> RequestSpec<'_> {
     let Put { ref key, ref value, level, strict, operation, timeout_ms, forwarded, .. } = *put;
     // A repeated overwrite would also replace what others wrote after the first attempt.
     let repeatable = put.basis != Basis::Overwrite;
     RequestSpec {
         role: HeaderSpec::WRITE.role,
-        scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded }),
+        scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded, options: *options }),
         effect: SideEffect::Write { operation, repeatable, strict },
         bytes: key.as_bytes().len() + value.as_ref().map_or(0, |value| value.len()),
         epoch: EpochRule::ReplicaSet,
@@ -226,8 +233,9 @@ fn put_spec(put: &Put) -> RequestSpec<'_> {
 }
 
 fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
-    let Operation { ref key, level, strict, timeout_ms, forwarded, ref action } = *operation;
-    let scope = Scope::Key(Keyed { key, level, timeout_ms, forwarded });
+    let Operation { ref key, level, strict, timeout_ms, forwarded, options, ref action } =
+        *operation;
+    let scope = Scope::Key(Keyed { key, level, timeout_ms, forwarded, options });
     match action {
         Action::Renew(_) => RequestSpec {
             role: RequiredRole::Write,
@@ -346,6 +354,8 @@ pub struct ResponseSpec {
     /// Whether the response may be large. Such a response may be replaced by a failure, because its
     /// request had no effect and can be repeated.
     pub is_large: bool,
+    /// Whether the request was served below its level.
+    pub is_short: bool,
 }
 
 /// How a request has ended.
@@ -372,12 +382,20 @@ impl Response {
     /// The properties of this response.
     #[inline]
     pub fn spec(&self) -> ResponseSpec {
-        let read = |is_large| ResponseSpec { outcome: RequestOutcome::Ok, wrote: false, is_large };
-        let write = |outcome| ResponseSpec { outcome, wrote: true, is_large: false };
+        let read = |is_large| ResponseSpec {
+            outcome: RequestOutcome::Ok,
+            wrote: false,
+            is_large,
+            is_short: false,
+        };
+        let write =
+            |outcome| ResponseSpec { outcome, wrote: true, is_large: false, is_short: false };
         match self {
-            Response::GetReply(_) => read(true),
+            Response::GetReply(reply) => ResponseSpec { is_short: reply.is_short(), ..read(true) },
             Response::PutReply(reply) => match reply.outcome {
-                Outcome::Ok => write(RequestOutcome::Ok),
+                Outcome::Ok => {
+                    ResponseSpec { is_short: reply.is_short(), ..write(RequestOutcome::Ok) }
+                }
                 Outcome::Unknown => write(RequestOutcome::Unknown),
             },
             Response::Answer(answer) => match answer {
@@ -391,7 +409,7 @@ impl Response {
                 Answer::Undecided(_) => write(RequestOutcome::Unknown),
             },
             Response::Failure(_) => {
-                ResponseSpec { outcome: RequestOutcome::Refused, wrote: false, is_large: false }
+                ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
             }
         }
     }

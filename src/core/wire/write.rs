@@ -7,7 +7,7 @@
 
 use thiserror::Error;
 
-use super::{NAME_BYTES_MAX, Put};
+use super::{NAME_BYTES_MAX, Options, Put};
 use crate::causality::legacy_ttl;
 
 /// A write or delete of one key.
@@ -18,6 +18,8 @@ pub struct Write {
     pub put: Put,
     /// When the value expires. With `None` it stays until another write replaces it.
     pub ttl: Option<Ttl>,
+    /// How the level is met.
+    pub options: Options,
 }
 
 /// The TTL of a write.
@@ -73,6 +75,12 @@ impl Write {
         Write { ttl: ttl.into(), ..self }
     }
 
+    /// The write with these options.
+    #[must_use]
+    pub fn with_options(self, options: Options) -> Self {
+        Write { options, ..self }
+    }
+
     /// Checks the writer's name and the TTL.
     pub fn check(&self) -> Result<(), BadWriter> {
         check(&self.put.writer, self.ttl)
@@ -80,9 +88,9 @@ impl Write {
 }
 
 impl From<Put> for Write {
-    /// A write without a TTL.
+    /// A write without a TTL and without options.
     fn from(put: Put) -> Self {
-        Write { put, ttl: None }
+        Write { put, ttl: None, options: Options::NONE }
     }
 }
 

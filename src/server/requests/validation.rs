@@ -6,7 +6,7 @@
 use super::gathers::Parts;
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
-use crate::wire::{Frame, Get, Operation, Put, Question, Request, Write, legacy};
+use crate::wire::{Frame, Get, Operation, Put, Question, Read, Request, Write, legacy};
 
 /// A valid request, classified by its destination.
 pub(in crate::server) enum Destination {
@@ -31,7 +31,7 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
     };
     let question = match request {
         Request::Put(Write { put: Put { ref key, .. }, .. })
-        | Request::Get(Get { ref key, .. })
+        | Request::Get(Read { get: Get { ref key, .. }, .. })
         | Request::Operation(Operation { ref key, .. }) => {
             return Ok(to_key(Token::of(key), request));
         }

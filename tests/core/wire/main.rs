@@ -3,6 +3,7 @@
 mod broken;
 mod handshake;
 mod operations;
+mod options;
 mod random;
 mod samples;
 mod table;

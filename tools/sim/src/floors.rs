@@ -12,7 +12,7 @@ use ringdove::causality::{DotSet, open_context};
 use ringdove::key::Key;
 use ringdove::ring::{Ring, Slot};
 use ringdove::shard::Origin;
-use ringdove::wire::{FailureCode, Frame, Request, Response};
+use ringdove::wire::{FailureCode, Frame, Read, Request, Response};
 
 use crate::checkers::Violation;
 use crate::history::{History, OpId};
@@ -47,7 +47,7 @@ impl Floors {
         origin: Origin,
         frame: &Frame<Request>,
     ) -> bool {
-        let Request::Get(get) = &frame.message else { return false };
+        let Request::Get(Read { get, .. }) = &frame.message else { return false };
         let Ok(floor) = open_context(&ring.secret, &ring.dead, &get.key, &get.floor) else {
             return false;
         };

@@ -63,7 +63,7 @@ impl Brief for Request {
                     "{verb} {key} {basis} level {level} {strict} operation {operation}{forwarded}"
                 )
             }
-            Request::Get(get) => {
+            Request::Get(ringdove::wire::Read { get, .. }) => {
                 let forwarded = if get.forwarded { " forwarded" } else { "" };
                 format!("get {} level {}{forwarded}", get.key, get.level)
             }

@@ -284,7 +284,7 @@ fn write_request(out: &mut Vec<u8>, kind: Kind, number: u32, (request, value): (
             forwarded,
         }),
         Kind::Get => {
-            Request::Get(Get { key, floor: Vec::new().into(), level, timeout_ms, forwarded })
+            Request::from(Get { key, floor: Vec::new().into(), level, timeout_ms, forwarded })
         }
     };
     let frame = Frame { slot: token.slot(), epoch: Epoch(0), request, token, message };

@@ -52,7 +52,7 @@ impl Model {
     fn serve(&mut self, which: usize) {
         let (number, request) = self.in_flight.remove(which % self.in_flight.len());
         let answer = match request {
-            wire::Request::Get(get) => got(self.values.get(&get.key).cloned()),
+            wire::Request::Get(read) => got(self.values.get(&read.get.key).cloned()),
             wire::Request::Put(wire::Write { put, .. }) => {
                 match put.value {
                     Some(value) => self.values.insert(put.key, value),

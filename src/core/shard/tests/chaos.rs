@@ -107,7 +107,7 @@ impl History {
         let (key, level) = (self.pick_key(), self.level());
         let get =
             Get { key, floor: bytes::Bytes::new(), level, timeout_ms: 3_000, forwarded: false };
-        self.request(Token::of(&get.key), Request::Get(get));
+        self.request(Token::of(&get.key), Request::from(get));
     }
 
     fn fault(&mut self) {
@@ -189,7 +189,7 @@ impl History {
                 timeout_ms: 3_000,
                 forwarded: false,
             };
-            self.request(Token::of(&get.key), Request::Get(get));
+            self.request(Token::of(&get.key), Request::from(get));
             self.cluster.settle();
             self.cluster.wait(Duration::from_secs(4));
             let reply = self.cluster.reply(self.requests).map(|frame| &frame.message);

@@ -40,7 +40,7 @@ fn put(request: u64, bytes: usize) -> Frame<Request> {
 fn get(request: u64) -> Frame<Request> {
     let (floor, level) = (bytes::Bytes::new(), Level::One);
     let get = Get { key: key(), floor, level, timeout_ms: 1_000, forwarded: false };
-    frame(request, Request::Get(get))
+    frame(request, Request::from(get))
 }
 
 #[test]

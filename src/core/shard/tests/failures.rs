@@ -118,7 +118,7 @@ impl Run {
     fn read(&mut self, node: u16, name: &str) -> Vec<String> {
         let reply = self.ask(node, key(name), |key, _| {
             let (floor, level) = (bytes::Bytes::new(), Level::All);
-            Request::Get(Get { key, floor, level, timeout_ms: 1_000, forwarded: false })
+            Request::from(Get { key, floor, level, timeout_ms: 1_000, forwarded: false })
         });
         let Response::GetReply(reply) = reply else { panic!("{name} at n{node}: {reply:?}") };
         let text = |value: &crate::causality::Value| String::from_utf8_lossy(&value.bytes).into();

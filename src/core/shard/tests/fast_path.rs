@@ -45,7 +45,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         let level = [Level::Quorum, Level::Quorum, Level::One, Level::All][rng.random_range(0..4)];
         let (token, timeout_ms, forwarded) = (Token::of(&key), 3_000, false);
         let message = if rng.random_bool(0.4) {
-            Request::Get(Get { key, floor: bytes::Bytes::new(), level, timeout_ms, forwarded })
+            Request::from(Get { key, floor: bytes::Bytes::new(), level, timeout_ms, forwarded })
         } else {
             let odd = rng.random_bool(0.1);
             let value = (!odd).then(|| format!("v{request}").into());

@@ -456,7 +456,7 @@ impl goldenscript::Runner for ScriptRunner {
                     None => Bytes::new(),
                 };
                 let get = Get { key, floor, level, timeout_ms: 3_000, forwarded: false };
-                self.request(&args, Token::of(&get.key), Request::Get(get))?;
+                self.request(&args, Token::of(&get.key), Request::from(get))?;
             }
             "list" => {
                 let actor_nonce = args.number("actor")?.ok_or("actor=")?;

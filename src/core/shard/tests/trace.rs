@@ -85,7 +85,7 @@ fn describe_request(request: &Request) -> String {
             let kind = if put.value.is_some() { "Put" } else { "Put (delete)" };
             format!("{kind} {} level={}", put.key, put.level)
         }
-        Request::Get(get) => format!("Get {} level={}", get.key, get.level),
+        Request::Get(read) => format!("Get {} level={}", read.get.key, read.get.level),
         Request::Question(question) => format!("{question:?}"),
         Request::Operation(operation) => match operation.action {
             Action::Renew(_) => format!("Renew {} level={}", operation.key, operation.level),

@@ -7,7 +7,8 @@ use super::{Body, BodyReader};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::wire::write::name_bytes_max;
 use crate::wire::{
-    Basis, FLAG_FORWARDED, Get, GetReply, Outcome, Put, PutReply, Source, Ttl, Write, legacy,
+    Basis, FLAG_FORWARDED, Get, GetReply, Options, Outcome, Put, PutReply, Read, Source, Ttl,
+    Write, legacy,
 };
 
 const STRICT: u8 = 1;
@@ -33,15 +34,16 @@ const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not g
 /// | deadline | varint, milliseconds since 1970, only with options 32 and 64 |
 /// | value | the rest, only with option 2 |
 ///
-/// A put without a value deletes, and one with neither option 4 nor 8 is blind. `forwarded` is a
-/// flag of the header, so that forwarding leaves the body as it is.
+/// A put without a value deletes, and one with neither option 4 nor 8 is blind. `forwarded` and
+/// the [`Options`] are flags of the header, so that forwarding leaves the body as it is.
 impl Body for Write {
     fn flags(&self) -> u8 {
-        self.put.flags()
+        self.put.flags() | self.options.to_flags()
     }
 
     fn set_flags(&mut self, flags: u8) {
         self.put.set_flags(flags);
+        self.options = Options::from_flags(flags);
     }
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -81,7 +83,7 @@ impl Body for Write {
             timeout_ms,
             forwarded,
         };
-        Ok(Write { put, ttl })
+        Ok(Write::from(put).with_ttl(ttl))
     }
 }
 
@@ -220,6 +222,26 @@ impl Body for Get {
         let floor = Bytes::copy_from_slice(fields.reader.run()?);
         let key = fields.key_to_the_end()?;
         Ok(Get { key, floor, level, timeout_ms, forwarded: false })
+    }
+}
+
+/// The body of a [`Get`]. The options are flags of the header.
+impl Body for Read {
+    fn flags(&self) -> u8 {
+        self.get.flags() | self.options.to_flags()
+    }
+
+    fn set_flags(&mut self, flags: u8) {
+        self.get.set_flags(flags);
+        self.options = Options::from_flags(flags);
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        self.get.put(out);
+    }
+
+    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
+        Get::take(fields).map(Read::from)
     }
 }
 

@@ -54,6 +54,9 @@ pub enum FailureReason {
         /// The number of replicas that the key has.
         replicas: usize,
     },
+    /// The write is both strict and local. That promises nothing while the replicas are not counted
+    /// by zone.
+    StrictLocalWrite,
     /// A retry names the operation ID of a different write of the same key.
     OperationIdReused,
     /// The request needs a feature that is switched on only once every member is upgraded.
@@ -129,6 +132,18 @@ pub enum FailureReason {
         fallbacks: usize,
         /// Whether the write was strict, so that fallbacks did not count.
         strict: bool,
+    },
+    /// The zone of the node has too few replicas of the key for a local request, or none.
+    #[non_exhaustive]
+    TooFewReplicasInZone {
+        /// The zone. It is empty for the members that have none.
+        zone: String,
+        /// The level of the request.
+        level: Level,
+        /// The number of replicas that the level needs.
+        needed: usize,
+        /// The number of the key's replicas in the zone.
+        replicas: usize,
     },
     /// The node holds no replica of the key, and reaches none to forward the request to.
     #[non_exhaustive]
@@ -288,6 +303,7 @@ impl FailureReason {
             | Self::InvalidCursor
             | Self::ValueTooLarge { .. }
             | Self::LevelTooHigh { .. }
+            | Self::StrictLocalWrite
             | Self::OperationIdReused
             | Self::UpgradeIncomplete { .. }
             | Self::RingRequestRefused { .. }
@@ -299,6 +315,7 @@ impl FailureReason {
             Self::TooManySiblings { .. } => FailureCode::TooManySiblings,
             Self::TooFewReplicasForRead { .. }
             | Self::TooFewReplicasForWrite { .. }
+            | Self::TooFewReplicasInZone { .. }
             | Self::NoReplicaReachable { .. }
             | Self::TooFewAnswers { .. }
             | Self::ForwardedReadTimedOut

@@ -100,6 +100,9 @@ fn examples() -> Vec<FailureReason> {
         Stopped,
         ControlTimedOut,
         ShardsTimedOut,
+        StrictLocalWrite,
+        TooFewReplicasInZone { zone: text("east"), level: Level::Count(2), needed: 2, replicas: 1 },
+        TooFewReplicasInZone { zone: text(""), level: Level::Quorum, needed: 1, replicas: 0 },
     ]
 }
 

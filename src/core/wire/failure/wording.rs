@@ -90,6 +90,11 @@ impl FailureReason {
                 NOT_DONE,
                 "use a lower level",
             ),
+            Self::StrictLocalWrite => full(
+                "a local write cannot be strict, because the replicas are not counted by zone",
+                NOT_WRITTEN,
+                "leave out --strict or --local",
+            ),
             Self::OperationIdReused => full(
                 "another write of this key used the same operation ID",
                 NOT_WRITTEN,
@@ -151,6 +156,19 @@ impl FailureReason {
                     remedy.push_str("; without --strict, fallbacks count too");
                 }
                 full(problem, NOT_WRITTEN, remedy)
+            }
+            Self::TooFewReplicasInZone { zone, level, needed, replicas } => {
+                let zone = match zone.as_str() {
+                    "" => "the members without a zone have".to_owned(),
+                    zone => format!("zone {zone} has"),
+                };
+                let problem = match replicas {
+                    0 => format!("the request is local, and {zone} no replica of the key"),
+                    _ => format!(
+                        "level {level} needs {needed} local replicas, and {zone} {replicas}"
+                    ),
+                };
+                full(problem, NOT_DONE, "add --available, or leave out --local")
             }
             Self::NoReplicaReachable { level } => full(
                 format!("this node reaches no replica of the key, and level {level} needs some"),

@@ -22,7 +22,7 @@ use super::{Action, Request};
 pub fn upgrade(request: Request) -> Request {
     match request {
         Request::Put(write) => match renewal::from_put(&write.put) {
-            Some(operation) => Request::Operation(operation),
+            Some(operation) => Request::Operation(operation.with_options(write.options)),
             None => Request::Put(unfold_ttl(write)),
         },
         Request::Get(_) | Request::Question(_) | Request::Operation(_) => request,
@@ -35,11 +35,12 @@ pub(super) fn request_for(protocol: u16, request: &Request) -> Option<Request> {
         Request::Operation(operation) => match &operation.action {
             // A node without renewals answers this put with a failure. A frame of an unknown kind
             // would make it close the lane, with all other requests in flight.
-            Action::Renew(renew) => (protocol < super::PROTOCOL_OPERATIONS)
-                .then(|| Request::Put(renewal::to_put(operation, renew).into())),
+            Action::Renew(renew) => (protocol < super::PROTOCOL_OPERATIONS).then(|| {
+                Request::from(renewal::to_put(operation, renew)).with_options(operation.options)
+            }),
         },
         Request::Put(write) => (write.ttl.is_some() && protocol < super::PROTOCOL_TTL_FIELD)
-            .then(|| Request::Put(fold_ttl(write.clone()).into())),
+            .then(|| Request::from(fold_ttl(write.clone())).with_options(write.options)),
         Request::Get(_) | Request::Question(_) => None,
     }
 }

@@ -57,7 +57,7 @@ pub(super) fn from_put(put: &Put) -> Option<Operation> {
     };
     let Put { level, strict, timeout_ms, forwarded, .. } = *put;
     let (key, action) = (put.key.clone(), Action::Renew(renew));
-    Some(Operation { key, level, strict, timeout_ms, forwarded, action })
+    Some(Operation { level, strict, timeout_ms, forwarded, ..Operation::new(key, action) })
 }
 
 fn decode(bytes: &Bytes) -> Result<Renew, Malformed> {

@@ -12,7 +12,7 @@ use crate::wire::{BadWriter, Put, Ttl, Write};
 
 /// The put that has the TTL of this write in its writer's name.
 pub fn fold_ttl(write: Write) -> Put {
-    let Write { put, ttl } = write;
+    let Write { put, ttl, .. } = write;
     match ttl {
         None => put,
         Some(ttl) => {

@@ -162,7 +162,7 @@ async fn read(
 ) -> Result<FullResponse, Problem> {
     let get = reads::get(key.clone(), query, &head.headers)?;
     context.startup_gate.wait(Some(get.timeout_ms)).await;
-    match ask(context, wire::Request::Get(get)).await {
+    match ask(context, wire::Request::from(get)).await {
         Ok(wire::Response::GetReply(reply)) => {
             Ok(reads::get_response(&key, Form::of(&head.headers), reply))
         }

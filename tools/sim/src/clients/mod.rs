@@ -300,7 +300,7 @@ impl Clients {
                     Operation::new(run_key.key.clone(), action).with_level(op.level, op.strict);
                 Request::Operation(operation.with_timeout_ms(timeout as u32))
             }
-            _ => Request::Get(Get {
+            _ => Request::from(Get {
                 key: run_key.key.clone(),
                 floor: self.floors.get(&id).cloned().unwrap_or_default(),
                 level: op.level,

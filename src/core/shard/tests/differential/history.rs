@@ -150,7 +150,7 @@ impl History {
         let at = self.rng.random_range(0..KEYS.len());
         let (key, level) = (self.keys[at].clone(), self.level());
         let get = Get { key, floor: Bytes::new(), level, timeout_ms: 3_000, forwarded: false };
-        self.request(at, Request::Get(get));
+        self.request(at, Request::from(get));
     }
 
     fn fault(&mut self) {

@@ -30,7 +30,7 @@ impl ClusterModel {
             Request::Put(wire::Write { put, .. }) if replica || !replica_up => {
                 self.coordinate(turn, reply_to, put)
             }
-            Request::Get(get) if replica => {
+            Request::Get(wire::Read { get, .. }) if replica => {
                 self.get(turn, reply_to, get);
                 Ok(())
             }
@@ -39,7 +39,7 @@ impl ClusterModel {
                 turn.model.forwards.push(Forward { reply_to, id: None, key, writes: true });
                 Ok(())
             }
-            Request::Get(wire::Get { key, .. }) => {
+            Request::Get(wire::Read { get: wire::Get { key, .. }, .. }) => {
                 turn.model.forwards.push(Forward { reply_to, id: None, key, writes: false });
                 Ok(())
             }

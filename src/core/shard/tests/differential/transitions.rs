@@ -157,7 +157,7 @@ impl TransitionModel {
             Input::Client(request, Frame { message, .. }) => {
                 let (key, level) = match message {
                     Request::Put(write) => (write.put.key.clone(), write.put.level),
-                    Request::Get(get) => (get.key.clone(), get.level),
+                    Request::Get(read) => (read.get.key.clone(), read.get.level),
                     other => return Err(format!("no request of these: {}", other.kind())),
                 };
                 self.asked.insert(*request, (key, level, self.acknowledged.len()));

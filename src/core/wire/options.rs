@@ -1,0 +1,62 @@
+//! The options of a request about a key, which say how its level is met.
+//!
+//! They travel as flags of the frame's header, so the bodies of requests stay as they are.
+//!
+//! Invariant: a request with an option is sent only to nodes that speak the protocol of its
+//! [`Requirement`](super::Requirement). Not here: what the options do (`shard`).
+
+/// The flag of [`Options::local`]. Since protocol 7.
+pub const FLAG_LOCAL: u8 = 4;
+/// The flag of [`Options::available`]. Since protocol 7.
+pub const FLAG_AVAILABLE: u8 = 8;
+
+/// How a read, a write or an operation meets its level.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// Only members in the zone of the node that was asked count, and the level is applied to the
+    /// replicas in that zone. A write is still sent to all replicas.
+    pub local: bool,
+    /// The request waits for its level while enough replicas are reachable, and otherwise goes on
+    /// with those that are. Such an answer is *short*.
+    pub available: bool,
+}
+
+impl Options {
+    /// No option is set.
+    pub const NONE: Options = Options { local: false, available: false };
+
+    /// All flags that stand for options.
+    pub(super) const FLAGS: u8 = FLAG_LOCAL | FLAG_AVAILABLE;
+
+    /// Sets [`Options::local`].
+    #[must_use]
+    pub const fn with_local(self, local: bool) -> Self {
+        Options { local, ..self }
+    }
+
+    /// Sets [`Options::available`].
+    #[must_use]
+    pub const fn with_available(self, available: bool) -> Self {
+        Options { available, ..self }
+    }
+
+    /// Whether the request is local, available or both.
+    #[inline]
+    pub const fn is_local_or_available(self) -> bool {
+        self.local || self.available
+    }
+
+    /// The options among the flags of a request's header.
+    #[inline]
+    pub const fn from_flags(flags: u8) -> Self {
+        Options { local: flags & FLAG_LOCAL != 0, available: flags & FLAG_AVAILABLE != 0 }
+    }
+
+    /// The flags for a request's header.
+    #[inline]
+    pub fn to_flags(self) -> u8 {
+        let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
+        flag(FLAG_LOCAL, self.local) | flag(FLAG_AVAILABLE, self.available)
+    }
+}
