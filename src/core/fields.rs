@@ -171,7 +171,7 @@ impl<'a> Reader<'a> {
 
     /// A varint count of items that take at least `least` bytes each. It is checked against the
     /// remaining bytes, so the caller may allocate for it.
-    #[inline]
+    #[inline(always)]
     pub fn count(&mut self, least: usize) -> Result<usize, Malformed> {
         let count = self.varint()?;
         if count > (self.rest.len() / least.max(1)) as u64 {

@@ -101,6 +101,7 @@ impl DotSet {
         self.find(actor).ok().map(|at| &self.by_actor[at].1)
     }
 
+    #[inline]
     fn runs_mut(&mut self, actor: Actor) -> &mut Runs {
         let at = self.find(actor).unwrap_or_else(|at| {
             self.by_actor.insert(at, (actor, Runs::default()));

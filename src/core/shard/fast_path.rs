@@ -138,7 +138,10 @@ impl<D: Disk> Shard<D> {
         let (key, value) = match &message {
             MessageRef::Put(put) => (put.key, put.value),
             MessageRef::Get(get) => (get.key, &[][..]),
-            _ => return false,
+            MessageRef::Store(_)
+            | MessageRef::Stored
+            | MessageRef::Fetch(_)
+            | MessageRef::Fetched(_) => return false,
         };
         match self.admit(token, key.len() + value.len()) {
             Ok(()) => {}
@@ -156,7 +159,10 @@ impl<D: Disk> Shard<D> {
         match message {
             MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, &put),
             MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, &get),
-            _ => false,
+            MessageRef::Store(_)
+            | MessageRef::Stored
+            | MessageRef::Fetch(_)
+            | MessageRef::Fetched(_) => false,
         }
     }
 

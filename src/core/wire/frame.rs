@@ -87,7 +87,8 @@ impl Header {
         }
         let kind = Kind::from_number(bytes[8])?;
         let flags = bytes[9];
-        if flags & !kind.flags() != 0 {
+        // Most frames have no flag, and need no lookup.
+        if flags != 0 && flags & !kind.flags() != 0 {
             return Err(WireError::UnknownFlags { kind, flags });
         }
         let slot = u16::from_le_bytes(array(bytes, 10));

@@ -139,6 +139,7 @@ impl IndexEntry {
 }
 
 /// Updates the counts of live bytes and garbage when a key's entry changes from `before` to `now`.
+#[inline]
 pub(in crate::storage) fn account_replacement(
     space: &mut SpaceUsage,
     key: &[u8],

@@ -100,6 +100,7 @@ impl SpaceUsage {
         self.segments.binary_search_by_key(&segment, |one| one.segment)
     }
 
+    #[inline]
     fn segment_mut(&mut self, segment: u32) -> &mut SegmentUsage {
         let at = self.find(segment).unwrap_or_else(|at| {
             self.segments.insert(at, SegmentUsage { segment, ..SegmentUsage::default() });

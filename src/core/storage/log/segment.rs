@@ -182,6 +182,7 @@ impl Segments {
     }
 
     /// The length that a segment has or will have, or `None` if that is not decided yet.
+    #[inline]
     pub(in crate::storage) fn planned_len(&self, segment: u32) -> Option<u32> {
         let made = self.get(segment).map(|file| file.len);
         made.or_else(|| self.next_len.filter(|_| segment == self.last() + 1))

@@ -139,7 +139,7 @@ fn put_write(put: &Put, ttl: Option<Ttl>, out: &mut Vec<u8>) {
 }
 
 /// Reads the TTL of a put with these options. The fast path uses this, too.
-#[inline]
+#[inline(always)]
 pub(in crate::wire) fn take_ttl(
     reader: &mut Reader<'_>,
     options: u8,

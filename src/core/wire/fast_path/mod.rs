@@ -127,6 +127,7 @@ impl<'a> MessageRef<'a> {
             Kind::Stored if body.is_empty() => Some(MessageRef::Stored),
             Kind::Fetch => FetchRef::read(reader).map(MessageRef::Fetch),
             Kind::Fetched => FetchedRef::read(reader).map(MessageRef::Fetched),
+            // A new kind takes the slow path, where the compiler asks for its handling.
             _ => None,
         }
     }
