@@ -204,7 +204,7 @@ impl<'a> ValueRef<'a> {
 }
 
 /// Reads a value up to its context. Returns when it expires, if it does.
-#[inline]
+#[inline(always)]
 fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
     if reader.byte()? != VALUE_FORMAT {
         return Err(Malformed("a value of a later format"));
