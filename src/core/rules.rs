@@ -214,6 +214,16 @@ pub enum Rule {
     ListHidden,
     /// The context of a read does not cover a value that was hidden without being deleted.
     HiddenIsUnseen,
+    /// A local request counts only the members in its coordinator's zone.
+    OwnZoneCounts,
+    /// An answer below its level says so.
+    ShortIsSaid,
+    /// A request is short if any of its steps was, even if its last step met the level.
+    ShortStays,
+    /// A short write is on at least one synced disk.
+    ShortIsDurable,
+    /// An available read says "not found" only with a replica that counts, or a hinted delete.
+    AbsenceIsKnown,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
     EqualIsQuiet,
     /// A residual context is removed once the clock covers it.
@@ -267,7 +277,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 109] = [
+    pub const ALL: [Rule; 114] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -356,6 +366,11 @@ impl Rule {
         Rule::AntiEntropyRenewals,
         Rule::ListHidden,
         Rule::HiddenIsUnseen,
+        Rule::OwnZoneCounts,
+        Rule::ShortIsSaid,
+        Rule::ShortStays,
+        Rule::ShortIsDurable,
+        Rule::AbsenceIsKnown,
         Rule::EqualIsQuiet,
         Rule::StripResidual,
         Rule::TrimDeletes,

@@ -10,11 +10,13 @@ use super::event::Now;
 use super::get::Purpose;
 use super::metrics::Metrics;
 use super::replies::{Head, ReplyTo};
+use super::zones;
 use crate::causality::DotSet;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
     self, Action, FailureReason, Header, KeyFilter, Keyed, Kind, Question, Request, Requirement,
+    SideEffect, Write,
 };
 
 impl<D: Disk> Shard<D> {
@@ -102,7 +104,7 @@ impl<D: Disk> Shard<D> {
     pub(super) fn on_request(&mut self, reply_to: ReplyTo, head: Head, request: Request) {
         let keyed = request.spec().keyed();
         let token = keyed.map_or(head.token, |keyed| Token::of(keyed.key));
-        let floor = match self.check_request(&request, token) {
+        let floor = match self.check_request(reply_to, &request, token) {
             Ok(floor) => floor,
             Err(failure) => {
                 return self.core.refuse(reply_to, token, failure);
@@ -123,7 +125,12 @@ impl<D: Disk> Shard<D> {
 
     /// Refuses a request that this shard has no room for, or that no replica would accept. Returns
     /// the dots that the answer to a read must cover; for other requests the set is empty.
-    fn check_request(&mut self, request: &Request, token: Token) -> Result<DotSet, FailureReason> {
+    fn check_request(
+        &mut self,
+        reply_to: ReplyTo,
+        request: &Request,
+        token: Token,
+    ) -> Result<DotSet, FailureReason> {
         let spec = request.spec();
         match spec.keyed() {
             Some(_) => self.admit(token, spec.bytes)?,
@@ -136,6 +143,9 @@ impl<D: Disk> Shard<D> {
         {
             return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
         }
+        if let Some(keyed) = spec.keyed().filter(|keyed| keyed.options.local) {
+            self.check_local(reply_to, token, keyed, spec.effect)?;
+        }
         match request {
             Request::Get(read) => self.core.floor_of(&read.get),
             Request::Put(write) => write
@@ -146,18 +156,37 @@ impl<D: Disk> Shard<D> {
         }
     }
 
+    /// Refuses a local request that this node's zone cannot serve.
+    fn check_local(
+        &self,
+        reply_to: ReplyTo,
+        token: Token,
+        keyed: Keyed<'_>,
+        effect: SideEffect,
+    ) -> Result<(), FailureReason> {
+        if matches!(effect, SideEffect::Write { strict: true, .. }) {
+            return Err(FailureReason::StrictLocalWrite);
+        }
+        let view = self.core.view.as_ref().expect("admitted only with a ring");
+        // The forwarding node means its own zone, and its ring puts this node there.
+        if matches!(reply_to, ReplyTo::Member(member, _) if !view.is_near(member)) {
+            return Err(FailureReason::NotAReplica);
+        }
+        zones::replicas_needed(view, token.slot(), keyed.level, keyed.options).map(drop)
+    }
+
     /// Gives a request to the part of the shard that coordinates its kind.
     fn coordinate(&mut self, reply_to: ReplyTo, head: Head, request: Request, floor: DotSet) {
         let core = &mut self.core;
         match request {
             Request::Put(write) => self.puts.coordinate(core, &mut self.hints, reply_to, write),
             Request::Get(read) => {
-                self.gets.coordinate(core, reply_to, head.token, read.get, floor, Purpose::Show);
+                self.gets.coordinate(core, reply_to, head.token, read, floor, Purpose::Show);
             }
             Request::Operation(operation) => {
-                let put = operation.to_put();
+                let write = Write::from(operation.to_put()).with_options(operation.options);
                 match operation.action {
-                    Action::Renew(renew) => self.begin_renewal(reply_to, put, renew),
+                    Action::Renew(renew) => self.begin_renewal(reply_to, write, renew),
                 }
             }
             Request::Question(question) => self.on_question(reply_to, head, question),

@@ -32,7 +32,7 @@ use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{Disk, Expiry};
-use crate::wire::{Basis, Get, Level, Put};
+use crate::wire::{Basis, Get, Level, Options, Put, Write};
 
 /// The most removals in flight, not counting those that clients' reads cause. Each takes two round
 /// trips.
@@ -144,7 +144,14 @@ impl Removals {
         self.removal_count += 1;
         let get =
             Get { key, floor: Bytes::new(), level: Level::Quorum, timeout_ms: 0, forwarded: false };
-        gets.coordinate(core, ReplyTo::Shard(id), token, get, DotSet::EMPTY, Purpose::Remove(id));
+        gets.coordinate(
+            core,
+            ReplyTo::Shard(id),
+            token,
+            get.into(),
+            DotSet::EMPTY,
+            Purpose::Remove(id),
+        );
     }
 
     /// Whether removals are in flight.
@@ -152,7 +159,8 @@ impl Removals {
         self.removal_count > 0
     }
 
-    /// Deletes the expired values that a read hides, at quorum.
+    /// Deletes the expired values that a read hides, at a quorum of the replicas that the read
+    /// counts.
     pub(super) fn remove_hidden<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -175,7 +183,8 @@ impl Removals {
             timeout_ms: 0,
             forwarded: false,
         };
-        puts.coordinate(core, hints, ReplyTo::Shard(id), delete.into());
+        let delete = Write::from(delete).with_options(Options::NONE.with_local(hidden.is_local));
+        puts.coordinate(core, hints, ReplyTo::Shard(id), delete);
     }
 
     /// Notes that a removal or a delete has ended, whatever its outcome. Returns the read that

@@ -10,6 +10,7 @@
 //! The fast path applies if all of the following hold:
 //!
 //! - This node is a replica that counts, enough other replicas are up, and no hint is needed.
+//! - The level is within reach, so that an available request needs no short answer yet.
 //! - No replica is settling, or the level is quorum.
 //! - A write has at most 16 KiB, replaces the existing value, and is not a retry.
 //! - A read needs one or two replicas, has no floor, and meets no expired value.
@@ -33,7 +34,7 @@ use super::replica_write::store_fast;
 use super::replies::{Head, ReplyTo};
 use super::send_buffer::To;
 use crate::causality::Resolve;
-use crate::ring::{MemberNumber, Token};
+use crate::ring::{Feature, MemberNumber, Token};
 use crate::rules;
 use crate::storage::Disk;
 use crate::wire::{
@@ -152,18 +153,27 @@ impl<D: Disk> Shard<D> {
             }
             Err(_) => return false,
         }
-        if options.is_local_or_available() {
+        if options.is_local_or_available() && !self.accepts_options(reply_to, options) {
             return false;
         }
         let core = &mut self.core;
         match message {
-            MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, &put),
-            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, &get),
+            MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, options, &put),
+            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, options, &get),
             MessageRef::Store(_)
             | MessageRef::Stored
             | MessageRef::Fetch(_)
             | MessageRef::Fetched(_) => false,
         }
+    }
+
+    /// Whether the ring allows these options, and a local request comes from this node's zone. The
+    /// slow path explains the refusal otherwise.
+    fn accepts_options(&self, reply_to: ReplyTo, options: Options) -> bool {
+        self.core.view.as_ref().is_some_and(|view| {
+            let is_from_afar = matches!(reply_to, ReplyTo::Member(from, _) if !view.is_near(from));
+            view.ring.has(Feature::RequestOptions) && !(options.local && is_from_afar)
+        })
     }
 
     /// Tries the fast path for a member's frame.

@@ -21,6 +21,10 @@ pub struct Metrics {
     pub overloads: u64,
     /// Writes whose outcome was reported as unknown.
     pub unknowns: u64,
+    /// Reads that a client of this shard got answered below their level.
+    pub short_reads: u64,
+    /// Writes and renewals that a client of this shard got acknowledged below their level.
+    pub short_writes: u64,
     /// Retried writes that reused the dot of an earlier attempt.
     pub attempts_found: u64,
     /// Overwrites that needed a second write, because a replica had values that the first did not

@@ -24,6 +24,7 @@
 //! that must wait leaves a continuation with the core.
 //!
 //! - `put` and `get` coordinate writes and reads, and `quorum` counts acknowledgements.
+//! - `zones` decides which members count for a local request, and which are asked first.
 //! - `replica_write` applies the writes that other members send.
 //! - `forward` passes a request on to a replica of its key.
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
@@ -76,6 +77,7 @@ mod routing;
 mod scrub;
 mod send_buffer;
 mod slot_reset;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

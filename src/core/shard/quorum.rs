@@ -101,11 +101,32 @@ impl Acks {
         saturating_u8(self.needed)
     }
 
+    /// Whether fallbacks count.
+    pub(super) fn is_sloppy(&self) -> bool {
+        !self.strict || !holds(Rule::StrictOwners)
+    }
+
+    /// Whether at least one node has the write that counts for its level.
+    pub(super) fn has_any(&self) -> bool {
+        self.counted() > 0
+    }
+
+    /// The replicas and fallbacks that a short reply names: only those that count, and together
+    /// fewer than are needed. That is how a client recognizes such a reply.
+    pub(super) fn below_level(&self) -> (u8, u8) {
+        let total = saturating_u8(self.counted()).min(self.needed().saturating_sub(1));
+        let replicas = self.replicas().min(total);
+        (replicas, total - replicas)
+    }
+
     /// Whether enough nodes have the write for its level.
     pub(super) fn is_met(&self) -> bool {
-        let fallbacks_count = !self.strict || !holds(Rule::StrictOwners);
-        let fallbacks = if fallbacks_count { self.fallbacks.len() } else { 0 };
-        self.replicas.len() + fallbacks >= self.needed
+        self.counted() >= self.needed
+    }
+
+    fn counted(&self) -> usize {
+        let fallbacks = if self.is_sloppy() { self.fallbacks.len() } else { 0 };
+        self.replicas.len() + fallbacks
     }
 }
 

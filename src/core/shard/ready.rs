@@ -19,7 +19,7 @@ use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Read, Request};
+use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request};
 
 impl<D: Disk> Shard<D> {
     /// Runs the queued continuations, and those that they queue, until none is left.
@@ -133,6 +133,7 @@ impl<D: Disk> Shard<D> {
     ) {
         let keyed = request.spec().keyed().expect("only requests about a key are forwarded");
         let (token, level) = (Token::of(keyed.key), keyed.level);
+        let may_read_hints = level == Level::One || keyed.options.available;
         // A replica that could not meet the level has counted the fallbacks too. This node would
         // find no more of them.
         let counted =
@@ -142,10 +143,8 @@ impl<D: Disk> Shard<D> {
             Request::Put(write) if !write.put.strict && !counted => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, write)
             }
-            Request::Get(Read { get, .. })
-                if get.level == Level::One && self.hints.has_any(&get.key) =>
-            {
-                get_from_hints(&mut self.core, &self.hints, reply_to, get);
+            Request::Get(read) if may_read_hints && self.hints.has_any(&read.get.key) => {
+                get_from_hints(&mut self.core, &self.hints, reply_to, read);
             }
             // An operation must know the key's values, so a fallback cannot coordinate it.
             Request::Put(_) | Request::Get(_) | Request::Operation(_) | Request::Question(_) => {

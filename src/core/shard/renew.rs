@@ -19,7 +19,9 @@ use crate::causality::{Dot, DotSet, Renewal, Seen};
 use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
-use crate::wire::{Basis, FailureReason, Get, Outcome, Put, PutReply, Renew, Response};
+use crate::wire::{
+    Basis, FailureReason, Get, Outcome, Put, PutReply, Read, Renew, Response, Write,
+};
 
 impl<D: Disk> Shard<D> {
     /// The cluster as this shard sees it, once it has one.
@@ -28,9 +30,10 @@ impl<D: Disk> Shard<D> {
         self.core.view.as_ref()
     }
 
-    /// Starts a renewal with its read. This node is a replica of the key. `put` has the key, the
-    /// write level and the timeout.
-    pub(super) fn begin_renewal(&mut self, reply_to: ReplyTo, put: Put, renew: Renew) {
+    /// Starts a renewal with its read. This node is a replica of the key. `write` has the key, the
+    /// write level, the options and the timeout.
+    pub(super) fn begin_renewal(&mut self, reply_to: ReplyTo, write: Write, renew: Renew) {
+        let put = &write.put;
         let token = Token::of(&put.key);
         let (key, timeout_ms) = (put.key.clone(), put.timeout_ms);
         let get =
@@ -41,15 +44,23 @@ impl<D: Disk> Shard<D> {
             Ok(only) => (!renew.only.is_empty()).then_some(only),
             Err(reason) => return self.core.refuse(reply_to, token, reason),
         };
-        let purpose = Purpose::Renew(Box::new(RenewRequest { put, renew, only }));
-        self.gets.coordinate(&mut self.core, reply_to, token, get, DotSet::EMPTY, purpose);
+        let read = Read::from(get).with_options(write.options);
+        let purpose = Purpose::Renew(Box::new(RenewRequest { write, renew, only }));
+        self.gets.coordinate(&mut self.core, reply_to, token, read, DotSet::EMPTY, purpose);
     }
 
     /// Writes the renewals once the read has ended, if the conditions hold.
     pub(super) fn write_renewal(&mut self, renewing: PendingRenewal) {
-        let PendingRenewal { reply_to, requested, mut seen, deadlines, began_ms, deadline } =
-            renewing;
-        let RenewRequest { put, renew, only } = requested;
+        let PendingRenewal {
+            reply_to,
+            requested,
+            mut seen,
+            deadlines,
+            began_ms,
+            deadline,
+            shortfall,
+        } = renewing;
+        let RenewRequest { write: Write { put, options, .. }, renew, only } = requested;
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
         // The ring may have changed during the read.
@@ -77,7 +88,7 @@ impl<D: Disk> Shard<D> {
         // A TTL starts after the read, so that a slow read cannot turn a short TTL into a delete.
         let new = renew.deadline_at(core.now.wall_ms);
         if !renew.conditions.hold_for(ends.into_iter(), new) {
-            return core.reply(reply_to, token, unchanged(values.len()));
+            return core.reply(reply_to, token, unchanged(values.len(), shortfall));
         }
         let left = deadline.saturating_sub(core.now.elapsed).as_millis();
         let timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
@@ -88,11 +99,12 @@ impl<D: Disk> Shard<D> {
         if new.is_some_and(|at| at <= core.now.wall_ms) {
             let basis =
                 Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
-            let delete = Put { basis, ..put };
-            return self.puts.coordinate(core, &mut self.hints, reply_to, delete.into());
+            let delete = Write::from(Put { basis, ..put }).with_options(options);
+            return self.puts.expire(core, &mut self.hints, reply_to, delete, shortfall.is_some());
         }
         let renewals = renewals_of(core, &seen, &values, new);
-        self.puts.renew(core, &mut self.hints, reply_to, put, renewals);
+        let write = Write::from(put).with_options(options);
+        self.puts.renew(core, &mut self.hints, reply_to, write, renewals, shortfall.is_some());
     }
 }
 
@@ -112,15 +124,17 @@ fn renewals_of<D: Disk>(
         .collect()
 }
 
-/// The answer when nothing was written: the key has no value, or a condition does not hold.
-fn unchanged(values: usize) -> Response {
+/// The answer when nothing was written: the key has no value, or a condition does not hold. It is
+/// short if the read was.
+fn unchanged(values: usize, shortfall: Option<(u8, u8)>) -> Response {
+    let (owners, needed) = shortfall.unwrap_or_default();
     Response::PutReply(PutReply {
         outcome: Outcome::Ok,
         dot: None,
         context: Bytes::new(),
-        owners: 0,
+        owners,
         fallbacks: 0,
-        needed: 0,
+        needed,
         siblings: u16::try_from(values).unwrap_or(u16::MAX),
     })
 }

@@ -312,7 +312,7 @@ impl<D: Disk> Shard<D> {
         } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
             self.puts.finish_lookup(core, hints, id, lookup);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
-            self.forwards.on_timer(core, id, forward);
+            self.forwards.on_timer(core, hints, id, forward);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
             self.gathers.on_timer(core, id, gather);
         } else if let Some(draft) = self.lists.waiting.take(id) {

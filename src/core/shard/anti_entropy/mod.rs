@@ -31,6 +31,7 @@ mod apply;
 mod bursts;
 mod compare;
 mod delete_log;
+mod nearest;
 mod page;
 mod pull;
 mod sizes;
@@ -52,6 +53,7 @@ use crate::storage::Disk;
 
 use bursts::BurstLimiter;
 use delete_log::PeerClocks;
+use nearest::Detours;
 use page::Exchange;
 
 pub(super) use page::{push_values, send_page};
@@ -95,6 +97,7 @@ pub(super) struct AntiEntropy {
     queue: BTreeMap<Slot, MemberNumber>,
     /// The slots that are being pulled.
     in_flight: BTreeSet<Slot>,
+    detours: Detours,
     /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
     /// The exchange of each slot in `in_flight`.

@@ -147,7 +147,8 @@ impl AntiEntropy {
             }
             Some(_) | None => {
                 core.metrics.slots_synced += u64::from(is_valid);
-                if is_valid {
+                // A neighbour that was asked without a round has not said whether it is recovering.
+                if is_valid && self.detours.next_source(exchange.slot).is_none() {
                     self.note_caught_up(core, exchange.slot, exchange.peer, epoch);
                 }
                 self.end_exchange(core, head.request, &exchange);

@@ -62,6 +62,8 @@ impl AntiEntropy {
     ) {
         for id in self.exchanges.ids(|exchange| about(exchange.slot)) {
             if let Some(exchange) = self.exchanges.take(id) {
+                // Another pull would begin at once, with the clock that is about to be dropped.
+                self.detours.cancel(exchange.slot);
                 self.end_exchange(core, id, &exchange);
             }
         }
@@ -116,6 +118,7 @@ impl AntiEntropy {
                 continue;
             }
             self.in_flight.insert(slot);
+            let peer = self.detours.source(core, slot, peer);
             // Random, so that a page for an earlier process cannot match this exchange.
             let nonce = core.rng.random();
             let exchange = Exchange { peer, slot, nonce, after: None, began: None, epoch: None };
@@ -147,6 +150,10 @@ impl AntiEntropy {
     ) {
         self.exchanges.remove(id);
         self.in_flight.remove(&exchange.slot);
+        let is_taken = core.view.as_ref().is_some_and(|view| view.takes(exchange.slot));
+        if let Some(peer) = self.detours.next_source(exchange.slot).filter(|_| is_taken) {
+            self.pull_from(exchange.slot, peer);
+        }
         self.pull_more(core);
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::shard::flow_control::slow_peers::SlowPeers;
-use crate::wire::Level;
+use crate::wire::{Level, Options};
 
 /// The most other replicas that the table holds for a partition. A partition with more always takes
 /// the slow path.
@@ -23,6 +23,8 @@ pub(in crate::shard) struct OtherReplicas {
     members: [MemberNumber; OTHER_REPLICAS_MAX],
     up: u8,
     count: u8,
+    /// One bit for each of `members` that is in another zone.
+    far: u8,
     /// Whether any member could keep hints for the replicas that are down.
     has_fallbacks: bool,
     /// The member that is about to join the set, if it is up. It gets writes, but has no vote.
@@ -53,6 +55,7 @@ impl OtherReplicas {
             members,
             up: up as u8,
             count: count as u8,
+            far: mask(&members[..count], |member| !view.is_near(member)),
             has_fallbacks: view.ring.members.iter().any(is_fallback),
             incoming: partition.incoming().filter(|member| view.is_up(*member)),
             settling,
@@ -86,10 +89,35 @@ impl OtherReplicas {
         self.up == self.count || !self.has_fallbacks
     }
 
+    /// Whether the replica at this index of [`Self::up`] is in another zone.
+    #[inline]
+    pub(in crate::shard) fn is_far(&self, index: usize) -> bool {
+        self.far & (1 << index) != 0
+    }
+
+    /// The replicas to which a request applies its level: for a local one, those in this node's
+    /// zone.
+    #[inline]
+    pub(in crate::shard) fn in_scope(self, options: Options) -> Self {
+        if !options.local {
+            return self;
+        }
+        let mut near = OtherReplicas { up: 0, count: 0, far: 0, ..self };
+        for index in (0..self.count).filter(|index| !self.is_far(usize::from(*index))) {
+            near.members[usize::from(near.count)] = self.members[usize::from(index)];
+            near.count += 1;
+            near.up += u8::from(index < self.up);
+        }
+        near
+    }
+
     /// Sorts the replicas into the order in which a read asks them. Slow ones come last, and a
-    /// settling one just before those.
+    /// settling one just before those. The own zone comes before the others.
     #[inline]
     pub(in crate::shard) fn in_read_order(mut self, slow_peers: &SlowPeers, now: Duration) -> Self {
+        if self.far.trailing_zeros() < u32::from(self.up) {
+            return self.nearest_first(slow_peers, now);
+        }
         if let Some(settling) = self.settling {
             self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
         }
@@ -101,10 +129,28 @@ impl OtherReplicas {
         self
     }
 
+    /// [`Self::in_read_order`] if a replica that is up is in another zone.
+    fn nearest_first(self, slow_peers: &SlowPeers, now: Duration) -> Self {
+        let all = &self.members[..usize::from(self.count)];
+        let is_far =
+            |member| all.iter().position(|it| *it == member).is_some_and(|at| self.is_far(at));
+        let mut members = self.members;
+        members[..usize::from(self.up)].sort_by_key(|member| {
+            let distance = slow_peers.distance(*member, is_far(*member));
+            (distance, slow_peers.rank(*member, now), Some(*member) == self.settling)
+        });
+        OtherReplicas { members, far: mask(&members[..all.len()], is_far), ..self }
+    }
+
     /// The index of a member among the other replicas that are up.
     pub(in crate::shard) fn position(&self, member: MemberNumber) -> Option<usize> {
         self.up().iter().position(|other| *other == member)
     }
+}
+
+/// One bit for each of these members that passes a test.
+fn mask(members: &[MemberNumber], test: impl Fn(MemberNumber) -> bool) -> u8 {
+    members.iter().enumerate().map(|(index, member)| u8::from(test(*member)) << index).sum()
 }
 
 /// The other replicas of each partition, for the partitions in which this node counts.

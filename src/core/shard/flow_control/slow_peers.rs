@@ -62,6 +62,18 @@ impl SlowPeers {
         self.awaited.iter().any(|(other, from)| *other == member && *from <= now)
     }
 
+    /// Whether a request has waited for a peer in vain, and the peer has sent nothing since.
+    pub(in crate::shard) fn is_late(&self, member: MemberNumber) -> bool {
+        self.awaited.contains(&(member, Duration::ZERO))
+    }
+
+    /// The first criterion of the order where peers are in several zones: the own zone, then the
+    /// others, then the peers that a request has waited for in vain. Being slow does not count,
+    /// because a round trip to another zone may take far longer than [`SLOW_AFTER`].
+    pub(in crate::shard) fn distance(&self, member: MemberNumber, is_far: bool) -> u8 {
+        if self.is_late(member) { 2 } else { u8::from(is_far) }
+    }
+
     /// Records that a peer's answer showed that it has missed writes.
     pub(in crate::shard) fn mark_lagging(&mut self, member: MemberNumber, now: Duration) {
         self.lagging.retain(|(other, until)| *other != member && now < *until);

@@ -76,6 +76,7 @@ pub(super) fn reply_get<D: Disk>(
     source: Source,
 ) {
     let Some(reply_to) = get.reply_to.take() else { return };
+    let (answered, needed) = get.reported_answers();
     match std::mem::replace(&mut get.purpose, Purpose::Show) {
         Purpose::Show => {}
         Purpose::Remove(id) => return core.ready.push_back(Ready::InternalRequestEnded(id, true)),
@@ -90,6 +91,8 @@ pub(super) fn reply_get<D: Disk>(
                 deadlines,
                 began_ms,
                 deadline,
+                shortfall: (get.options.available && answered < needed)
+                    .then_some((answered, needed)),
             };
             // The renewal continues from the ready queue, because `get` must not call `put`.
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));
@@ -111,8 +114,8 @@ pub(super) fn reply_get<D: Disk>(
         values: as_shown(values, &joined.renewals),
         omitted: u16::try_from(omitted).unwrap_or(u16::MAX),
         context: core.seal_context(&get.key, &context),
-        answered: u8::try_from(get.counted()).unwrap_or(u8::MAX),
-        needed: u8::try_from(get.needed).unwrap_or(u8::MAX),
+        answered,
+        needed,
         source,
     };
     let reply = Response::GetReply(reply);

@@ -14,9 +14,13 @@
 //! Hiding the value is not enough. Clocks differ and renewals may be in flight, so another read
 //! could show it a moment later. Once a majority has the delete, no quorum read shows the value.
 //!
-//! Invariant: a quorum read that hides a value is answered only when a majority has the delete. A
-//! read at a lower level waits at most for the longest hedge delay, and then answers without the
-//! value. Not here: the delete itself (`shard::expiry`).
+//! A local read never waits for another zone. If its zone has a majority of the replicas, it waits
+//! for the delete at a quorum of the zone. Otherwise it only hides the value, because the other
+//! zones may have acknowledged a renewal.
+//!
+//! Invariant: a quorum read that hides a value gets a full answer only when a majority has the
+//! delete. An available read, or one at a lower level, waits at most for the longest hedge delay,
+//! and then answers without the value. Not here: the delete itself (`shard::expiry`).
 
 use std::time::Duration;
 
@@ -55,6 +59,8 @@ enum DeleteState {
 pub(super) enum ExpiryVerdict {
     /// The read can be answered, without the expired values.
     Answer,
+    /// The same, but a later read may show the values again, so the answer is short.
+    AnswerShort,
     /// The read must wait for more replicas or for the delete, at most until this time.
     Wait(Duration),
     /// The read cannot be answered at its level.
@@ -136,13 +142,16 @@ impl GetRequest {
         let replicas =
             core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
         let majority = Level::Quorum.needed(replicas);
+        if self.options.local && self.replica_set.len() < majority && holds(Rule::QuorumLook) {
+            return ExpiryVerdict::Answer;
+        }
         // A quorum read promises that no later one shows the value, so it fails without the delete.
         // A lower level makes no such promise, and answers after a short wait.
+        let soon = (self.began + self.hedge_delay_max).min(self.deadline);
         let (until, otherwise) = match self.needed >= majority {
+            true if self.options.available => (soon, ExpiryVerdict::AnswerShort),
             true => (self.deadline, ExpiryVerdict::Fail),
-            false => {
-                ((self.began + self.hedge_delay_max).min(self.deadline), ExpiryVerdict::Answer)
-            }
+            false => (soon, ExpiryVerdict::Answer),
         };
         let wait = if core.now.elapsed < until { ExpiryVerdict::Wait(until) } else { otherwise };
         match self.expiry.delete {
@@ -174,6 +183,7 @@ impl GetRequest {
             read: id,
             key: self.key.clone(),
             context,
+            is_local: self.options.local,
         }));
         self.expiry.deleted.extend(expired);
         self.expiry.delete = DeleteState::InFlight;

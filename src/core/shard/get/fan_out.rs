@@ -7,12 +7,21 @@ use std::collections::BTreeSet;
 
 use super::GetRequest;
 use crate::causality::{Dot, Seen};
-use crate::ring::MemberNumber;
+use crate::ring::{MemberNumber, Slot, View};
 use crate::shard::core::Core;
+use crate::shard::replica_sets::votes::readers;
 use crate::shard::replies::Head;
+use crate::shard::zones;
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
-use crate::wire::{Fetch, PeerMessage};
+use crate::wire::{Fetch, Options, PeerMessage};
+
+/// The replicas whose answers may count for a read, in the order of [`readers`].
+pub(super) fn readers_in_scope(view: &View, slot: Slot, options: Options) -> Vec<MemberNumber> {
+    let mut readers = readers(view.ring.partition(slot));
+    readers.retain(|replica| zones::is_in_scope(view, options, *replica));
+    readers
+}
 
 /// Fetches from the next untried replica that is up. Does nothing if none is left.
 pub(super) fn fetch_from_next<D: Disk>(core: &mut Core<D>, id: u64, get: &mut GetRequest) {
@@ -79,8 +88,9 @@ pub(super) fn poll_for_floor<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
         return;
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
-    let others = view.ring.replica_set(get.token.slot()).iter().copied();
+    let others = zones::replicas_in_scope(view, get.slot(), get.options);
     // The missing write may have reached any replica since it answered, including this one.
     get.untried = others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
+    zones::nearest_first(view, &core.slow_peers, get.untried.make_contiguous());
     read_local(core, get);
 }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::expired::ExpiryState;
+use super::short::Patience;
 use super::{GetRequest, Gets, Purpose};
 use crate::causality::{
     Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_sealed_context,
@@ -24,8 +25,9 @@ use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::loads::Values;
 use crate::shard::replies::ReplyTo;
 use crate::shard::send_buffer::To;
+use crate::shard::zones::replicas_in_scope;
 use crate::storage::{Disk, ValuePointer, VictimSegments};
-use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level};
+use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level, Options};
 
 /// How many buffers of finished reads are kept for reuse.
 const POOLED_BUFFERS_MAX: usize = 1024;
@@ -51,6 +53,7 @@ pub(in crate::shard) struct FastGet {
 struct LocalRead {
     reply_to: ReplyTo,
     token: Token,
+    options: Options,
     began: Duration,
     /// The wall clock when the read began. Expiry is judged by this time.
     began_ms: u64,
@@ -87,11 +90,12 @@ impl Gets {
         core: &mut Core<D>,
         reply_to: ReplyTo,
         token: Token,
+        options: Options,
         get: &GetRef<'_>,
     ) -> bool {
         let slot = token.slot();
         let others = core.replicas.others(slot).filter(|others| others.count_for(get.level));
-        let Some(others) = others.copied() else { return false };
+        let Some(others) = others.map(|others| others.in_scope(options)) else { return false };
         let needed = get.level.needed(others.copies());
         // The fast path compares with one other replica at most, and the local replica must count.
         if !(1..=2).contains(&needed) || needed > others.up().len() + 1 || core.is_recovering() {
@@ -117,6 +121,7 @@ impl Gets {
         let read = LocalRead {
             reply_to,
             token,
+            options,
             began,
             began_ms: core.now.wall_ms,
             answered,
@@ -166,12 +171,17 @@ impl Gets {
         core.slow_peers.on_request_sent(first, core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
-        let hedge_delay = self.hedge_delay(core, timeout / core.config.hedge_divisor);
+        let patience = timeout / core.config.hedge_divisor;
+        let hedge_delay = self.hedge_delay(core, patience);
+        let wait = match read.options.available {
+            true => hedge_delay.min(Patience::before_asking_all(patience)),
+            false => hedge_delay,
+        };
         // The window spans a bounded range of IDs, so very old reads must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
-        let (level, key, wake) = (get.level, key.len() as u32, read.began + hedge_delay);
+        let (level, key, wake) = (get.level, key.len() as u32, read.began + wait);
         let fast = FastGet { read, level, timeout, others, hedge_delay, bytes, key_len: key };
         self.fast.insert(id, wake, key, fast);
     }
@@ -217,7 +227,7 @@ impl Gets {
     /// Turns a read on the fast path into a [`GetRequest`]. Does nothing if there is no such read.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
         let Some((get, wake)) = self.fast.remove(id) else { return };
-        let (me, LocalRead { reply_to, token, began, began_ms, answered, value, renewal }) =
+        let (me, LocalRead { reply_to, token, options, began, began_ms, answered, value, renewal }) =
             (core.me(), get.read);
         let (key, clock) = get.bytes.split_at(get.key_len as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
@@ -229,8 +239,8 @@ impl Gets {
         let local = local.with_renewals(renewal.map(|renewal| *renewal).into_iter().collect());
         // Only the first of the other replicas has been asked.
         let (asked, others) = get.others.up().split_at(1);
-        let replica_set =
-            core.view.as_ref().map(|view| view.ring.replica_set(token.slot()).to_vec());
+        let view = core.view.as_ref().expect("a partition has replicas only in a ring");
+        let hedge_delay_max = get.timeout / core.config.hedge_divisor;
         let bytes = key.as_bytes().len() as u64;
         let request = GetRequest {
             reply_to: Some(reply_to),
@@ -238,16 +248,18 @@ impl Gets {
             token,
             key,
             level: get.level,
+            options,
+            patience: Patience::of(view, token.slot(), options, began, hedge_delay_max),
             needed: answered.into(),
             replica_set_epoch: get.others.replica_set_epoch,
-            replica_set: replica_set.unwrap_or_default(),
+            replica_set: replicas_in_scope(view, token.slot(), options).collect(),
             to_retry: BTreeSet::new(),
             floor: DotSet::EMPTY,
             floor_on_each: get.level == Level::All,
             deadline: began + get.timeout,
             began,
             began_ms,
-            hedge_delay_max: get.timeout / core.config.hedge_divisor,
+            hedge_delay_max,
             hedge_delay: get.hedge_delay,
             answers: BTreeMap::from([(me, Seen::of(&local.clone().map(|_, _| ()), &clock))]),
             local,

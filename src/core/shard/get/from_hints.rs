@@ -1,8 +1,9 @@
-//! Reads at level one when no replica is reachable. They are answered from the hints that this node
-//! keeps.
+//! Reads that are available or at level one, when no replica is reachable. They are answered from
+//! the hints that this node keeps.
 //!
 //! Invariant: the reply names hints as its source, and its context covers what is shown and no
-//! more. Not here: reads that replicas answer (`get`), and how hints are kept (`hints`).
+//! more. An available read says "not found" only if one of the hints is a delete. Not here: reads
+//! that replicas answer (`get`), and how hints are kept (`hints`).
 
 use crate::causality::{Dot, Value, as_shown};
 use crate::ring::Token;
@@ -13,15 +14,16 @@ use crate::shard::in_flight::continuations::{AfterRead, PendingHintRead};
 use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::{without_hidden, written_with};
 use crate::shard::replies::ReplyTo;
+use crate::shard::zones;
 use crate::storage::Disk;
-use crate::wire::{FailureReason, Get, GetReply, Response, Source};
+use crate::wire::{FailureReason, GetReply, Read, Response, Source};
 
 /// Starts to answer a read from this node's hints of the key.
 pub(in crate::shard) fn get_from_hints<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
     reply_to: ReplyTo,
-    get: Get,
+    Read { get, options }: Read,
 ) {
     let token = Token::of(&get.key);
     let joined = hints.joined(core, &get.key);
@@ -31,7 +33,10 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
         return core.refuse(reply_to, token, FailureReason::FloorNotInHints);
     }
     let JoinedHints { values, context, renewals } = joined;
-    let from_hints = PendingHintRead { reply_to, token, key: get.key, context, renewals };
+    let has_delete = hints.hints_for(core, &get.key).iter().any(|it| it.delta.deleted.is_some());
+    let (key, level) = (get.key, get.level);
+    let from_hints =
+        PendingHintRead { reply_to, token, key, context, renewals, level, options, has_delete };
     core.metrics.gets += 1;
     core.load(values, AfterRead::FromHints(from_hints));
 }
@@ -44,7 +49,8 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
     values: Values,
     whole: bool,
 ) {
-    let PendingHintRead { reply_to, token, key, context, renewals } = read;
+    let PendingHintRead { reply_to, token, key, context, renewals, level, options, has_delete } =
+        read;
     if !whole {
         // A reply without the unreadable value would look like a delete.
         return core.refuse(reply_to, token, FailureReason::CorruptHint);
@@ -68,13 +74,21 @@ pub(in crate::shard) fn reply_from_hints<D: Disk>(
     let hidden =
         values.extract_if(.., |(dot, value)| deadline(*dot, value).is_some_and(has_expired));
     let hidden: Vec<Dot> = hidden.map(|(dot, _)| dot).collect();
+    // An expired hint says nothing of the replicas, which may have a renewal or other values.
+    let is_unknown = values.is_empty() && omitted == 0 && !has_delete;
+    // Without any value the hints are only renewals, which tell no read anything.
+    if is_unknown && (options.available || total == 0) && holds(Rule::AbsenceIsKnown) {
+        return core.refuse(reply_to, token, FailureReason::NoReplicaReachable { level });
+    }
+    let view = core.view.as_ref().expect("admitted only with a ring");
+    let needed = zones::needed(view, token.slot(), level, options);
     let context = without_hidden(context, &hidden, &values);
     let reply = GetReply {
         values: as_shown(values, &renewals),
         omitted: u16::try_from(omitted).unwrap_or(u16::MAX),
         context: core.seal_context(&key, &context),
         answered: 0,
-        needed: 1,
+        needed: u8::try_from(needed).unwrap_or(u8::MAX),
         source: Source::Hints,
     };
     core.reply(reply_to, token, Response::GetReply(reply));

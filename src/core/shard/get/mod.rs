@@ -18,7 +18,7 @@
 //!   At level all, each replica must have all of it on disk.
 //!
 //! Not here: the join itself (`causality`), the replica's side (`fetch`), what a repair sends
-//! (`read_repair`), and expired values (`expired`).
+//! (`read_repair`), expired values (`expired`), and answers below the level (`short`).
 
 mod answer;
 mod expired;
@@ -27,6 +27,7 @@ mod fast_path;
 mod fetch;
 mod from_hints;
 mod reconfiguration;
+mod short;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -36,21 +37,23 @@ use super::in_flight::continuations::{AfterRead, RenewRequest};
 use super::in_flight::loads::Values;
 use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
-use super::quorum::replicas_needed;
 use super::read_repair::repair;
-use super::replica_sets::votes::readers;
 use super::replies::ReplyTo;
+use super::zones;
 use crate::causality::{Dot, DotSet, Entry, Seen, join};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer, VictimSegments};
-use crate::wire::{FailureReason, Fetched, Get, Level, Source};
+use crate::wire::{FailureReason, Fetched, Level, Options, Read, Source};
 
 use answer::{Readiness, fail_get, readiness, reply_get};
 use expired::{ExpiryState, ExpiryVerdict};
-use fan_out::{fetch_from, fetch_from_next, poll_for_floor, read_local, values_to_read_ahead};
+use fan_out::{
+    fetch_from, fetch_from_next, poll_for_floor, read_local, readers_in_scope, values_to_read_ahead,
+};
 use reconfiguration::{awaits_settling_replica, retry_replicas};
+use short::Patience;
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
@@ -76,10 +79,13 @@ pub(super) struct GetRequest {
     token: Token,
     key: Key,
     level: Level,
+    options: Options,
+    /// How long the read waits for its level, if it is available.
+    patience: Option<Patience>,
     needed: usize,
     /// The epoch of the replica set under which the replicas were asked.
     replica_set_epoch: Epoch,
-    /// The replicas whose answers may count.
+    /// The replicas whose answers may count. For a local read, they are in this zone.
     replica_set: Vec<MemberNumber>,
     /// The replicas to ask again, because they had another epoch or did not count yet.
     to_retry: BTreeSet<MemberNumber>,
@@ -160,11 +166,13 @@ impl GetRequest {
     }
 
     /// Returns the source that the reply will name, or `None` if there are not enough answers yet.
-    fn source(&self) -> Option<Source> {
+    fn source<D: Disk>(&self, core: &Core<D>) -> Option<Source> {
         let left =
             !self.pending.is_empty() || !self.untried.is_empty() || !self.to_retry.is_empty();
         if self.counted() >= self.needed {
             Some(Source::Owners)
+        } else if self.options.available {
+            self.short_source(core)
         } else if self.needed == 1 && !left && !self.answers.is_empty() {
             // At level one, a replica that is catching up is better than no answer. It is the last
             // resort, and the reply says so.
@@ -201,24 +209,23 @@ impl Gets {
         core: &mut Core<D>,
         reply_to: ReplyTo,
         token: Token,
-        get: Get,
+        Read { get, options }: Read,
         floor: DotSet,
         purpose: Purpose,
     ) {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let (slot, me) = (token.slot(), view.me);
-        let replica_set = view.ring.replica_set(slot);
-        let needed = match replicas_needed(get.level, replica_set.len()) {
+        let needed = match zones::replicas_needed(view, slot, get.level, options) {
             Ok(needed) => needed,
             Err(failure) => return core.refuse(reply_to, token, failure),
         };
-        let up = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
+        let up = zones::replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
         let counting = up - usize::from(core.is_catching_up(slot));
         // A replica that is settling will count in a moment, so that is worth waiting for.
         let soon_enough = needed <= up && view.settles(slot);
         // A read that cannot meet its level is refused at once. Level one always goes ahead,
         // because even a replica that is catching up may answer it.
-        if needed > counting.max(1) && !soon_enough {
+        if needed > counting.max(1) && !soon_enough && !options.available {
             let reason = FailureReason::TooFewReplicasForRead {
                 level: get.level,
                 needed,
@@ -227,11 +234,12 @@ impl Gets {
             };
             return core.refuse(reply_to, token, reason);
         }
-        let answering = readers(view.ring.partition(slot));
+        let answering = readers_in_scope(view, slot, options);
         let others = answering.iter().copied().filter(|replica| *replica != me);
-        // Slow and lagging replicas are asked last.
-        let untried =
+        // Slow and lagging replicas are asked last, but still before other zones.
+        let mut untried: VecDeque<_> =
             core.slow_peers.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
+        zones::nearest_first(view, &core.slow_peers, untried.make_contiguous());
         let timeout = core.config.timeout(get.timeout_ms);
         let hedge_delay_max = timeout / core.config.hedge_divisor;
         let late = self.hedge_delay(core, hedge_delay_max);
@@ -243,6 +251,8 @@ impl Gets {
             token,
             key: get.key,
             level: get.level,
+            options,
+            patience: Patience::of(view, slot, options, core.now.elapsed, hedge_delay_max),
             needed,
             replica_set_epoch: view.ring.partition(slot).since,
             replica_set: answering,
@@ -271,7 +281,7 @@ impl Gets {
             fetch_from_next(core, id, &mut request);
         }
         let bytes = request.key.as_bytes().len() as u64;
-        let wake = core.now.elapsed + late;
+        let wake = request.wake_by(core, core.now.elapsed + late);
         self.waiting.begin(id, wake, bytes);
         self.advance(core, id, request);
     }
@@ -408,10 +418,11 @@ impl Gets {
             poll_for_floor(core, &mut get);
             // The hedged read: one more replica is asked, and the late one's answer still counts.
             fetch_from_next(core, id, &mut get);
+            get.ask_all_if_late(core, id);
         }
         // The back-off keeps hedged reads from adding load when all replicas are slow.
         get.hedge_delay = (get.hedge_delay * 2).min(get.hedge_delay_max);
-        let wake = (core.now.elapsed + get.hedge_delay).min(get.deadline);
+        let wake = get.wake_by(core, core.now.elapsed + get.hedge_delay);
         self.waiting.rearm(id, wake);
         let ahead = values_to_read_ahead(core, &get);
         if ahead.is_empty() {
@@ -434,8 +445,13 @@ impl Gets {
         if get.reply_to.is_some() && !get.floor.is_empty() && core.now.elapsed >= get.deadline {
             read_local(core, &mut get);
         }
-        if let (Some(_), Some(source)) = (get.reply_to, get.source()) {
-            let joined = join(&get.answers.values().cloned().collect::<Vec<_>>());
+        if get.ask_other_zones(core, id) {
+            self.waiting.rearm(id, get.wake_by(core, core.now.elapsed + get.hedge_delay));
+        }
+        if let (Some(_), Some(source)) = (get.reply_to, get.source(core))
+            && let joined = join(&get.answers.values().cloned().collect::<Vec<_>>())
+            && !get.cannot_know(core, &joined, source)
+        {
             if !get.has_floor(&joined) && holds(Rule::Floor) {
                 return self.wait_for_floor(core, id, get);
             }
@@ -443,6 +459,10 @@ impl Gets {
                 Readiness::Ready(dots, omitted) => {
                     match get.handle_expired(core, id, &joined, &dots) {
                         ExpiryVerdict::Answer => {
+                            reply_get(core, &mut get, &joined, (&dots, omitted), source)
+                        }
+                        ExpiryVerdict::AnswerShort => {
+                            get.fall_short();
                             reply_get(core, &mut get, &joined, (&dots, omitted), source)
                         }
                         ExpiryVerdict::Wait(until) => {

@@ -8,11 +8,12 @@
 //! requests under the current epoch of that set. Not here: how a replica settles
 //! (`replica_sets::transitions`).
 
-use super::fan_out::{fetch_from_next, read_local};
+use super::fan_out::{fetch_from_next, read_local, readers_in_scope};
+use super::short::Patience;
 use super::{GetRequest, Gets};
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::shard::replica_sets::votes::readers;
+use crate::shard::zones;
 use crate::storage::Disk;
 
 impl Gets {
@@ -34,17 +35,23 @@ impl Gets {
         let id = self.waiting.change_id(id, core.ids.draw());
         get.forget_answers();
         get.expiry.forget_delete();
-        (get.replica_set_epoch, get.replica_set) = (partition.since, readers(partition));
+        let (slot, options) = (get.slot(), get.options);
+        (get.replica_set_epoch, get.replica_set) =
+            (partition.since, readers_in_scope(view, slot, options));
         // The set may have another size now, and with it another majority.
-        get.needed = get.level.needed(partition.row.len());
+        get.needed = zones::needed(view, slot, get.level, options);
+        // The replicas are asked anew, so they get time to answer.
+        get.patience =
+            Patience::of(view, slot, options, core.now.elapsed, get.remaining_patience(core));
         read_local(core, &mut get);
         let others = get.replica_set.iter().copied().filter(|replica| *replica != view.me);
         get.untried = others.filter(|replica| view.is_up(*replica)).collect();
+        zones::nearest_first(view, &core.slow_peers, get.untried.make_contiguous());
         for _ in get.counted()..get.needed {
             fetch_from_next(core, id, &mut get);
         }
         let wake = core.now.elapsed + get.hedge_delay;
-        self.waiting.rearm(id, wake.min(get.deadline));
+        self.waiting.rearm(id, get.wake_by(core, wake));
         self.advance(core, id, get);
     }
 
@@ -86,7 +93,7 @@ impl Gets {
     ) {
         get.to_retry.insert(replica);
         let soon = core.now.elapsed + core.config.replica_set_retry;
-        self.waiting.rearm(id, soon.min(get.deadline));
+        self.waiting.rearm(id, get.wake_by(core, soon));
     }
 }
 

@@ -13,7 +13,7 @@ use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
-use crate::wire::{AntiEntropyPage, FailureReason, Put, Renew, Request};
+use crate::wire::{AntiEntropyPage, FailureReason, Level, Options, Renew, Request, Write};
 
 /// What to do once values have been read from the disk.
 #[derive(Debug)]
@@ -112,8 +112,8 @@ pub(in crate::shard) enum Ready {
 /// A client's request to change a TTL.
 #[derive(Debug)]
 pub(in crate::shard) struct RenewRequest {
-    /// Supplies the key, the write level and the timeout.
-    pub(in crate::shard) put: Put,
+    /// Supplies the key, the write level, the options and the timeout.
+    pub(in crate::shard) write: Write,
     pub(in crate::shard) renew: Renew,
     /// The values to renew, or `None` for all.
     pub(in crate::shard) only: Option<DotSet>,
@@ -132,6 +132,8 @@ pub(in crate::shard) struct PendingRenewal {
     pub(in crate::shard) began_ms: u64,
     /// When the client stops waiting.
     pub(in crate::shard) deadline: Duration,
+    /// How many replicas answered and how many were needed, if an available read was short.
+    pub(in crate::shard) shortfall: Option<(u8, u8)>,
 }
 
 /// Expired values that a read hides.
@@ -142,6 +144,8 @@ pub(in crate::shard) struct ExpiredValues {
     pub(in crate::shard) key: Key,
     /// A context that covers these values and what they had replaced.
     pub(in crate::shard) context: DotSet,
+    /// Whether the read is local, and so waits for the delete only in this zone.
+    pub(in crate::shard) is_local: bool,
 }
 
 /// An answer to a `Fetch` that waits for its values to be loaded.
@@ -158,7 +162,7 @@ pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) entry: Entry<ValuePointer>,
 }
 
-/// A read at level one that is answered from hints.
+/// A read that is answered from hints.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingHintRead {
     pub(in crate::shard) reply_to: ReplyTo,
@@ -166,6 +170,10 @@ pub(in crate::shard) struct PendingHintRead {
     pub(in crate::shard) key: Key,
     pub(in crate::shard) context: DotSet,
     pub(in crate::shard) renewals: Renewals,
+    pub(in crate::shard) level: Level,
+    pub(in crate::shard) options: Options,
+    /// Whether one of the hints is a delete.
+    pub(in crate::shard) has_delete: bool,
 }
 
 /// A read repair that waits for its values to be loaded.

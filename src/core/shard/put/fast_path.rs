@@ -21,8 +21,9 @@ use crate::shard::local_replica::written::decode_store;
 use crate::shard::quorum::Acks;
 use crate::shard::replies::ReplyTo;
 use crate::shard::send_buffer::To;
+use crate::shard::zones;
 use crate::storage::{Disk, FoundKey};
-use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, PutRef, StoreRef};
+use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, StoreRef};
 
 /// The largest key and value, together, on the fast path. The fast path copies them, whereas the
 /// slow path shares one buffer, which is cheaper for large values.
@@ -41,13 +42,14 @@ pub(in crate::shard) struct FastPut {
     operation: u128,
     level: Level,
     strict: bool,
+    options: Options,
     overwrites: bool,
     began: Duration,
     timeout: Duration,
     others: OtherReplicas,
     /// How many replicas must acknowledge the write.
     needed: u8,
-    /// How many replicas have acknowledged it, including this one.
+    /// How many replicas that count have acknowledged it, including this one.
     ack_count: u8,
     /// One bit for each of `others` that has acknowledged it.
     acked_mask: u8,
@@ -62,6 +64,7 @@ pub(in crate::shard) struct FastPut {
 /// A write that qualifies for the fast path.
 struct Plan {
     others: OtherReplicas,
+    options: Options,
     needed: usize,
     found: FoundKey,
     dot: Dot,
@@ -72,6 +75,7 @@ struct Plan {
 fn plan<D: Disk>(
     core: &Core<D>,
     token: Token,
+    options: Options,
     put: &PutRef<'_>,
     seen: &mut Vec<u8>,
 ) -> Option<Plan> {
@@ -79,10 +83,13 @@ fn plan<D: Disk>(
     let others = core.replicas.others(slot).copied();
     // The fast path counts replicas only, and cannot send hints.
     let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
-    let needed = put.level.needed(others.copies());
+    let counted = others.in_scope(options);
+    let needed = put.level.needed(counted.copies());
     let room = !core.is_key_memory_full() && core.check_disk(bytes as u64, true).is_ok();
     // Refusals are left to the slow path, which explains them.
-    if !(1..=others.up().len() + 1).contains(&needed) || bytes > FAST_PUT_BYTES_MAX || !room {
+    let is_allowed =
+        !(options.local && put.strict) && (1..=counted.up().len() + 1).contains(&needed);
+    if !is_allowed || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
     // `find` gives up on siblings and on residual contexts, which need a real join.
@@ -100,7 +107,7 @@ fn plan<D: Disk>(
     };
     // The new dot must extend the clock without a gap.
     let follows = clock.base(dot.actor) + 1 == dot.counter;
-    (fits && follows).then_some(Plan { others, needed, found, dot })
+    (fits && follows).then_some(Plan { others, options, needed, found, dot })
 }
 
 /// Encodes the frame for the other replicas, and stages the value in the local replica. Returns the
@@ -154,6 +161,7 @@ impl Puts {
         core: &mut Core<D>,
         reply_to: ReplyTo,
         token: Token,
+        options: Options,
         put: &PutRef<'_>,
     ) -> bool {
         // A retry must resend its first attempt, which only the slow path can do.
@@ -162,7 +170,7 @@ impl Puts {
         }
         let mut seen = std::mem::take(&mut core.scratch);
         seen.clear();
-        let plan = plan(core, token, put, &mut seen);
+        let plan = plan(core, token, options, put, &mut seen);
         if let Some(plan) = &plan {
             self.execute_fast(core, (reply_to, token), put, plan, &seen);
         }
@@ -217,6 +225,7 @@ impl Puts {
             operation: put.operation,
             level: put.level,
             strict: put.strict,
+            options: plan.options,
             overwrites,
             began,
             timeout,
@@ -263,10 +272,10 @@ impl Puts {
     ) -> bool {
         let Some(put) = self.fast.get_mut(id) else { return false };
         // Each replica counts once. A member that was not asked gets no bit, and never counts.
-        let bit = put.others.position(from).map_or(0, |index| 1 << index);
-        if put.acked_mask & bit != bit {
-            put.acked_mask |= bit;
-            put.ack_count += 1;
+        if let Some(index) = put.others.position(from).filter(|at| put.acked_mask & (1 << at) == 0)
+        {
+            put.acked_mask |= 1 << index;
+            put.ack_count += u8::from(!(put.options.local && put.others.is_far(index)));
             self.advance_fast(core, id);
         }
         true
@@ -318,7 +327,8 @@ impl Puts {
             put.others.up().iter().enumerate().map(state).chain(down).collect();
         put.local_durable.then(|| acks.add_replica(view.me));
         let done = ack_states.iter().filter(|(_, state)| **state == AckState::Acked);
-        done.for_each(|(member, _)| acks.add_replica(*member));
+        let counted = done.filter(|(member, _)| zones::is_in_scope(view, put.options, **member));
+        counted.for_each(|(member, _)| acks.add_replica(*member));
         let fallbacks =
             view.ring.fallbacks(put.token).into_iter().filter(|other| *other != view.me);
         let bytes = (key.as_bytes().len() + super::delta_bytes(&delta)) as u64;
@@ -337,6 +347,8 @@ impl Puts {
             siblings: 1,
             acks,
             level: put.level,
+            options: put.options,
+            fell_short: false,
             replica_set_epoch: put.others.replica_set_epoch,
             as_replica: true,
             to_retry: BTreeSet::new(),

@@ -8,6 +8,7 @@
 //! waiting ─┬─ enough nodes have it durably ──▶ Ok
 //!          ├─ a replica is down, declines or is late ──▶ a fallback is asked to keep a hint
 //!          ├─ an overwrite missed values of other replicas ──▶ a second write
+//!          ├─ the write is available, and no more nodes answer in time ──▶ Ok, but short
 //!          └─ no answer is outstanding, or the deadline has come ──▶ Unknown
 //! ```
 //!
@@ -20,8 +21,8 @@
 //!   count toward their quorum.
 //!
 //! Not here: the reasons to refuse a write (`plan`), replica set changes (`reconfiguration`), the
-//! second write (`overwrite_round2`), the counting of acknowledgements (`quorum`), and waiting for
-//! the fsync (`local_replica::durability`).
+//! second write (`overwrite_round2`), short writes (`short`), the counting of acknowledgements
+//! (`quorum`), and waiting for the fsync (`local_replica::durability`).
 
 mod dedup_cache;
 mod fast_path;
@@ -30,6 +31,7 @@ mod plan;
 mod reconfiguration;
 mod retries;
 mod send;
+mod short;
 mod uncovered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -46,13 +48,14 @@ use super::local_replica::LiveValues;
 use super::local_replica::written::is_second_write;
 use super::quorum::Acks;
 use super::replies::ReplyTo;
+use super::zones;
 use crate::causality::{Delta, Dot, DotSet, Meta, Renewal, Value, seal_context};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    Basis, FailureReason, Level, Outcome, Put, PutReply, Response, StoreReason, Write,
+    Basis, FailureReason, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write,
 };
 
 use dedup_cache::DedupCache;
@@ -105,6 +108,9 @@ pub(super) struct PutRequest {
     siblings: u16,
     acks: Acks,
     level: Level,
+    options: Options,
+    /// Whether the write is short however many nodes acknowledge it.
+    fell_short: bool,
     /// The epoch of the replica set that `ack_states` describes.
     replica_set_epoch: Epoch,
     /// Whether this node coordinates as a replica. If not, it keeps the write as hints.
@@ -153,6 +159,21 @@ impl PutRequest {
         let asked = |state: &AckState| matches!(state, AckState::Pending | AckState::Late);
         !self.local_pending && self.pending_hints.is_empty() && !self.ack_states.values().any(asked)
     }
+
+    /// Whether a member may count for the level. For a local write, it must be in this zone.
+    fn is_in_scope<D: Disk>(&self, core: &Core<D>, member: MemberNumber) -> bool {
+        core.view.as_ref().is_some_and(|view| zones::is_in_scope(view, self.options, member))
+    }
+
+    /// Whether an acknowledgement may still arrive that would count for the level.
+    fn awaits_counted_node<D: Disk>(&self, core: &Core<D>) -> bool {
+        let counts = |member: &MemberNumber| self.is_in_scope(core, *member);
+        let is_asked = |state: &AckState| matches!(state, AckState::Pending | AckState::Late);
+        let hint_counts = |(fallback, owed_to)| counts(fallback) && counts(owed_to);
+        self.local_pending
+            || self.ack_states.iter().any(|(member, state)| is_asked(state) && counts(member))
+            || self.acks.is_sloppy() && self.pending_hints.iter().any(hint_counts)
+    }
 }
 
 impl Puts {
@@ -179,35 +200,54 @@ impl Puts {
         // The earlier attempt may carry an actor that has been fenced since. No node accepts such a
         // delta unless it has it already, so the retry gets a new dot instead.
         let earlier = earlier.filter(taken);
-        match plan_put(core, hints, put, earlier) {
+        match plan_put(core, hints, &write, earlier) {
             Ok(plan) => self.execute(core, hints, reply_to, write, plan),
             Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
 
-    /// Writes renewals of a TTL, each under a dot of its own. `put` is a blind delete that only
-    /// supplies the key, the level and the timeout.
+    /// Writes renewals of a TTL, each under a dot of its own. `write` is a blind delete that
+    /// only supplies the key, the level, the options and the timeout. `fell_short` says whether the
+    /// renewal's read was short.
     pub(super) fn renew<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        put: Put,
+        write: Write,
         renewals: Vec<Renewal>,
+        fell_short: bool,
     ) {
+        let put = &write.put;
         let token = Token::of(&put.key);
         // `plan_put` takes this for a delete, which may use the disk's reserve. A renewal frees
         // nothing, so it is checked like a value.
         let room = core.check_disk(put.key.as_bytes().len() as u64, true);
-        match room.and_then(|()| plan_put(core, hints, &put, None)) {
+        match room.and_then(|()| plan_put(core, hints, &write, None)) {
             Ok(plan) => {
                 // Dots are minted only after all checks have passed. An unused dot would leave a
                 // gap in every clock.
                 let minted = renewals.into_iter().map(|renewal| (core.mint(token.slot()), renewal));
                 let earlier = Some(Delta::renew(minted.collect()));
-                self.execute(core, hints, reply_to, put.into(), Plan { earlier, ..plan });
+                self.execute(core, hints, reply_to, write, Plan { earlier, fell_short, ..plan });
             }
             Err(failure) => core.refuse(reply_to, token, failure),
+        }
+    }
+
+    /// Writes the delete of a renewal whose deadline has passed. `fell_short` says whether the
+    /// renewal's read was short.
+    pub(super) fn expire<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &mut Hints,
+        reply_to: ReplyTo,
+        delete: Write,
+        fell_short: bool,
+    ) {
+        match plan_put(core, hints, &delete, None) {
+            Ok(plan) => self.execute(core, hints, reply_to, delete, Plan { fell_short, ..plan }),
+            Err(failure) => core.refuse(reply_to, Token::of(&delete.put.key), failure),
         }
     }
 
@@ -218,10 +258,10 @@ impl Puts {
         core: &mut Core<D>,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        Write { put, ttl, .. }: Write,
+        Write { put, ttl, options }: Write,
         plan: Plan,
     ) {
-        let Plan { token, needed, seen, earlier } = plan;
+        let Plan { token, needed, seen, earlier, fell_short } = plan;
         let slot = token.slot();
         // A retry that found the second write of an overwrite resends it as it is. Its siblings may
         // be newer by now, so they must not be reported and replaced.
@@ -275,6 +315,8 @@ impl Puts {
             checking_uncovered,
             applied_while_copying: overwrites && core.is_still_copying(slot),
             level: put.level,
+            options,
+            fell_short,
             replica_set_epoch: core.replica_set_epoch(slot),
             as_replica: replica,
             to_retry: BTreeSet::new(),
@@ -341,7 +383,9 @@ impl Puts {
         // A member that is not in `ack_states` is no replica any more, and does not count.
         if let Some(state) = put.ack_states.get_mut(&from) {
             *state = AckState::Acked;
-            put.acks.add_replica(from);
+            if put.is_in_scope(core, from) {
+                put.acks.add_replica(from);
+            }
             if let Some(uncovered) = uncovered.filter(|_| put.overwrites) {
                 put.uncovered.union(&uncovered);
             }
@@ -359,7 +403,10 @@ impl Puts {
     ) {
         // A fallback that has become a replica meanwhile is no longer in `pending_hints`. It was
         // sent the write, and counts by that answer.
-        if let Some(replica) = put.pending_hints.remove(&from) {
+        if let Some(replica) = put.pending_hints.remove(&from)
+            && put.is_in_scope(core, from)
+            && put.is_in_scope(core, replica)
+        {
             put.acks.add_fallback(from, Some(replica));
         }
         self.advance(core, id, put);
@@ -394,8 +441,15 @@ impl Puts {
     /// Handles a write's timer, which fires for the deadline, for late replicas and for retries.
     pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut put: PutRequest) {
         if core.now.elapsed >= put.deadline {
-            // Some replicas may have the write and spread it, so it has not failed.
-            return self.finish(core, id, put, Outcome::Unknown);
+            // Some replicas may have the write and spread it, so it has not failed. An overwrite
+            // has not succeeded either while values remain that it was told of.
+            let is_done = put.goes_on_short(core) && put.uncovered.is_empty();
+            return self.finish(
+                core,
+                id,
+                put,
+                if is_done { Outcome::Ok } else { Outcome::Unknown },
+            );
         }
         retry_replicas(core, id, &mut put);
         if core.now.elapsed >= put.hedge_at {
@@ -417,14 +471,19 @@ impl Puts {
 
     /// Takes the next step of a write: starts its second write, answers the client, or lets it
     /// wait.
-    fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, put: PutRequest) {
+    fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut put: PutRequest) {
+        let is_short = !put.acks.is_met() && put.goes_on_short(core);
+        put.fell_short |= is_short;
+        let has_enough = put.acks.is_met() || is_short;
+        // Other zones cannot help a local write, unless any disk will do.
+        let waits_for_zone = put.options.local && !put.options.available;
         // The second write waits for the full quorum, so that it covers everything that the quorum
         // reports.
-        if put.acks.is_met() && !put.uncovered.is_empty() {
+        if has_enough && !put.uncovered.is_empty() {
             self.write_second(core, id, put);
-        } else if put.acks.is_met() {
+        } else if has_enough {
             self.finish(core, id, put, Outcome::Ok);
-        } else if put.has_nothing_pending() {
+        } else if put.has_nothing_pending() || waits_for_zone && !put.awaits_counted_node(core) {
             // The level cannot be met any more, so the client need not wait for the deadline.
             self.finish(core, id, put, Outcome::Unknown);
         } else {
@@ -456,12 +515,13 @@ impl Puts {
                 return core.refuse(reply_to, put.token, reason);
             }
         }
+        let (owners, fallbacks) = put.reported_acks(outcome);
         let reply = PutReply {
             outcome,
             dot: Some(put.dot),
             context: std::mem::take(&mut put.context),
-            owners: put.acks.replicas(),
-            fallbacks: put.acks.fallbacks(),
+            owners,
+            fallbacks,
             needed: put.acks.needed(),
             siblings: put.siblings,
         };

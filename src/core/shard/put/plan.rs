@@ -9,9 +9,9 @@ use crate::key::VALUE_BYTES_MAX;
 use crate::ring::{Token, View};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
-use crate::shard::quorum::replicas_needed;
+use crate::shard::zones::{is_in_scope, replicas_in_scope, replicas_needed};
 use crate::storage::Disk;
-use crate::wire::{Basis, FailureReason, Put};
+use crate::wire::{Basis, FailureReason, Put, Write};
 
 /// A write that has passed all checks.
 pub(super) struct Plan {
@@ -23,15 +23,18 @@ pub(super) struct Plan {
     pub(super) seen: DotSet,
     /// The delta, if its dots are minted already. That is so for a retry and for renewals.
     pub(super) earlier: Option<Delta<Value>>,
+    /// Whether the write is short however many nodes acknowledge it.
+    pub(super) fell_short: bool,
 }
 
 /// Runs every check that can refuse a write, without changing anything.
 pub(super) fn plan_put<D: Disk>(
     core: &Core<D>,
     hints: &Hints,
-    put: &Put,
+    write: &Write,
     earlier: Option<Delta<Value>>,
 ) -> Result<Plan, FailureReason> {
+    let Write { put, options, .. } = write;
     let view = core.view.as_ref().expect("admitted only with a ring");
     let token = Token::of(&put.key);
     if value_bytes(put) > VALUE_BYTES_MAX {
@@ -49,7 +52,7 @@ pub(super) fn plan_put<D: Disk>(
     if replica && put.value.is_some() {
         core.check_key_memory(&put.key)?;
     }
-    let needed = needed_for_put(view, token, put)?;
+    let needed = needed_for_put(view, token, write)?;
     let seen = match &earlier {
         // A retry keeps the context of its first attempt. A fresh one could cover values that were
         // written since.
@@ -63,20 +66,24 @@ pub(super) fn plan_put<D: Disk>(
     if !replica {
         hints.check_hint_room(core, view.ring.replica_set(token.slot()).len(), put)?;
     }
-    Ok(Plan { token, needed, seen, earlier })
+    // No replica of the zone has taken this write, so the next local read will not find it there.
+    let fell_short = !replica && options.local && options.available;
+    Ok(Plan { token, needed, seen, earlier, fell_short })
 }
 
 /// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.
-fn needed_for_put(view: &View, token: Token, put: &Put) -> Result<usize, FailureReason> {
-    let replica_set = view.ring.replica_set(token.slot());
-    let needed = replicas_needed(put.level, replica_set.len())?;
-    let replicas = replica_set.iter().filter(|replica| view.is_up(**replica)).count();
-    if replicas >= needed {
+fn needed_for_put(view: &View, token: Token, write: &Write) -> Result<usize, FailureReason> {
+    let (put, options, slot) = (&write.put, write.options, token.slot());
+    let needed = replicas_needed(view, slot, put.level, options)?;
+    let replicas = replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
+    // This node's disk is enough for an available write, but its hints are not for a strict one.
+    if replicas >= needed || options.available && (view.is_replica(slot) || !put.strict) {
         return Ok(needed);
     }
     // Too few replicas are up. In a sloppy quorum, fallbacks that keep a hint make up for them.
-    let fallbacks = view.ring.fallbacks(token);
-    let fallbacks = fallbacks.iter().filter(|other| view.is_up(**other)).count();
+    let fallbacks = view.ring.fallbacks(token).into_iter();
+    let fallbacks =
+        fallbacks.filter(|it| view.is_up(*it) && is_in_scope(view, options, *it)).count();
     let enough = replicas + fallbacks >= needed;
     if enough && !put.strict {
         return Ok(needed);

@@ -18,6 +18,7 @@ use crate::ring::{MemberNumber, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
+use crate::shard::zones;
 use crate::storage::Disk;
 
 /// Resends the write to the replicas that had another epoch or did not count yet.
@@ -57,7 +58,8 @@ impl Puts {
         let settling = partition.settling().map(|(member, _)| member);
         // Acknowledgements of members that stay are still valid. Those members applied the write
         // before they fenced the old epoch, so a new replica copies it from them.
-        put.acks.change_replica_set(&replica_set, settling, put.level.needed(replica_set.len()));
+        let needed = zones::needed(view, put.slot(), put.level, put.options);
+        put.acks.change_replica_set(&replica_set, settling, needed);
         if put.overwrites && holds(Rule::AskAgain) {
             return self.restart_overwrite(core, view, id, put);
         }
@@ -158,7 +160,9 @@ impl Puts {
         }
         // The write is on that node's disk, which is as good as a hint. So it counts for a sloppy
         // quorum, but not for a strict one.
-        put.acks.add_fallback(from, Some(from));
+        if put.is_in_scope(core, from) {
+            put.acks.add_fallback(from, Some(from));
+        }
         put.to_retry.insert(from);
         self.rearm(core, id, &put);
         self.advance(core, id, put);

@@ -34,10 +34,11 @@ pub(super) fn replicate<D: Disk>(
     // A coordinating fallback already keeps a hint for every replica. It asks other fallbacks only
     // for as many more disks as the level needs.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
-    let unavailable = replica_set
-        .iter()
-        .filter(|member| put.ack_states.get(member) == Some(&AckState::Unavailable));
-    for member in unavailable.take(wanted).copied().collect::<Vec<_>>() {
+    let mut unavailable = replica_set;
+    unavailable.retain(|member| put.ack_states.get(member) == Some(&AckState::Unavailable));
+    // The hints that count for a local write get the first choice of fallbacks.
+    unavailable.sort_by_key(|member| !put.is_in_scope(core, *member));
+    for member in unavailable.into_iter().take(wanted) {
         send_hint(core, id, put, member);
     }
 }
@@ -62,7 +63,7 @@ pub(super) fn send_hint<D: Disk>(
         return;
     }
     // A fallback leaves the list when it is tried, so that it never stands in for two replicas.
-    while let Some(fallback) = put.unused_fallbacks.pop_front() {
+    while let Some(fallback) = take_fallback(core, put, owed_to) {
         // The list is from the start of the write. The member may have become a replica since.
         let fits = |view: &View| {
             view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
@@ -74,6 +75,18 @@ pub(super) fn send_hint<D: Disk>(
             return;
         }
     }
+}
+
+/// Takes the next fallback off a write's list. A local write keeps the fallbacks of its zone for
+/// the replicas of its zone as long as it can, because only those hints count.
+fn take_fallback<D: Disk>(
+    core: &Core<D>,
+    put: &mut PutRequest,
+    owed_to: MemberNumber,
+) -> Option<MemberNumber> {
+    let counts = put.is_in_scope(core, owed_to);
+    let alike = put.unused_fallbacks.iter().position(|it| put.is_in_scope(core, *it) == counts);
+    put.unused_fallbacks.remove(alike.unwrap_or(0))
 }
 
 /// Marks all replicas that have not answered as late, and asks a fallback to stand in for each.

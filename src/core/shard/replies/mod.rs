@@ -49,6 +49,11 @@ impl<D: Disk> Core<D> {
                 self.send(member, Head::key(token, request), message)
             }
             ReplyTo::Client(origin) => {
+                // Counted here, because only the forwarding node knows that an answer from another
+                // zone is short.
+                let spec = message.spec();
+                self.metrics.short_reads += u64::from(spec.is_short && !spec.wrote);
+                self.metrics.short_writes += u64::from(spec.is_short && spec.wrote);
                 let (slot, request) = (token.slot(), origin.request);
                 let frame = Frame { slot, epoch: self.epoch(), request, token, message };
                 self.effects.push(Effect::Reply(origin, frame));

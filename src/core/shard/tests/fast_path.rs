@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::shard::fast_path::SLOW_PATH_ONLY;
 use crate::wire::{
-    Action, Basis, Frame, Get, Level, Operation, Put, Renew, Request, Response, Ttl, Write,
+    Action, Basis, Frame, Get, Level, Operation, Options, Put, Renew, Request, Response, Ttl, Write,
 };
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is
@@ -29,11 +29,18 @@ const STEPS: [&str; 10] = [
     "finish",
 ];
 
+/// From this seed on, the nodes are in two zones, and requests may be local or available.
+const FIRST_SEED_WITH_ZONES: u64 = 1_000;
+
 /// The messages and replies of a history, and how many of its frames took the fast path.
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut plan = Plan { nodes: 4, ..Plan::default() };
     plan.config.anti_entropy_interval = Duration::from_secs(3);
+    let has_zones = seed >= FIRST_SEED_WITH_ZONES;
+    if has_zones {
+        plan.zones = ["a", "b", "a", "b"].map(str::to_owned).to_vec();
+    }
     let mut cluster = Cluster::new(plan);
     let mut contexts = std::collections::BTreeMap::new();
     let mut steps = STEPS.iter().cycle().take(if seed % 2 == 1 { usize::MAX } else { 0 });
@@ -84,6 +91,9 @@ fn history(seed: u64) -> (Vec<String>, u64) {
                 Request::Put(Write::from(put).with_ttl(ttl))
             }
         };
+        let [local, available] = [(); 2].map(|()| has_zones && rng.random_bool(0.5));
+        let message =
+            message.with_options(Options::NONE.with_local(local).with_available(available));
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
         cluster.client(node, frame);
         match rng.random_range(0..60) {
@@ -147,7 +157,8 @@ fn on_both_paths(seed: u64) -> u64 {
 fn the_fast_path_and_the_slow_path_do_the_same() {
     // In one thread, this would still run long after all other tests have ended.
     const THREADS: usize = 4;
-    let seeds = 0..if histories::all() { 60 } else { 4 };
+    let (plain, with_zones) = if histories::all() { (60, 30) } else { (4, 2) };
+    let seeds = (0..plain).chain((FIRST_SEED_WITH_ZONES..).take(with_zones));
     let play = |first| seeds.clone().skip(first).step_by(THREADS).map(on_both_paths).sum::<u64>();
     let fast: u64 = std::thread::scope(|scope| {
         let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));

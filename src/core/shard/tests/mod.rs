@@ -38,7 +38,7 @@ fn matches_golden(name: &str) -> bool {
 }
 
 /// The script that guards each rule kept in this folder.
-const GUARDED: [(Rule, &str); 86] = [
+const GUARDED: [(Rule, &str); 99] = [
     (Rule::PutContext, "a_put_returns_only_what_its_writer_saw"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -124,6 +124,19 @@ const GUARDED: [(Rule, &str); 86] = [
     (Rule::DeleteFirst, "a_quorum_read_fails_if_it_cannot_delete_what_it_hides"),
     (Rule::ListHidden, "a_list_has_a_key_that_one_replica_hides"),
     (Rule::ReplaceRenewals, "the_longest_of_concurrent_renewals_counts"),
+    (Rule::QuorumLook, "a_local_read_deletes_only_what_a_majority_has_seen_expire"),
+    (Rule::OwnZoneCounts, "a_local_request_counts_only_its_own_zone"),
+    (Rule::OwnZoneCounts, "a_local_write_counts_only_fallbacks_of_its_zone"),
+    (Rule::ShortIsSaid, "an_available_request_goes_on_with_the_reachable_replicas"),
+    (Rule::ShortIsSaid, "a_local_available_request_turns_to_another_zone_and_then_to_hints"),
+    (Rule::ShortStays, "an_overwrite_stays_short_after_a_short_first_round"),
+    (Rule::ShortStays, "an_available_renewal_is_short_if_its_read_was"),
+    (Rule::ShortStays, "an_available_read_is_short_if_it_cannot_delete_what_it_hides"),
+    (Rule::ShortIsDurable, "a_short_write_is_on_a_synced_disk"),
+    (Rule::StrictOwners, "a_short_strict_write_is_never_on_hints_alone"),
+    (Rule::AbsenceIsKnown, "an_empty_replica_that_catches_up_never_says_not_found"),
+    (Rule::AbsenceIsKnown, "hints_say_not_found_only_after_a_delete"),
+    (Rule::Floor, "an_available_read_keeps_its_floor"),
     (Rule::DropCovered, "an_old_copy_stays_until_all_replicas_have_it"),
 ];
 

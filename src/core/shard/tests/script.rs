@@ -3,11 +3,13 @@
 //! ```text
 //! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
+//!         [zones=a,a,b,…] [unswitched]
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
 //! delete n1 k …                    takes the options of put
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
 //!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
+//!                                  all of these take [local] [available]
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
 //! hold n1 n2 · hold kind=Page      holds messages back
@@ -35,9 +37,10 @@
 //! ring STEP [late="n2,n3"]         decides a ring, which the late nodes do not learn of:
 //!   prepare n4 [for n1] · switch · give n5 · lose n1 · finish · forget n1
 //!   leave n1 · left n1             a member is leaving; it has left
+//!   zone n1 a                      a member changes its zone
 //!   give-up n1                     an operator gives up the data of a member
 //!
-//! wait 2s · show k · live k · hints n4 · status n1
+//! wait 2s · show k · live k · hints n4 · short n1 · status n1
 //! explain n1 k · siblings n1 · keys n1 [prefix] · answer
 //! ```
 
@@ -131,6 +134,10 @@ impl ScriptRunner {
         if let Some(replicas) = args.named.get("replicas") {
             plan.replica_set = replicas.split(',').map(str::parse).collect::<Result<_, _>>()?;
         }
+        if let Some(zones) = args.named.get("zones") {
+            plan.zones = zones.split(',').map(str::to_owned).collect();
+        }
+        plan.is_switched = !args.has("unswitched");
         if args.has("scrub") {
             plan.config.scrub_interval = Duration::from_secs(3);
         }
@@ -203,6 +210,8 @@ impl ScriptRunner {
         if let Some(name) = args.named.get("as") {
             self.wanted.insert(request, name.clone());
         }
+        let options = crate::wire::Options::NONE.with_local(args.has("local"));
+        let message = message.with_options(options.with_available(args.has("available")));
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
         self.cluster().client(args.node(0)?, frame);
         Ok(())
@@ -469,6 +478,12 @@ impl goldenscript::Runner for ScriptRunner {
             "show" => shown = self.show(&args.key(0)?)?,
             "live" => shown = self.live(&args.key(0)?)?,
             "hints" => shown = self.hints(args.node(0)?)?,
+            "short" => {
+                let (node, slot) = (args.node(0)?, Token(0).slot());
+                let metrics = self.cluster().shard(node, slot).metrics();
+                let (reads, writes) = (metrics.short_reads, metrics.short_writes);
+                shown = format!("n{node} short reads={reads} writes={writes}\n");
+            }
             "answer" => shown = self.explained()?,
             "explain" => {
                 let key = args.key(1)?;

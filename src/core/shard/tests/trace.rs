@@ -73,7 +73,12 @@ pub(super) fn message(from: u16, to: u16, frame: &Frame<Payload>, lost: bool) ->
 
 pub(super) fn describe(message: &Payload) -> String {
     match message {
-        Payload::Request(request) => describe_request(request),
+        Payload::Request(request) => {
+            let options = request.options();
+            let local = if options.local { " local" } else { "" };
+            let available = if options.available { " available" } else { "" };
+            format!("{}{local}{available}", describe_request(request))
+        }
         Payload::Response(response) => describe_response(response),
         Payload::Peer(message) => describe_peer_message(message),
     }
@@ -94,9 +99,10 @@ fn describe_request(request: &Request) -> String {
 }
 
 fn describe_response(response: &Response) -> String {
+    let short = if response.spec().is_short { " (short)" } else { "" };
     match response {
-        Response::PutReply(reply) => put_reply(reply),
-        Response::GetReply(reply) => get_reply(reply),
+        Response::PutReply(reply) => put_reply(reply) + short,
+        Response::GetReply(reply) => get_reply(reply) + short,
         Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code()),
         Response::Answer(answer) => format!("{answer:?}"),
     }

@@ -41,6 +41,10 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) filled: u32,
     /// How many partitions the ring has, all with the same replicas.
     pub(in crate::shard) partitions: u16,
+    /// The zone of each node. Further nodes have none.
+    pub(in crate::shard) zones: Vec<String>,
+    /// Whether the ring has switched to the newest protocol.
+    pub(in crate::shard) is_switched: bool,
 }
 
 impl Default for Plan {
@@ -56,6 +60,8 @@ impl Default for Plan {
             config,
             filled: 0,
             partitions: 1,
+            zones: Vec::new(),
+            is_switched: true,
         }
     }
 }
@@ -120,11 +126,17 @@ impl Cluster {
             let first = Slot::new(index * (SLOTS / plan.partitions)).expect("a slot");
             Partition::settled(first, replica_set.clone())
         };
-        let ring = Ring {
+        let mut ring = Ring {
             partitions: (0..plan.partitions).map(partition).collect(),
             settings: Settings { copies: plan.replica_set.len() as u8, ..Settings::default() },
-            ..ring_of((1..=plan.nodes).map(member)).with_all_features()
+            ..ring_of((1..=plan.nodes).map(member))
         };
+        if plan.is_switched {
+            ring = ring.with_all_features();
+        }
+        for (member, zone) in ring.members.iter_mut().zip(&plan.zones) {
+            member.zone.clone_from(zone);
+        }
         ring.check().expect("a ring");
         let mut cluster = Cluster {
             ring: Arc::new(ring),

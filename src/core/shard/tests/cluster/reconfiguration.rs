@@ -70,6 +70,11 @@ impl Cluster {
                 let leaver = member(name)?;
                 next.members.retain(|member| member.number != leaver);
             }
+            ["zone", name, zone] => {
+                let moved = member(name)?;
+                let members = next.members.iter_mut().filter(|member| member.number == moved);
+                members.for_each(|member| member.zone = (*zone).to_owned());
+            }
             ["give-up", name] => next.lost.push(member(name)?),
             _ => next
                 .partitions

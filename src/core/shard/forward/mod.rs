@@ -4,8 +4,13 @@
 //! which proves that it did nothing. If the connection is lost after a write was sent, the outcome
 //! is `Unknown`, without a dot. Reads have no effect, so they are hedged and retried freely.
 //!
-//! When no replica can be reached, this node keeps a sloppy write as hints, and answers a read at
-//! level one from its hints (`ready`).
+//! The replicas of this node's zone are asked first. A local request goes to no others, unless it
+//! is available (`other_zone`).
+//!
+//! When no replica can be reached, this node keeps a sloppy write as hints. It answers a read from
+//! its hints if the read is available or at level one (`ready`).
+
+mod other_zone;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,14 +18,19 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
+use super::hints::Hints;
 use super::in_flight::continuations::Ready;
 use super::in_flight::waiting::Waiting;
 use super::replies::{Head, ReplyTo};
+use super::zones;
 use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
-    FailureCode, FailureReason, Keyed, Level, Outcome, PutReply, Request, Response, SideEffect,
+    FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request, Response,
+    SideEffect,
 };
+
+use other_zone::{answer_from_other_zone, request_for_other_zone};
 
 /// A client's request that was forwarded to a replica.
 #[derive(Debug)]
@@ -30,6 +40,9 @@ pub(super) struct Forward {
     request: Request,
     /// How many nodes the request needs.
     level: Level,
+    options: Options,
+    /// The replicas that were asked for a local request although they are in another zone.
+    out_of_scope: Vec<MemberNumber>,
     /// Whether a second replica may get the request while the first may still act on it.
     is_safe_to_retry: bool,
     /// The replicas that were asked and may still answer.
@@ -46,6 +59,9 @@ pub(super) struct Forward {
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
     pub(super) waiting: Waiting<Forward>,
+    /// Until when a request may be in flight that went to another zone, and not to the replica
+    /// that is usually asked first.
+    detours_until: Duration,
 }
 
 impl Forwards {
@@ -59,19 +75,22 @@ impl Forwards {
     ) {
         let spec = request.spec();
         let (bytes, is_safe_to_retry) = (spec.bytes as u64, spec.effect == SideEffect::None);
-        let Keyed { level, timeout_ms, .. } = spec.keyed().expect("a request about a key");
-        let replicas = self.replicas(core, token);
+        let Keyed { level, timeout_ms, options, .. } = spec.keyed().expect("a request about a key");
         let timeout = core.config.timeout(timeout_ms);
+        let deadline = core.now.elapsed + timeout;
+        let replicas = self.replicas(core, token, options, deadline);
         let hedge_delay = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
             token,
             request,
             level,
+            options,
+            out_of_scope: Vec::new(),
             is_safe_to_retry,
             pending: BTreeSet::new(),
             untried: replicas,
-            deadline: core.now.elapsed + timeout,
+            deadline,
             hedge_delay,
             failure: None,
         };
@@ -82,27 +101,43 @@ impl Forwards {
         self.try_next_replica(core, id, forward);
     }
 
-    /// The replicas that are up, in the order in which they will be asked. Slow replicas come last.
-    fn replicas<D: Disk>(&self, core: &Core<D>, token: Token) -> VecDeque<MemberNumber> {
+    /// The replicas that are up, in the order in which they will be asked. The own zone comes
+    /// first, and within a zone slow replicas come last.
+    fn replicas<D: Disk>(
+        &mut self,
+        core: &Core<D>,
+        token: Token,
+        options: Options,
+        deadline: Duration,
+    ) -> VecDeque<MemberNumber> {
         let view = core.view.as_ref().expect("admitted only with a ring");
-        let up = view
-            .ring
-            .replica_set(token.slot())
-            .iter()
-            .copied()
-            .filter(|replica| view.is_up(*replica));
+        let may_ask = |it: MemberNumber| options.available || zones::is_in_scope(view, options, it);
+        let replica_set = view.ring.replica_set(token.slot()).iter().copied();
+        let up = replica_set.filter(|replica| view.is_up(*replica) && may_ask(*replica));
         let now = core.now.elapsed;
         let has_slow = up.clone().any(|replica| core.slow_peers.is_slow(replica, now));
-        let mut replicas: VecDeque<MemberNumber> = core.slow_peers.slow_last(now, up);
+        let mut replicas: VecDeque<MemberNumber> = core.slow_peers.slow_last(now, up.clone());
+        if options.local {
+            // Another zone makes the answer short, so even a late replica of this one comes first.
+            replicas.make_contiguous().sort_by_key(|replica| !view.is_near(*replica));
+        } else {
+            zones::nearest_first(view, &core.slow_peers, replicas.make_contiguous());
+        }
         let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
         // A replica that has just become slow may still hold an earlier request for this key. This
-        // one follows it there, however long that takes, so that they take effect in order.
-        if has_slow
+        // one follows it there, however long that takes, so that they take effect in order. The
+        // same holds for a request on its way to another zone.
+        if (has_slow || now < self.detours_until)
             && let Some(before) = self.waiting.latest(same).flatten()
             && let Some(index) = replicas.iter().position(|replica| *replica == before)
         {
             replicas.remove(index);
             replicas.push_front(before);
+        }
+        if let Some(first) = replicas.front().filter(|first| !view.is_near(**first))
+            && up.min_by_key(|replica| !view.is_near(*replica)) != Some(*first)
+        {
+            self.detours_until = self.detours_until.max(deadline);
         }
         replicas
     }
@@ -110,17 +145,7 @@ impl Forwards {
     /// Sends the request to the next replica that is up. Gives up if there is none and no answer is
     /// pending.
     fn try_next_replica<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
-        while let Some(replica) = forward.untried.pop_front() {
-            // The replica may have gone down since the list was made.
-            if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
-                let message = forwarded_message(core, &forward);
-                core.send(replica, Head::key(forward.token, id), message);
-                core.slow_peers.on_request_sent(replica, core.now.elapsed);
-                forward.pending.insert(replica);
-                self.waiting.restore(id, forward);
-                return;
-            }
-        }
+        send_to_next_replica(core, id, &mut forward);
         if forward.pending.is_empty() {
             self.give_up_on_replicas(core, id, forward);
         } else {
@@ -154,6 +179,10 @@ impl Forwards {
             }
             answer => {
                 self.waiting.remove(id);
+                let answer = match forward.out_of_scope.contains(&from) {
+                    true => answer_from_other_zone(answer, needed(core, &forward)),
+                    false => answer,
+                };
                 core.reply(forward.reply_to, forward.token, answer);
             }
         }
@@ -178,7 +207,13 @@ impl Forwards {
     }
 
     /// Handles the end of the hedge delay, or of the whole timeout.
-    pub(super) fn on_timer<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
+    pub(super) fn on_timer<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &Hints,
+        id: u64,
+        mut forward: Forward,
+    ) {
         core.slow_peers.mark_late(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
         match (forward.is_safe_to_retry, over) {
@@ -192,10 +227,18 @@ impl Forwards {
                 self.waiting.rearm(id, forward.deadline);
                 self.waiting.restore(id, forward);
             }
+            // Every replica has had its time, and an answer at the deadline would come too late.
+            (true, false) if forward.untried.is_empty() && hints_suffice(&forward, hints) => {
+                self.give_up_on_replicas(core, id, forward);
+            }
             // A hedged read: the replicas that were asked before may still answer first.
             (true, false) => {
                 let wake = (core.now.elapsed + forward.hedge_delay).min(forward.deadline);
                 self.waiting.rearm(id, wake);
+                // An available read has no time to try the replicas one by one.
+                while forward.options.available && !forward.untried.is_empty() {
+                    send_to_next_replica(core, id, &mut forward);
+                }
                 self.try_next_replica(core, id, forward);
             }
         }
@@ -205,18 +248,51 @@ impl Forwards {
     fn reply_unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
         self.waiting.remove(id);
         core.metrics.unknowns += 1;
-        let replica_set =
-            core.view.as_ref().map_or(0, |view| view.ring.replica_set(forward.token.slot()).len());
         let reply = PutReply {
             outcome: Outcome::Unknown,
             dot: None,
             context: Bytes::new(),
             owners: 0,
             fallbacks: 0,
-            needed: u8::try_from(forward.level.needed(replica_set)).unwrap_or(u8::MAX),
+            needed: needed(core, &forward),
             siblings: 0,
         };
         core.reply(forward.reply_to, forward.token, Response::PutReply(reply));
+    }
+}
+
+/// Sends the request to the next replica that is up. Does nothing if there is none.
+fn send_to_next_replica<D: Disk>(core: &mut Core<D>, id: u64, forward: &mut Forward) {
+    while let Some(replica) = forward.untried.pop_front() {
+        // The replica may have gone down since the list was made.
+        let Some(view) = core.view.as_ref().filter(|view| view.is_up(replica)) else { continue };
+        let mut message = forwarded_message(core, forward);
+        if forward.options.available && !zones::is_in_scope(view, forward.options, replica) {
+            message = request_for_other_zone(message);
+            forward.out_of_scope.push(replica);
+        }
+        core.send(replica, Head::key(forward.token, id), message);
+        core.slow_peers.on_request_sent(replica, core.now.elapsed);
+        forward.pending.insert(replica);
+        return;
+    }
+}
+
+/// How many nodes the request needs.
+fn needed<D: Disk>(core: &Core<D>, forward: &Forward) -> u8 {
+    let view = core.view.as_ref().expect("admitted only with a ring");
+    let needed = zones::needed(view, forward.token.slot(), forward.level, forward.options);
+    u8::try_from(needed).unwrap_or(u8::MAX)
+}
+
+/// Whether the request is an available read that this node's hints may answer. A read with a floor
+/// keeps waiting, because the replicas may be waiting for that floor.
+fn hints_suffice(forward: &Forward, hints: &Hints) -> bool {
+    match &forward.request {
+        Request::Get(read) => {
+            read.options.available && read.get.floor.is_empty() && hints.has_any(&read.get.key)
+        }
+        Request::Put(_) | Request::Operation(_) | Request::Question(_) => false,
     }
 }
 
