@@ -128,6 +128,20 @@ pub(crate) fn wrong_answer() -> CliError {
     )
 }
 
+/// The error of a request about a key. A refusal for lack of replicas says how to go on with fewer.
+pub(crate) fn key_error(key: &Key, error: RequestError) -> CliError {
+    let advice = availability_advice(key, &error);
+    let mut failure = CliError::from(error);
+    failure.next.extend(advice.map(|advice| format!("\n{advice}")));
+    failure
+}
+
+/// How to be served by fewer replicas, if a request was refused for lack of them.
+pub(crate) fn availability_advice(key: &Key, error: &RequestError) -> Option<String> {
+    let RequestError::Refused(reason) = error else { return None };
+    reason.availability_advice(key.bucket(), "add --available to this command")
+}
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         RequestError::from(error).into()

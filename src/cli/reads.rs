@@ -11,6 +11,12 @@ use crate::wire::Source;
 
 pub(crate) fn not_found(key: &Key, got: &GetResponse) -> CliError {
     let said = match got.source {
+        Source::Owners if got.is_short() => {
+            let (answered, needed) = (got.answered, got.needed);
+            format!(
+                "only {answered} of {needed} required replicas answered, so it may still have one"
+            )
+        }
         Source::Owners => {
             format!("{} answered", count(got.answered.into(), "replica", "replicas"))
         }
@@ -25,6 +31,26 @@ pub(crate) fn not_found(key: &Key, got: &GetResponse) -> CliError {
         format!("nothing was changed; {said}"),
         format!("write it: {}", render::put_command(key, "VALUE")),
     )
+}
+
+/// Notes that a read fell short of its level, if it did.
+pub(crate) fn note_short(got: &GetResponse, output: &mut Output) {
+    match got.source {
+        Source::Hints => {
+            output.note("no replica of this key could be reached; one node kept this for them");
+        }
+        Source::Recovering => {
+            output
+                .note("the replicas that answered are catching up, so newer values may be missing");
+        }
+        // The error for a missing key says so itself.
+        Source::Owners if got.is_short() && !got.is_missing() => output.note(&format!(
+            "the read fell short of its level: {} of {} required replicas answered, so newer \
+             values may be missing",
+            got.answered, got.needed
+        )),
+        Source::Owners => {}
+    }
 }
 
 /// Notes that some values did not fit into one answer.

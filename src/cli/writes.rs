@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::args::Format;
+use super::connection::key_error;
 use super::error::{CliError, explained};
 use super::exit::Exit;
 use super::output::Output;
@@ -48,7 +49,7 @@ pub(crate) async fn write(
             if let RequestError::NotStable(unstable) = &error {
                 return Err(not_stable(key, unstable, verb));
             }
-            let mut failure = CliError::from(error);
+            let mut failure = key_error(key, error);
             if failure.exit == Exit::Conflict {
                 failure.next = format!("resolve them:\n{}", key_command("siblings show", key, ""));
             }
@@ -60,12 +61,22 @@ pub(crate) async fn write(
         Format::Table => {
             let text = format!("{} {verb}: {}\n", output.paint.good("ok"), acks(&done));
             output.print(text);
+            note_short(done.is_short() && wait.is_none(), output);
             if wait.is_some() {
                 output.print(format!("{} stable: every replica has it\n", output.paint.good("ok")));
             }
         }
     }
     Ok(done)
+}
+
+/// Notes that a write fell short of its level, if it did.
+pub(crate) fn note_short(is_short: bool, output: &mut Output) {
+    if is_short && output.format == Format::Table {
+        output.note(
+            "the write fell short of its level; other replicas get it once they are reachable",
+        );
+    }
 }
 
 /// Notes that the key has conflicting values after a write.

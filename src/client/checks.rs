@@ -12,7 +12,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), InvalidRequest> {
         Request::Put(write) => check_write(write),
         Request::Get(read) => check_level(read.get.level),
         Request::Operation(operation) => check_operation(operation),
-        Request::Question(_) => Ok(()),
+        Request::Question(_) | Request::Cluster(_) => Ok(()),
     }
 }
 

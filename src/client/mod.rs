@@ -66,6 +66,7 @@ mod error;
 mod failover;
 mod invalid;
 mod permits;
+mod policies;
 mod pool;
 mod renew;
 mod request;
@@ -98,7 +99,9 @@ pub use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 #[doc(no_inline)]
 pub use crate::key::Key;
 #[doc(inline)]
-pub use crate::ring::{ClusterId, MemberNumber, NodeId, Token};
+pub use crate::ring::{
+    BadPattern, BucketPattern, BucketPolicy, ClusterId, MemberNumber, NodeId, Token,
+};
 #[doc(no_inline)]
 pub use crate::security::Credentials;
 #[doc(inline)]
@@ -110,7 +113,7 @@ pub use crate::wire::{
     RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome,
 };
 
-use crate::wire::{Hello, NAME_BYTES_MAX, Purpose, Request, Response};
+use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};
 use dial::ClientIdentity;
 use pool::Pool;
 use request::millis;
@@ -222,7 +225,7 @@ impl<E: From<RequestError>> Client<E> {
             timeout_ms: millis(self.options.timeout),
             forwarded: false,
         };
-        GetRequest { client: self, get }
+        GetRequest { client: self, get, options: Consistency::default().options() }
     }
 
     /// Builds a write. By default it replaces all values that its coordinator can see.
@@ -248,7 +251,7 @@ impl<E: From<RequestError>> Client<E> {
             timeout_ms: millis(self.options.timeout),
             forwarded: false,
         };
-        PutRequest { client: self, put, ttl: None }
+        PutRequest { client: self, put, ttl: None, options: Consistency::default().options() }
     }
 
     /// Asks about the cluster or a key's history, or requests a change of the ring. A change is

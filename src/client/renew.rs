@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::request::{Boxed, millis, whole_millis};
 use super::{Client, ClientError, RequestError, retry_policy};
 use crate::key::Key;
-use crate::wire::{Action, Level, Operation, PutReply, Renew, Request, Response};
+use crate::wire::{Action, Consistency, Level, Operation, PutReply, Renew, Request, Response};
 
 impl<E: From<RequestError>> Client<E> {
     /// Builds a request that gives the values of a key a new TTL. The TTL is counted in whole
@@ -46,8 +46,8 @@ impl<E: From<RequestError>> Client<E> {
     }
 
     fn renew(&self, key: &Key, renew: Renew) -> RenewRequest<'_, E> {
-        let (level, timeout_ms) = (Level::default(), millis(self.options.timeout));
-        RenewRequest { client: self, key: key.clone(), renew, level, strict: false, timeout_ms }
+        let (write, timeout_ms) = (Consistency::default(), millis(self.options.timeout));
+        RenewRequest { client: self, key: key.clone(), renew, read: None, write, timeout_ms }
     }
 }
 
@@ -59,6 +59,9 @@ impl<E: From<RequestError>> Client<E> {
 /// All conditions that are set must hold. They are not atomic across nodes: two concurrent requests
 /// may both find theirs met, and then the later deadline wins.
 ///
+/// The bucket's policy applies if neither level is named. Otherwise each level is a quorum by
+/// default.
+///
 /// A cluster refuses the request until all its nodes speak protocol 7.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
@@ -66,8 +69,8 @@ pub struct RenewRequest<'a, E = ClientError> {
     client: &'a Client<E>,
     key: Key,
     renew: Renew,
-    level: Level,
-    strict: bool,
+    read: Option<Level>,
+    write: Consistency,
     timeout_ms: u32,
 }
 
@@ -113,14 +116,14 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
 
     /// How many nodes must have the new TTL on disk. The default is a quorum.
     pub fn level(mut self, level: Level) -> Self {
-        self.level = level;
+        self.write.level = Some(level);
         self
     }
 
     /// How many replicas are asked for the key's values and their deadlines. The default is a
     /// quorum.
     pub fn read_level(mut self, level: Level) -> Self {
-        self.renew.read = level;
+        self.read = Some(level);
         self
     }
 
@@ -128,8 +131,27 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     /// that keep a hint. Without it, a value may expire before the hint of its renewal is
     /// delivered.
     pub fn strict(mut self) -> Self {
-        self.strict = true;
+        self.write.strict = true;
         self
+    }
+
+    /// Counts only replicas in the zone of the node that the client is connected to.
+    pub fn local(mut self) -> Self {
+        self.write.local = true;
+        self
+    }
+
+    /// Goes on with the reachable replicas if they are too few for the level.
+    /// [`RenewResponse::is_short`] says whether that happened.
+    pub fn available(mut self) -> Self {
+        self.write.available = true;
+        self
+    }
+
+    /// Sets both levels and the options at once.
+    #[cfg(feature = "cli")]
+    pub(crate) fn consistency(self, read: Option<Level>, write: Consistency) -> Self {
+        RenewRequest { read, write, ..self }
     }
 
     /// How long the node may take. The default is the timeout in the client's options.
@@ -142,9 +164,11 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     ///
     /// After an unknown outcome the request may be repeated. A condition may then fail because the
     /// first attempt has succeeded.
-    pub async fn send(self) -> Result<RenewResponse, E> {
+    pub async fn send(mut self) -> Result<RenewResponse, E> {
+        self.renew.read = self.read.unwrap_or_default();
         let operation = Operation::new(self.key, Action::Renew(self.renew))
-            .with_level(self.level, self.strict)
+            .with_level(self.write.sent_level(), self.write.strict)
+            .with_options(self.write.options_with_read(self.read))
             .with_timeout_ms(self.timeout_ms);
         match self.client.execute(Request::Operation(operation)).await? {
             Response::PutReply(reply) => Ok(RenewResponse::from_reply(&reply)),
@@ -190,6 +214,12 @@ impl RenewResponse {
     /// Whether the TTL was changed.
     pub fn is_renewed(&self) -> bool {
         matches!(self, RenewResponse::Renewed { .. })
+    }
+
+    /// Whether an available request changed the TTL with fewer replicas than its levels need.
+    pub fn is_short(&self) -> bool {
+        matches!(*self, RenewResponse::Renewed { replicas, fallbacks, needed }
+            if replicas.saturating_add(fallbacks) < needed)
     }
 
     /// Interprets a reply whose outcome is known. Without a dot nothing was written, and `siblings`

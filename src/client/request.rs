@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Client, ClientError, GetResponse, PutResponse, RequestError};
-use crate::wire::{Basis, Get, Level, Message, Put, Request, Response, Ttl, Write, legacy};
+use super::{Client, ClientError, GetResponse, Pending, PutResponse, RequestError};
+use crate::wire::{
+    Basis, Get, Level, Message, Options, Put, Request, Response, Ttl, Write, legacy,
+};
 
 /// A boxed future that may move between threads.
 pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -18,12 +20,34 @@ pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub struct GetRequest<'a, E = ClientError> {
     pub(super) client: &'a Client<E>,
     pub(super) get: Get,
+    pub(super) options: Options,
 }
 
 impl<'a, E: From<RequestError>> GetRequest<'a, E> {
-    /// How many replicas must answer. The default is a quorum.
+    /// How many replicas must answer. Without a level the bucket's policy applies, or else a
+    /// quorum.
     pub fn level(mut self, level: Level) -> Self {
-        self.get.level = level;
+        (self.get.level, self.options.by_policy) = (level, false);
+        self
+    }
+
+    /// Counts only replicas in the zone of the node that the client is connected to.
+    pub fn local(mut self) -> Self {
+        self.options.local = true;
+        self
+    }
+
+    /// Goes on with the reachable replicas if they are too few for the level.
+    /// [`GetResponse::is_short`] says whether that happened.
+    pub fn available(mut self) -> Self {
+        self.options.available = true;
+        self
+    }
+
+    /// Sets the level and the options at once.
+    #[cfg(feature = "cli")]
+    pub(crate) fn consistency(mut self, chosen: crate::wire::Consistency) -> Self {
+        (self.get.level, self.options) = (chosen.sent_level(), chosen.options());
         self
     }
 
@@ -45,13 +69,20 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
         self
     }
 
-    /// The request as a message, for [`Client::start`].
+    /// Sends the request as [`Client::start`] does, and returns a future of its reply.
+    pub async fn start(self) -> Result<Pending<E>, E> {
+        let client = self.client;
+        client.start_request(self.into_request()).await
+    }
+
+    /// The request as a message, for [`Client::start`]. A message always names its level, and cannot
+    /// hold `local` or `available`. To pipeline a request with those, use [`Self::start`].
     pub fn into_message(self) -> Message {
         Message::Get(self.get)
     }
 
     pub(crate) fn into_request(self) -> Request {
-        self.get.into()
+        Request::from(self.get).with_options(self.options)
     }
 
     /// Sends the request and waits for the reply. Awaiting the request does the same.
@@ -87,12 +118,35 @@ pub struct PutRequest<'a, E = ClientError> {
     pub(super) client: &'a Client<E>,
     pub(super) put: Put,
     pub(super) ttl: Option<Ttl>,
+    pub(super) options: Options,
 }
 
 impl<'a, E: From<RequestError>> PutRequest<'a, E> {
-    /// How many nodes must have the write on disk. The default is a quorum.
+    /// How many nodes must have the write on disk. Without a level the bucket's policy applies, or
+    /// else a quorum.
     pub fn level(mut self, level: Level) -> Self {
-        self.put.level = level;
+        (self.put.level, self.options.by_policy) = (level, false);
+        self
+    }
+
+    /// Counts only replicas in the zone of the node that the client is connected to.
+    pub fn local(mut self) -> Self {
+        self.options.local = true;
+        self
+    }
+
+    /// Goes on with the reachable replicas if they are too few for the level.
+    /// [`PutResponse::is_short`] says whether that happened.
+    pub fn available(mut self) -> Self {
+        self.options.available = true;
+        self
+    }
+
+    /// Sets the level and the options at once.
+    #[cfg(feature = "cli")]
+    pub(crate) fn consistency(mut self, chosen: crate::wire::Consistency) -> Self {
+        (self.put.level, self.put.strict) = (chosen.sent_level(), chosen.strict);
+        self.options = chosen.options().with_no_default_ttl(self.options.no_default_ttl);
         self
     }
 
@@ -149,7 +203,7 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
 
     /// Gives the value a TTL, counted in whole milliseconds from the moment when a node accepts the
     /// write. An expired value is no longer returned, and is then removed. Without a TTL, a value
-    /// stays until a write replaces it.
+    /// gets that of the bucket's policy, or else stays until a write replaces it.
     ///
     /// The TTL is measured by the clocks of the nodes, and must be at least one millisecond. All
     /// nodes must support TTLs: a write through a node that does not is refused.
@@ -158,13 +212,27 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
         self
     }
 
-    /// The request as a message, for [`Client::start`].
+    /// Keeps the value from getting the default TTL of its bucket's policy.
+    pub fn no_default_ttl(mut self) -> Self {
+        self.options.no_default_ttl = true;
+        self
+    }
+
+    /// Sends the request as [`Client::start`] does, and returns a future of its reply.
+    pub async fn start(self) -> Result<Pending<E>, E> {
+        let client = self.client;
+        client.start_request(Request::Put(self.into_write())).await
+    }
+
+    /// The request as a message, for [`Client::start`]. A message always names its level, and cannot
+    /// hold `local`, `available` or `no_default_ttl`. To pipeline a request with those, use
+    /// [`Self::start`].
     pub fn into_message(self) -> Message {
         Message::Put(legacy::fold_ttl(self.into_write()))
     }
 
     pub(crate) fn into_write(self) -> Write {
-        Write::from(self.put).with_ttl(self.ttl)
+        Write::from(self.put).with_ttl(self.ttl).with_options(self.options)
     }
 
     /// Sends the request and waits for the reply. Awaiting the request does the same.

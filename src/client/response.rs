@@ -35,6 +35,12 @@ impl GetResponse {
         self.values.is_empty() && self.omitted == 0
     }
 
+    /// Whether fewer replicas answered than the level needs, so that newer values may be missing.
+    /// That happens to an available read, and to one that is answered from hints.
+    pub fn is_short(&self) -> bool {
+        self.answered < self.needed
+    }
+
     /// Whether there is more than one value.
     pub fn is_conflict(&self) -> bool {
         self.values.len() + usize::from(self.omitted) > 1
@@ -93,6 +99,11 @@ impl From<(PutReply, u128)> for PutResponse {
 }
 
 impl PutResponse {
+    /// Whether an available write succeeded with fewer acknowledgements than its level needs.
+    pub fn is_short(&self) -> bool {
+        self.outcome == Outcome::Ok && self.owners.saturating_add(self.fallbacks) < self.needed
+    }
+
     pub(super) fn from_reply(reply: PutReply, operation: u128) -> Self {
         let PutReply { outcome, dot, context, owners: replicas, fallbacks, needed, siblings } =
             reply;

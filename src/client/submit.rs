@@ -104,7 +104,11 @@ impl<E: From<RequestError>> Client<E> {
     /// pipeline many requests without a task for each. This method waits only while 256 requests
     /// are in flight. The request is not retried.
     pub async fn start(&self, message: Message) -> Result<Pending<E>, E> {
-        let (mut frame, policy) = self.prepare(as_request(message)?)?;
+        self.start_request(as_request(message)?).await
+    }
+
+    pub(super) async fn start_request(&self, request: Request) -> Result<Pending<E>, E> {
+        let (mut frame, policy) = self.prepare(request)?;
         let deadline = Instant::now() + policy.timeout;
         let sent = self.send_by(deadline, &mut frame, &policy, false).await?;
         Ok(Pending { sent, policy, error: PhantomData })

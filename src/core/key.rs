@@ -95,9 +95,21 @@ impl Key {
     }
 }
 
-fn check(bucket: &[u8], key: &[u8]) -> Result<(), KeyError> {
+/// The bucket's name in an encoding that [`Key::as_bytes`] returned.
+pub(crate) fn bucket_of(bytes: &[u8]) -> Option<&str> {
+    let (&len, rest) = bytes.split_first()?;
+    std::str::from_utf8(rest.get(..usize::from(len))?).ok()
+}
+
+/// Whether a bucket may have this name.
+#[inline]
+pub(crate) fn is_bucket_name(name: &[u8]) -> bool {
     let named = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    if bucket.is_empty() || bucket.len() > BUCKET_BYTES_MAX || !bucket.iter().all(named) {
+    !name.is_empty() && name.len() <= BUCKET_BYTES_MAX && name.iter().all(named)
+}
+
+fn check(bucket: &[u8], key: &[u8]) -> Result<(), KeyError> {
+    if !is_bucket_name(bucket) {
         return Err(KeyError::Bucket(String::from_utf8_lossy(bucket).into_owned()));
     }
     match key.len() {

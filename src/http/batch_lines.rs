@@ -15,15 +15,16 @@ use super::writes::{
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{get_json, put_json};
 use crate::text::{Decoder, NotText};
+use crate::wire::{Consistency, Write};
 use crate::wire::{Get, Level, Outcome, Put, Request, Response};
 
 /// The parameters that all lines of a batch share.
 #[derive(Debug, Clone)]
 pub(crate) struct BatchParameters {
     bucket: String,
-    read: Level,
-    write: Level,
-    strict: bool,
+    read: Option<Level>,
+    /// The level of writes, and the options of all lines.
+    write: Consistency,
     timeout_ms: u32,
     writer: String,
 }
@@ -40,8 +41,7 @@ impl BatchParameters {
         let parameters = BatchParameters {
             bucket,
             read: query.level("r")?,
-            write: query.level("w")?,
-            strict: query.switch("strict")?,
+            write: query.writing()?,
             timeout_ms: query.timeout()?,
             writer: writer(headers)?,
         };
@@ -153,9 +153,10 @@ pub(crate) fn request(
         |text: Option<String>| text.map(|text| headers::context(text.as_bytes())).transpose();
     if line.op == Op::Get {
         let floor = decode_context(line.floor)?.unwrap_or_default().into();
-        let (level, timeout_ms) = (parameters.read, parameters.timeout_ms);
+        let chosen = Consistency { level: parameters.read, ..parameters.write };
+        let (level, timeout_ms) = (chosen.sent_level(), parameters.timeout_ms);
         let get = Get { key: key.clone(), floor, level, timeout_ms, forwarded: false };
-        return Ok((get.into(), LineRequest::Read(key)));
+        return Ok((Request::from(get).with_options(chosen.options()), LineRequest::Read(key)));
     }
     if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
         let message =
@@ -167,8 +168,8 @@ pub(crate) fn request(
         key,
         value: value.map(Into::into),
         basis: basis(decode_context(line.context)?, line.blind)?,
-        level: parameters.write,
-        strict: parameters.strict,
+        level: parameters.write.sent_level(),
+        strict: parameters.write.strict,
         operation: operation.unwrap_or_else(rand::random),
         again: operation.is_some(),
         writer: parameters.writer.clone(),
@@ -176,16 +177,17 @@ pub(crate) fn request(
         forwarded: false,
     };
     let at_ms = line.expires_at.map(|text| deadline("`expires_at`", &text)).transpose()?;
+    let write = Write::from(put).with_options(parameters.write.options());
     let write =
-        with_expiry(with_ttl_text(put.into(), line.ttl)?, at_ms, now_ms).map_err(|problem| {
-            match problem.code {
+        with_expiry(with_ttl_text(write, line.ttl)?, at_ms, now_ms).map_err(
+            |problem| match problem.code {
                 EXPIRED => Problem {
                     hint: "send a later `expires_at`, or delete the key".into(),
                     ..problem
                 },
                 _ => problem,
-            }
-        })?;
+            },
+        )?;
     let asked = LineRequest::Write(WriteSummary::of(&write));
     Ok((Request::Put(write), asked))
 }
@@ -232,7 +234,7 @@ pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{Basis, Ttl, Write};
+    use crate::wire::{Basis, Ttl};
 
     fn read(line: &str) -> Result<Request, Problem> {
         let parameters =

@@ -160,6 +160,13 @@ pub(super) fn context(text: &[u8]) -> Result<Vec<u8>, Problem> {
     }
 }
 
+/// Marks the answer to a request that fell short of its level.
+pub(super) fn set_short(headers: &mut HeaderMap, is_short: bool) {
+    if is_short {
+        set(headers, "ringdove-short", true);
+    }
+}
+
 /// Adds the context of an answer to its response, if it has one.
 pub(super) fn set_context(headers: &mut HeaderMap, context: &[u8]) {
     if !context.is_empty() {

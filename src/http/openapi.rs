@@ -41,7 +41,7 @@ mod tests {
             }
         }
         let count = document["paths"].as_object().unwrap().len();
-        assert_eq!(count, 17, "a new route needs a path here, and a line in this test");
+        assert_eq!(count, 18, "a new route needs a path here, and a line in this test");
     }
 
     /// A regular expression for all numbers up to `largest`, which has 20 digits.
@@ -151,7 +151,7 @@ mod tests {
         check("Changed", &ChangeOutcome { epoch: 1, changed: true, partitions: 0, paused: false });
         check(
             "Renewed",
-            &serde_json::from_str::<Value>(&crate::render::renewed_json(2, 0, 2)).unwrap(),
+            &serde_json::from_str::<Value>(&crate::render::renewed_json(1, 0, 2, true)).unwrap(),
         );
         let problem: Value = serde_json::from_str(&Problem::stopping().document()).unwrap();
         check("Problem", &problem);

@@ -176,6 +176,13 @@ pub(crate) fn wrong_method(method: &Method, allowed: &'static str) -> FullRespon
 
 impl From<FailureReason> for Problem {
     fn from(reason: FailureReason) -> Self {
+        Problem::refused(&reason, "BUCKET")
+    }
+}
+
+impl Problem {
+    /// The error for a node's refusal of a request about a key in this bucket.
+    pub(crate) fn refused(reason: &FailureReason, bucket: &str) -> Self {
         let (status, code) = match reason.code() {
             FailureCode::Refused => (StatusCode::BAD_REQUEST, "refused"),
             FailureCode::BadContext => (StatusCode::BAD_REQUEST, "bad_context"),
@@ -191,7 +198,10 @@ impl From<FailureReason> for Problem {
             FailureCode::DiskFull => (StatusCode::INSUFFICIENT_STORAGE, "disk_full"),
             FailureCode::Damaged => (StatusCode::INTERNAL_SERVER_ERROR, "damaged"),
         };
-        let (retryable, hint) = (reason.code().is_retryable(), reason.remedy());
+        let (retryable, mut hint) = (reason.code().is_retryable(), reason.remedy());
+        if let Some(advice) = reason.availability_advice(bucket, "add ?available to this request") {
+            hint = format!("{hint}; {advice}").into();
+        }
         Problem { retryable, ..Problem::new(status, code, reason.to_string(), hint) }
     }
 }

@@ -9,7 +9,7 @@ use super::percent;
 use super::problem::Problem;
 use crate::render::parse_conditions;
 use crate::render::words::parse_time_span;
-use crate::wire::{Conditions, Level};
+use crate::wire::{Conditions, Consistency, Level};
 
 /// The timeout of a request whose client names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,11 +52,27 @@ impl Query {
         }
     }
 
-    /// Takes a consistency level.
-    pub(crate) fn level(&mut self, name: &str) -> Result<Level, Problem> {
-        let level =
-            self.take(name).map(|text| text.parse().map_err(|why: String| wrong(name, &why)));
-        Ok(level.transpose()?.unwrap_or_default())
+    /// Takes a consistency level. Without one, the bucket's policy applies.
+    pub(crate) fn level(&mut self, name: &str) -> Result<Option<Level>, Problem> {
+        self.take(name)
+            .map(|text| text.parse().map_err(|why: String| wrong(name, &why)))
+            .transpose()
+    }
+
+    /// Takes the level and the options of a read.
+    pub(crate) fn reading(&mut self) -> Result<Consistency, Problem> {
+        self.consistency("r", false)
+    }
+
+    /// Takes the level and the options of a write.
+    pub(crate) fn writing(&mut self) -> Result<Consistency, Problem> {
+        let strict = self.switch("strict")?;
+        self.consistency("w", strict)
+    }
+
+    fn consistency(&mut self, level: &str, strict: bool) -> Result<Consistency, Problem> {
+        let (local, available) = (self.switch("local")?, self.switch("available")?);
+        Ok(Consistency { level: self.level(level)?, strict, local, available })
     }
 
     /// Takes the conditions for a change of a TTL.
@@ -113,8 +129,8 @@ mod tests {
     #[test]
     fn parameters_are_read_as_the_command_line_writes_them() {
         let mut read = query("w=all&strict&timeout=1m+30s&limit=7&blind=false");
-        assert_eq!(read.level("w"), Ok(Level::All));
-        assert_eq!(read.level("r"), Ok(Level::Quorum));
+        assert_eq!(read.level("w"), Ok(Some(Level::All)));
+        assert_eq!(read.level("r"), Ok(None));
         assert_eq!((read.switch("strict"), read.switch("blind")), (Ok(true), Ok(false)));
         assert_eq!((read.timeout(), read.number("limit", 100)), (Ok(90_000), Ok(7)));
         assert_eq!(read.end(), Ok(()));

@@ -7,7 +7,7 @@ use hyper::header::ACCEPT;
 use hyper::{HeaderMap, StatusCode};
 use serde::Serialize;
 
-use super::headers::{self, CONTEXT, FLOOR, set, set_context};
+use super::headers::{self, CONTEXT, FLOOR, set, set_context, set_short};
 use super::negotiation::Preferences;
 use super::problem::{Problem, ProblemJson};
 use super::query::Query;
@@ -15,7 +15,7 @@ use super::{FullResponse, json, respond};
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::render::{self, json_line, words};
-use crate::wire::{Get, GetReply, KeyPage, Question, SiblingList, Source};
+use crate::wire::{Get, GetReply, KeyPage, Question, Read, SiblingList, Source};
 
 /// The media type of a value.
 const OCTET_STREAM: &str = "application/octet-stream";
@@ -59,7 +59,7 @@ impl Form {
 }
 
 /// Builds the read request for a key from the query and the headers.
-pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get, Problem> {
+pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Read, Problem> {
     headers::check_known(headers)?;
     if headers.contains_key(CONTEXT) {
         let message = "a read replaces nothing, so it takes no ringdove-context";
@@ -69,9 +69,10 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Get
         ));
     }
     let floor = headers::base64(headers, &FLOOR)?.unwrap_or_default().into();
-    let (level, timeout_ms) = (query.level("r")?, query.timeout()?);
+    let (chosen, timeout_ms) = (query.reading()?, query.timeout()?);
     query.end()?;
-    Ok(Get { key, floor, level, timeout_ms, forwarded: false })
+    let get = Get { key, floor, level: chosen.sent_level(), timeout_ms, forwarded: false };
+    Ok(Read::from(get).with_options(chosen.options()))
 }
 
 /// Renders the reply to a read.
@@ -114,6 +115,7 @@ pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullRespon
     set_context(headers, &read.context);
     set(headers, "ringdove-answered", read.answered);
     set(headers, "ringdove-needed", read.needed);
+    set_short(headers, read.is_short());
     set(headers, "ringdove-source", source(read.source));
     response
 }

@@ -5,7 +5,7 @@
 
 use hyper::{HeaderMap, Method, StatusCode};
 
-use super::headers::{self, CONTEXT, EXPIRES_AT, FLOOR, TTL, set};
+use super::headers::{self, CONTEXT, EXPIRES_AT, FLOOR, TTL, set, set_short};
 use super::problem::Problem;
 use super::query::Query;
 use super::writes::{self, WriteSummary};
@@ -31,7 +31,8 @@ pub(crate) fn operation(
             "to change only the values that you read, send their ringdove-context",
         ));
     }
-    let read = query.level("r")?;
+    let named_read = query.level("r")?;
+    let read = named_read.unwrap_or_default();
     let mut renew = match (method == Method::PUT, writes::names_expiry(headers)) {
         (true, true) => match writes::expiry(method, headers)? {
             // A node would delete the key, and a time in the past is more often a mistake.
@@ -65,17 +66,18 @@ pub(crate) fn operation(
     };
     renew.conditions = query.conditions("if")?;
     renew.only = headers::base64(headers, &CONTEXT)?.unwrap_or_default().into();
-    let (level, strict, timeout_ms) =
-        (query.level("w")?, query.switch("strict")?, query.timeout()?);
+    let (chosen, timeout_ms) = (query.writing()?, query.timeout()?);
     query.end()?;
     let summary = RenewalSummary {
         key: key.clone(),
         conditions: renew.conditions,
         has_context: !renew.only.is_empty(),
-        write: WriteSummary::of_renewal(strict),
+        write: WriteSummary::of_renewal(chosen.strict),
     };
-    let operation = Operation::new(key, Action::Renew(renew));
-    Ok((operation.with_level(level, strict).with_timeout_ms(timeout_ms), summary))
+    let operation = Operation::new(key, Action::Renew(renew))
+        .with_level(chosen.sent_level(), chosen.strict)
+        .with_options(chosen.options_with_read(named_read));
+    Ok((operation.with_timeout_ms(timeout_ms), summary))
 }
 
 /// The facts about a renewal that its answer needs.
@@ -101,10 +103,12 @@ impl RenewalSummary {
         let key = &self.key;
         match RenewResponse::from_reply(reply) {
             RenewResponse::Renewed { replicas, fallbacks, needed } => {
-                let mut response = json(render::renewed_json(replicas, fallbacks, needed));
+                let mut response =
+                    json(render::renewed_json(replicas, fallbacks, needed, reply.is_short()));
                 set(response.headers_mut(), "ringdove-answered", replicas);
                 set(response.headers_mut(), "ringdove-fallbacks", fallbacks);
                 set(response.headers_mut(), "ringdove-needed", needed);
+                set_short(response.headers_mut(), reply.is_short());
                 Ok(response)
             }
             RenewResponse::NotFound => {

@@ -58,6 +58,8 @@ pub(crate) enum Health {
     Live,
     /// Whether this node can serve requests (readiness).
     Ready,
+    /// Whether this node is ready, and reaches enough replicas for the bucket policies.
+    Buckets,
     /// Whether the cluster can serve requests.
     Cluster,
 }
@@ -79,6 +81,7 @@ impl Route {
             "/v1/apply" => return Ok(Route::Apply),
             "/health/live" => return health(Health::Live),
             "/health/ready" => return health(Health::Ready),
+            "/health/buckets" => return health(Health::Buckets),
             "/health/cluster" => return health(Health::Cluster),
             "/metrics" => return Ok(Route::Metrics),
             "/openapi.json" => return Ok(Route::OpenApi),
@@ -127,7 +130,10 @@ impl Route {
     /// Whether the route needs no token. Probes, and programs that read the API description, have
     /// none.
     pub(crate) fn is_public(&self) -> bool {
-        matches!(self, Route::Health(Health::Live | Health::Ready) | Route::OpenApi)
+        matches!(
+            self,
+            Route::Health(Health::Live | Health::Ready | Health::Buckets) | Route::OpenApi
+        )
     }
 
     /// Whether the route supports this method.

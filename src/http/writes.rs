@@ -9,7 +9,7 @@ use hyper::{HeaderMap, Method};
 use siphasher::sip128::{Hasher128, SipHasher24};
 
 use super::headers::{
-    self, CONTEXT, EXPIRES_AT, FLOOR, IDEMPOTENCY_KEY, TTL, WRITER, set, set_context,
+    self, CONTEXT, EXPIRES_AT, FLOOR, IDEMPOTENCY_KEY, TTL, WRITER, set, set_context, set_short,
 };
 use super::problem::Problem;
 use super::query::Query;
@@ -42,12 +42,13 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
     let basis = basis(context, query.switch("blind")?)?;
     let operation = headers::text(headers, &IDEMPOTENCY_KEY)?;
     let operation = operation.map(|text| operation_of(&text)).transpose()?;
+    let chosen = query.writing()?;
     let put = Put {
         key,
         value: None,
         basis,
-        level: query.level("w")?,
-        strict: query.switch("strict")?,
+        level: chosen.sent_level(),
+        strict: chosen.strict,
         operation: operation.unwrap_or_else(rand::random),
         // HTTP clients do not say whether a request is a retry, so every request with a key looks
         // for an earlier attempt.
@@ -57,7 +58,7 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
         forwarded: false,
     };
     query.end()?;
-    with_ttl_text(put.into(), headers::text(headers, &TTL)?)
+    with_ttl_text(Write::from(put).with_options(chosen.options()), headers::text(headers, &TTL)?)
 }
 
 /// The write with the TTL that a header or a field names, if there is one.
@@ -165,9 +166,11 @@ impl BatchTtl {
             Request::Put(write) if write.put.value.is_some() && write.ttl.is_none() => {
                 with_ttl_text(write, self.0.clone()).map(Request::Put)
             }
-            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Operation(_) => {
-                Ok(message)
-            }
+            Request::Put(_)
+            | Request::Get(_)
+            | Request::Question(_)
+            | Request::Cluster(_)
+            | Request::Operation(_) => Ok(message),
         }
     }
 }
@@ -281,6 +284,7 @@ impl WriteSummary {
         set(headers, "ringdove-answered", reply.owners);
         set(headers, "ringdove-fallbacks", reply.fallbacks);
         set(headers, "ringdove-needed", reply.needed);
+        set_short(headers, reply.is_short());
         set(headers, "ringdove-siblings", reply.siblings);
         // A write does not inherit the TTL of the values that it replaces, so the answer says what
         // it has.

@@ -44,14 +44,16 @@ pub(crate) fn unmet_conditions(conditions: Conditions) -> &'static str {
 ///
 /// There is no context. The one in the node's reply covers no value, so a write that passed it on
 /// would create a sibling.
-pub(crate) fn renewed_json(replicas: u8, fallbacks: u8, needed: u8) -> String {
+pub(crate) fn renewed_json(replicas: u8, fallbacks: u8, needed: u8, short: bool) -> String {
     #[derive(Serialize)]
     struct RenewedJson {
         outcome: &'static str,
         acks: Acks,
         needed: u8,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        short: bool,
     }
-    json_line(&RenewedJson { outcome: "ok", acks: Acks { replicas, fallbacks }, needed })
+    json_line(&RenewedJson { outcome: "ok", acks: Acks { replicas, fallbacks }, needed, short })
 }
 
 #[cfg(test)]

@@ -128,6 +128,8 @@ struct GetJson<'a> {
     answered: u8,
     needed: u8,
     source: Source,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    short: bool,
 }
 
 #[derive(Serialize)]
@@ -173,6 +175,7 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
         answered: reply.answered,
         needed: reply.needed,
         source: reply.source,
+        short: reply.is_short(),
     }
 }
 
@@ -195,6 +198,8 @@ pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
         context: String,
         acks: Acks,
         needed: u8,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        short: bool,
         siblings: u16,
         /// The operation ID for a retry.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -208,6 +213,7 @@ pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
         context: data_encoding::BASE64URL_NOPAD.encode(&reply.context),
         acks: Acks { replicas: reply.owners, fallbacks: reply.fallbacks },
         needed: reply.needed,
+        short: reply.is_short(),
         siblings: reply.siblings,
         operation: (reply.outcome == Outcome::Unknown).then(|| format!("{:x}", reply.operation)),
         stable,

@@ -7,6 +7,7 @@ mod advice;
 mod apart;
 mod backup;
 mod bench;
+mod bucket;
 mod changes;
 mod descriptors;
 mod files;

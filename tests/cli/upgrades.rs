@@ -63,10 +63,13 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
         early.contains("cannot renew a TTL yet") && early.contains("ringdove status"),
         "{early}"
     );
+    let early = bob.run(&["bucket", "set", "b", "--available"]).with(7).err;
+    assert!(early.contains("cannot store bucket policies yet"), "{early}");
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
     until_shown("\nringdove_ring_protocol 7\n", || metrics(&bob));
+    bob.run(&["bucket", "set", "b", "--available"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
     assert_eq!([format_of(&data[0]), format_of(&data[1])], [4, 4]);
 

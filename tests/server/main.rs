@@ -26,6 +26,7 @@ mod monitoring;
 mod openapi;
 mod overwrites;
 mod peers;
+mod policies;
 mod programs;
 mod redis;
 mod renewals;

@@ -40,6 +40,17 @@ fn pipelines_of_redis_py_work_on_the_larger_side_of_a_split() {
 }
 
 #[test]
+#[ignore = "needs Python with redis-py"]
+fn redis_py_works_on_both_sides_of_a_split_in_an_available_bucket() {
+    let cluster = Cluster::start(&[2, 1, 1]);
+    cluster.set_policy("default", |policy| policy.available = true);
+    cluster.cut_off_first();
+    let ports = cluster.addrs[..2].iter().map(|addr| addr.port().to_string());
+    let told = output_of(python().arg(program("redis_pipelines.py")).args(ports));
+    assert_eq!(told.trim(), "all well");
+}
+
+#[test]
 #[ignore = "needs Node.js with ioredis"]
 fn ioredis_works_as_it_comes() {
     let cluster = Cluster::start(&[1, 2, 1]);

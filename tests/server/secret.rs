@@ -111,7 +111,7 @@ fn status(answer: &str) -> u16 {
 
 /// The actions of a caller, each with the least role that it needs. `None` means that it needs no
 /// token.
-const WANTED: [(&str, Option<Role>); 7] = [
+const WANTED: [(&str, Option<Role>); 9] = [
     ("probe", None),
     ("read a", Some(Role::Read)),
     ("read b", Some(Role::Read)),
@@ -119,12 +119,14 @@ const WANTED: [(&str, Option<Role>); 7] = [
     ("status", Some(Role::Read)),
     ("write a", Some(Role::Write)),
     ("change the ring", Some(Role::Admin)),
+    ("list policies", Some(Role::Read)),
+    ("set a policy", Some(Role::Admin)),
 ];
 
 /// Whether a token with this role and these buckets may perform the action.
 fn may(wanted: (&str, Option<Role>), role: Option<Role>, buckets: &str) -> bool {
     let (what, needed) = wanted;
-    let elsewhere = matches!(what, "read b" | "list all" | "change the ring") && buckets != "*";
+    let elsewhere = !matches!(what, "probe" | "read a" | "write a" | "status") && buckets != "*";
     needed.is_none_or(|needed| role.is_some_and(|role| role >= needed) && !elsewhere)
 }
 
@@ -142,6 +144,10 @@ fn over_native(at: SocketAddr, what: &str, token: &Token) -> Option<bool> {
             let changes = vec![ProposedChange::Pause];
             rt::block_on(ask(Question::Change { basis: String::new(), changes })).map(drop)
         }
+        "list policies" => rt::block_on(client.policies()).map(drop),
+        "set a policy" => {
+            rt::block_on(client.set_policy(&"a".parse().unwrap(), Default::default())).map(drop)
+        }
         _ => return None,
     };
     match ended {
@@ -154,7 +160,12 @@ fn over_native(at: SocketAddr, what: &str, token: &Token) -> Option<bool> {
     }
 }
 
-fn over_http(at: SocketAddr, secret: &ClusterSecret, what: &str, token: Option<&Token>) -> u16 {
+fn over_http(
+    at: SocketAddr,
+    secret: &ClusterSecret,
+    what: &str,
+    token: Option<&Token>,
+) -> Option<u16> {
     let pause = r#"{"changes":[{"change":"pause"}]}"#;
     let (method, path, body) = match what {
         "probe" => ("GET", "/health/ready", ""),
@@ -163,9 +174,10 @@ fn over_http(at: SocketAddr, secret: &ClusterSecret, what: &str, token: Option<&
         "write a" => ("PUT", "/v1/kv/a/k", "v"),
         "list all" => ("GET", "/v1/siblings", ""),
         "status" => ("GET", "/v1/status", ""),
-        _ => ("POST", "/v1/apply", pause),
+        "change the ring" => ("POST", "/v1/apply", pause),
+        _ => return None,
     };
-    status(&answer(tls(at, secret), &http(method, path, token, body)))
+    Some(status(&answer(tls(at, secret), &http(method, path, token, body))))
 }
 
 fn over_redis(
@@ -201,7 +213,7 @@ fn each_role_may_do_what_the_table_says_over_each_front() {
             let about = format!("{role} of {buckets}: {what}");
             assert!(over_native(at, what, &token).is_none_or(|done| done == allowed), "{about}");
             let status = over_http(at, &secret, what, Some(&token));
-            assert_eq!(status != 403, allowed, "{about}: {status}");
+            assert!(status.is_none_or(|status| (status != 403) == allowed), "{about}: {status:?}");
             if let Some(said) = over_redis(at, &secret, what, Some(&token)) {
                 assert_eq!(!said.contains("-NOPERM"), allowed, "{about}: {said}");
             }
@@ -209,7 +221,8 @@ fn each_role_may_do_what_the_table_says_over_each_front() {
     }
     for wanted in WANTED {
         let (what, allowed) = (wanted.0, may(wanted, None, ""));
-        assert_eq!(over_http(at, &secret, what, None) != 401, allowed, "{what}");
+        let status = over_http(at, &secret, what, None);
+        assert!(status.is_none_or(|status| (status != 401) == allowed), "{what}");
         let said = over_redis(at, &secret, what, None);
         assert!(said.is_none_or(|said| said.contains("-NOAUTH")), "{what}");
     }

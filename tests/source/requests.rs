@@ -141,7 +141,7 @@ fn nodes_do_not_use_the_released_enum_that_lacks_operations() {
 #[test]
 fn every_form_of_a_catch_all_is_found() {
     let enums = [("Request", variants("Request"))];
-    assert_eq!(enums[0].1, ["Put", "Get", "Question", "Operation"]);
+    assert_eq!(enums[0].1, ["Put", "Get", "Question", "Operation", "Cluster"]);
     let forms = [
         "match it {\n    Request::Put(_) => 1,\n    _ => 0,\n}",
         "match it {\n    Some(Request::Put(_)) => 1,\n    Some(_) | None => 0,\n}",
@@ -153,7 +153,7 @@ fn every_form_of_a_catch_all_is_found() {
         assert_eq!(incomplete(code, &enums).len(), 1, "{code}");
     }
     let complete = "match it {\n    Request::Put(_) | Request::Get(_) => 1,\n    Request::Question(_)\n    \
-                    | Request::Operation(_) => 0,\n}\nlet put = Request::Put(put);";
+                    | Request::Operation(_) | Request::Cluster(_) => 0,\n}\nlet put = Request::Put(put);";
     assert_eq!(incomplete(complete, &enums), [""; 0]);
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{ReadArgs, WriteArgs, positive_duration, switch};
+use super::{OptionArgs, ReadArgs, WriteArgs, positive_duration, switch};
 
 const BENCH_EXAMPLES: &str = "\
 Examples:
@@ -144,6 +144,8 @@ pub(crate) struct BenchArgs {
     pub read: ReadArgs,
     #[command(flatten)]
     pub write: WriteArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
 }
 
 fn share(text: &str) -> Result<f64, String> {

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::{positive_duration, switch};
 use crate::key::DEFAULT_BUCKET;
 use crate::render::words::parse_ttl;
-use crate::wire::Level;
+use crate::wire::{Consistency, Level};
 
 /// Names one key.
 #[derive(Debug, Clone, Args)]
@@ -50,33 +50,46 @@ impl BucketArgs {
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct ReadArgs {
     /// How many replicas must answer: one, quorum, all or a number
-    #[arg(
-        short,
-        long,
-        value_name = "LEVEL",
-        env = "RINGDOVE_READ_LEVEL",
-        hide_env = true,
-        default_value = "quorum"
-    )]
-    pub read_level: Level,
+    /// [default: the bucket's policy, or quorum]
+    #[arg(short, long, value_name = "LEVEL", env = "RINGDOVE_READ_LEVEL", hide_env = true)]
+    pub read_level: Option<Level>,
 }
 
 /// How many replicas must have a write.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct WriteArgs {
     /// How many replicas must have the write on disk: one, quorum, all or a number
-    #[arg(
-        short,
-        long,
-        value_name = "LEVEL",
-        env = "RINGDOVE_WRITE_LEVEL",
-        hide_env = true,
-        default_value = "quorum"
-    )]
-    pub write_level: Level,
+    /// [default: the bucket's policy, or quorum]
+    #[arg(short, long, value_name = "LEVEL", env = "RINGDOVE_WRITE_LEVEL", hide_env = true)]
+    pub write_level: Option<Level>,
     /// Count replicas only, not nodes that keep the write for a replica that is down
     #[arg(long, env = "RINGDOVE_STRICT", hide_env = true, value_parser = switch())]
     pub strict: bool,
+}
+
+/// The options that reads and writes share.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct OptionArgs {
+    /// Count only replicas in the zone of the node that is asked
+    #[arg(long, env = "RINGDOVE_LOCAL", hide_env = true, value_parser = switch())]
+    pub local: bool,
+    /// If too few replicas are reachable for the level, go on with those that are
+    #[arg(long, env = "RINGDOVE_AVAILABLE", hide_env = true, value_parser = switch())]
+    pub available: bool,
+}
+
+impl ReadArgs {
+    /// The level and the options of a read.
+    pub(crate) fn with(self, OptionArgs { local, available }: OptionArgs) -> Consistency {
+        Consistency { level: self.read_level, strict: false, local, available }
+    }
+}
+
+impl WriteArgs {
+    /// The level and the options of a write.
+    pub(crate) fn with(self, OptionArgs { local, available }: OptionArgs) -> Consistency {
+        Consistency { level: self.write_level, strict: self.strict, local, available }
+    }
 }
 
 /// Whether a write is a retry.
@@ -160,6 +173,8 @@ pub(crate) struct GetArgs {
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: ReadArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Wait until the replicas have all that this context covers, so that you read your own writes
     /// on any node
     #[arg(long, value_name = "CONTEXT", conflicts_with = "lines")]
@@ -260,6 +275,8 @@ pub(crate) struct PutArgs {
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: WriteArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Replace only what this context covers; `get -o json` and `put -o json` print one
     #[arg(
         long,
@@ -323,6 +340,8 @@ pub(crate) struct DeleteArgs {
     pub bucket: BucketArgs,
     #[command(flatten)]
     pub level: WriteArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Delete only what this context covers
     #[arg(long, value_name = "CONTEXT", conflicts_with_all = ["lines", "prefix"])]
     pub context: Option<String>,
@@ -401,6 +420,8 @@ Examples:
         key: KeyArgs,
         #[command(flatten)]
         level: ReadArgs,
+        #[command(flatten)]
+        options: OptionArgs,
     },
     /// Replace the conflicting values of one key by one value
     #[command(after_help = RESOLVE_EXAMPLES, override_usage = RESOLVE_USAGE)]
@@ -448,6 +469,8 @@ pub(crate) struct ResolveArgs {
     pub read: ReadArgs,
     #[command(flatten)]
     pub write: WriteArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Keep the value with this number or dot, as `siblings show` prints them
     #[arg(long, value_name = "N|DOT")]
     pub pick: Option<String>,

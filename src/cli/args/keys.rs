@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::data::{BucketArgs, KeyEncoding, ReadArgs, WriteArgs};
+use super::data::{BucketArgs, KeyEncoding, OptionArgs, ReadArgs, WriteArgs};
 
 const KEYS_EXAMPLES: &str = "\
 Examples:
@@ -90,6 +90,8 @@ pub(crate) struct ExportArgs {
     pub bucket: Option<String>,
     #[command(flatten)]
     pub level: ReadArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Continue an export at the cursor that it named
     #[arg(long, value_name = "CURSOR", value_parser = cursor)]
     pub from: Option<u64>,
@@ -135,6 +137,8 @@ pub(crate) struct ImportArgs {
     pub skip_existing: bool,
     #[command(flatten)]
     pub level: WriteArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Skip the lines before this one, to go on with an import that stopped
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub from_line: Option<u64>,

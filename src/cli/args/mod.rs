@@ -8,6 +8,7 @@
 
 mod backup;
 mod bench;
+mod bucket;
 mod cluster;
 mod data;
 mod keys;
@@ -26,13 +27,15 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub(crate) use backup::{BackupArgs, DataArgs, RestoreArgs, VerifyArgs};
 pub(crate) use bench::BenchArgs;
+pub(crate) use bucket::{BucketCommand, PolicyArgs, SetPolicyArgs};
 pub(crate) use cluster::{
     DemoArgs, FrontChoice, InspectArgs, MembersArgs, RingArgs, StartArgs, StatusArgs, SyncChoice,
     copy_count, shard_count,
 };
 pub(crate) use data::{
     BucketArgs, DeleteArgs, ExplainArgs, GetArgs, KeyArgs, KeyEncoding, LinesArgs, LinesFormat,
-    MergeKind, PutArgs, ReadArgs, ResolveArgs, SiblingsArgs, SiblingsCommand, WriteArgs,
+    MergeKind, OptionArgs, PutArgs, ReadArgs, ResolveArgs, SiblingsArgs, SiblingsCommand,
+    WriteArgs,
 };
 pub(crate) use keys::{ExportArgs, ImportArgs, KeysArgs};
 pub(crate) use manual::ManualArgs;
@@ -210,6 +213,8 @@ pub(crate) enum Command {
     Siblings(SiblingsArgs),
     /// Show the history of a key, and why its values conflict
     Explain(ExplainArgs),
+    /// Set the default levels, options and TTL of buckets
+    Bucket(PolicyArgs),
     /// Show the state of the cluster
     Status(StatusArgs),
     /// List the members and their states
@@ -319,6 +324,11 @@ mod tests {
         "others_are_gone",
         "pick",
         "plan",
+        "policy_available",
+        "policy_local",
+        "policy_read_level",
+        "policy_strict",
+        "policy_write_level",
         "prefix",
         "rejoin",
         "restored",

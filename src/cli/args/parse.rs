@@ -215,7 +215,9 @@ fn flag(tables: &[&Command], text: &str) -> Option<bool> {
     let value = attached.trim_start_matches('=');
     // `-wall` is a flag, `-wordy` is not.
     let fits = match arg.get_id().as_str() {
-        "write_level" | "read_level" => Level::from_str(value).is_ok(),
+        "write_level" | "read_level" | "policy_write_level" | "policy_read_level" => {
+            Level::from_str(value).is_ok()
+        }
         "output" => Format::from_str(value, false).is_ok(),
         _ => true,
     };

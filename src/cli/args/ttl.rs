@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{KeyArgs, ReadArgs, WriteArgs};
+use super::{KeyArgs, OptionArgs, ReadArgs, WriteArgs};
 use crate::render::parse_conditions;
 use crate::render::words::{parse_time, parse_ttl};
 use crate::wire::Conditions;
@@ -18,6 +18,8 @@ pub(crate) struct RenewArgs {
     pub read: ReadArgs,
     #[command(flatten)]
     pub level: WriteArgs,
+    #[command(flatten)]
+    pub options: OptionArgs,
     /// Change the TTL only if the key has none (no-ttl), has one (has-ttl), or would then expire
     /// later or earlier. Separate several with commas; nx, xx, gt and lt work as in Redis
     #[arg(long = "if", value_name = "CONDITION", value_parser = parse_conditions)]

@@ -12,7 +12,7 @@ use crate::cli::render;
 use crate::cli::words::count;
 use crate::client::GetResponse;
 use crate::key::Key;
-use crate::wire::Level;
+use crate::wire::{Consistency, Level};
 
 impl Worker {
     /// Reads a key until it has as many values as were listed, or all reachable replicas have
@@ -20,11 +20,12 @@ impl Worker {
     pub(super) async fn export(
         &self,
         key: &Key,
-        level: Level,
+        chosen: Consistency,
         listed: u16,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
-        let mut how = self.send(key, self.client.get(key).level(level).into_request(), done).await;
+        let mut how =
+            self.send(key, self.client.get(key).consistency(chosen).into_request(), done).await;
         while let LineOutcome::Read(read) = &how {
             let got = &read.1;
             if got.values.len() + usize::from(got.omitted) >= usize::from(listed) {

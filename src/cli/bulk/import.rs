@@ -14,7 +14,7 @@ use crate::causality::Value;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
 use crate::key::Key;
-use crate::wire::{Level, Request};
+use crate::wire::{Consistency, Request};
 
 /// Deadlines that differ by less than this count as the same. Copying a value shifts its deadline
 /// by the duration of the write, and by the skew between two clocks.
@@ -26,7 +26,7 @@ impl Worker {
         &self,
         key: &Key,
         entry: Entry,
-        (level, strict): (Level, bool),
+        chosen: Consistency,
         skip_existing: bool,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
@@ -39,7 +39,8 @@ impl Worker {
         if live.is_empty() {
             return LineOutcome::Expired;
         }
-        let got = match self.send(key, self.client.get(key).into_request(), done).await {
+        let read = self.client.get(key).consistency(Consistency { level: None, ..chosen });
+        let got = match self.send(key, read.into_request(), done).await {
             LineOutcome::Read(read) => read.1,
             failed => {
                 self.values.failed.add(live.len());
@@ -73,11 +74,9 @@ impl Worker {
             self.values.imported.add(1);
         }
         for (sent, &index) in missing.iter().enumerate() {
-            let mut put = self.client.put(key, entry.values[index].clone()).blind().level(level);
-            if strict {
-                put = put.strict();
-            }
-            let mut write = put.into_write();
+            let put = self.client.put(key, entry.values[index].clone()).blind().consistency(chosen);
+            // An imported value keeps its expiry, also if it has none.
+            let mut write = put.no_default_ttl().into_write();
             if let Some(Some(writer)) = entry.writers.get(index) {
                 write.put.writer.clone_from(writer);
             }

@@ -18,6 +18,7 @@ use super::key_locks::KeyLocks;
 use super::read_only::Refusals;
 use super::report::Summary;
 use super::request::{BulkAction, ImportCounts, Line, Worker};
+use super::shortfalls::Shortfalls;
 use super::source::{InputFormat, Source, TextStream};
 use super::ttls::Ttls;
 use super::{AS_SAID, LineSource, NOTHING_SENT};
@@ -109,6 +110,7 @@ impl Job<'_> {
         let refusals = Refusals::new(self.common.timeout);
         let (stop, named) = (Arc::clone(&stop), summary.listed);
         let (ttls, values) = (Arc::new(Ttls::default()), Arc::new(ImportCounts::default()));
+        let shortfalls = Arc::new(Shortfalls::default());
         let work = Worker {
             client,
             bucket,
@@ -118,6 +120,7 @@ impl Job<'_> {
             named,
             ttls: Arc::clone(&ttls),
             values: Arc::clone(&values),
+            shortfalls: Arc::clone(&shortfalls),
         };
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();
@@ -133,6 +136,7 @@ impl Job<'_> {
             (values.failed.get(), values.expired.get());
         summary.expired_siblings = ttls.expired_siblings.get();
         ttls.notes().iter().for_each(|note| output.note(note));
+        shortfalls.notes().for_each(|note| output.note(&output.advice.complete(&note)));
         // Lines end in any order, but problems are reported in the order of the file.
         summary.problems.sort_by_key(|problem| problem.line);
         summary.seconds = started.elapsed().as_secs_f64();

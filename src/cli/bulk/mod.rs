@@ -26,6 +26,7 @@ mod read_only;
 mod remainder;
 mod report;
 mod request;
+mod shortfalls;
 mod source;
 mod ttls;
 
@@ -62,8 +63,8 @@ pub(crate) async fn put(
     path: &Path,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let (level, strict) = (args.level.write_level, args.level.strict);
-    let request = BulkAction::Put { level, strict, blind: args.blind, ttl: args.ttl };
+    let chosen = args.level.with(args.options);
+    let request = BulkAction::Put { chosen, blind: args.blind, ttl: args.ttl };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     change(&job, LineSource::Path(path), Summary::of_writes(), output).await
@@ -76,7 +77,7 @@ pub(crate) async fn delete(
     text: LineSource<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let request = BulkAction::Delete { level: args.level.write_level, strict: args.level.strict };
+    let request = BulkAction::Delete { chosen: args.level.with(args.options) };
     let (bucket, lines) = match text {
         LineSource::Path(_) => (args.bucket.bucket.as_deref(), args.many),
         LineSource::Listed(_) => (None, of_json(args.many.in_flight)),
@@ -93,8 +94,8 @@ pub(crate) async fn import(
     text: LineSource<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let (level, strict) = (args.level.write_level, args.level.strict);
-    let request = BulkAction::Import { level, strict, skip_existing: args.skip_existing };
+    let chosen = args.level.with(args.options);
+    let request = BulkAction::Import { chosen, skip_existing: args.skip_existing };
     let lines = LinesArgs { from_line: args.from_line, ..of_json(args.pace.in_flight) };
     let job = Job { common, bucket: None, lines, request };
     let mut summary = Summary::of_imports();
@@ -128,7 +129,7 @@ pub(crate) async fn get(
     path: &Path,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let request = BulkAction::Get { level: args.level.read_level };
+    let request = BulkAction::Get { chosen: args.level.with(args.options) };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     let mut summary = Summary::of_reads();
@@ -162,7 +163,7 @@ pub(crate) async fn export(
     keys: Box<dyn Read + Send>,
     output: &mut Output,
 ) -> (Result<Exit, CliError>, u64) {
-    let request = BulkAction::Export { level: args.level.read_level };
+    let request = BulkAction::Export { chosen: args.level.with(args.options) };
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
     let ended = job.run(LineSource::Listed(keys), output, &mut summary).await;

@@ -8,7 +8,7 @@ use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::expiry::Expiry;
 use crate::cli::input::Entry;
 use crate::key::Key;
-use crate::wire::{self, Level};
+use crate::wire::{self, Consistency};
 
 impl Worker {
     /// Writes the values of a line that have not expired. A `ttl` from the command line replaces
@@ -17,7 +17,7 @@ impl Worker {
         &self,
         key: &Key,
         mut entry: Entry,
-        (level, strict): (Level, bool),
+        chosen: Consistency,
         blind: bool,
         ttl: Option<Duration>,
         done: &Sender<WorkerEvent>,
@@ -27,10 +27,7 @@ impl Worker {
         }
         let (mut written, mut expired) = (0, 0);
         for (index, value) in std::mem::take(&mut entry.values).into_iter().enumerate() {
-            let mut put = self.client.put(key, value).level(level);
-            if strict {
-                put = put.strict();
-            }
+            let mut put = self.client.put(key, value).consistency(chosen);
             // Only the first value of a line replaces anything. The others are written blind, so
             // that they become its siblings.
             if blind || written > 0 {

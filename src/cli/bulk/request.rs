@@ -10,6 +10,7 @@ use async_channel::{Receiver, Sender};
 use super::backpressure::Permit;
 use super::key_locks::KeyGuard;
 use super::read_only::{ReadOnly, Refusals};
+use super::shortfalls::Shortfalls;
 use super::ttls::{Counter, Ttls};
 use crate::cli::connection::Client;
 use crate::cli::error::CliError;
@@ -18,7 +19,7 @@ use crate::cli::input::{Entry, RecordError};
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::rt;
-use crate::wire::{Level, Request, Response};
+use crate::wire::{Consistency, Request, Response};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -90,6 +91,7 @@ pub(super) struct Worker {
     pub named: bool,
     pub ttls: Arc<Ttls>,
     pub values: Arc<ImportCounts>,
+    pub shortfalls: Arc<Shortfalls>,
 }
 
 /// The outcomes of an import, counted by values and not by lines.
@@ -106,11 +108,11 @@ pub(super) struct ImportCounts {
 /// What a bulk command does with each line.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum BulkAction {
-    Put { level: Level, strict: bool, blind: bool, ttl: Option<Duration> },
-    Get { level: Level },
-    Export { level: Level },
-    Delete { level: Level, strict: bool },
-    Import { level: Level, strict: bool, skip_existing: bool },
+    Put { chosen: Consistency, blind: bool, ttl: Option<Duration> },
+    Get { chosen: Consistency },
+    Export { chosen: Consistency },
+    Delete { chosen: Consistency },
+    Import { chosen: Consistency, skip_existing: bool },
 }
 
 impl Worker {
@@ -156,22 +158,20 @@ impl Worker {
             Err(why) => return LineOutcome::Failed(why.to_string()),
         };
         let outcome = match self.request {
-            BulkAction::Get { level } => {
-                self.send(&key, self.client.get(&key).level(level).into_request(), done).await
+            BulkAction::Get { chosen } => {
+                self.send(&key, self.client.get(&key).consistency(chosen).into_request(), done)
+                    .await
             }
-            BulkAction::Export { level } => self.export(&key, level, entry.siblings, done).await,
-            BulkAction::Delete { level, strict } => {
-                let mut delete = self.client.delete(&key).level(level);
-                if strict {
-                    delete = delete.strict();
-                }
+            BulkAction::Export { chosen } => self.export(&key, chosen, entry.siblings, done).await,
+            BulkAction::Delete { chosen } => {
+                let delete = self.client.delete(&key).consistency(chosen);
                 self.send(&key, Request::Put(delete.into_write()), done).await
             }
-            BulkAction::Import { level, strict, skip_existing } => {
-                self.import(&key, entry, (level, strict), skip_existing, done).await
+            BulkAction::Import { chosen, skip_existing } => {
+                self.import(&key, entry, chosen, skip_existing, done).await
             }
-            BulkAction::Put { level, strict, blind, ttl } => {
-                self.put(&key, entry, (level, strict), blind, ttl, done).await
+            BulkAction::Put { chosen, blind, ttl } => {
+                self.put(&key, entry, chosen, blind, ttl, done).await
             }
         };
         match outcome {
@@ -212,7 +212,10 @@ impl Worker {
                     write.put.again = attempt > 1;
                     Request::Put(write)
                 }
-                Request::Get(_) | Request::Question(_) | Request::Operation(_) => request.clone(),
+                Request::Get(_)
+                | Request::Question(_)
+                | Request::Cluster(_)
+                | Request::Operation(_) => request.clone(),
             };
             let answer = self.client.execute(request).await;
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
@@ -231,7 +234,7 @@ impl Worker {
                 pause = (pause * 2).min(BACKOFF_MAX);
                 continue;
             }
-            match answer {
+            match answer.inspect(|response| self.shortfalls.served(response)) {
                 Ok(Response::PutReply(_)) => return LineOutcome::Written,
                 Ok(Response::GetReply(reply)) => {
                     return LineOutcome::Read(Box::new((key.clone(), GetResponse::from(reply))));
@@ -249,7 +252,10 @@ impl Worker {
                 Err(error) if error.may_have_applied() => {
                     return LineOutcome::Unknown(error.problem());
                 }
-                Err(error) => return LineOutcome::Failed(error.problem()),
+                Err(error) => {
+                    self.shortfalls.failed(key, &error);
+                    return LineOutcome::Failed(error.problem());
+                }
             }
         }
         unreachable!("the last attempt returns")

@@ -3,15 +3,15 @@
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;
 use crate::cli::connection::Client;
+use crate::cli::connection::key_error;
 use crate::cli::connection::{connect, context_of, member_names, named_key};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::reads::{not_found, note_omitted};
+use crate::cli::reads::{not_found, note_omitted, note_short};
 use crate::cli::render::{self, NumberedValues, key_command};
 use crate::client::GetResponse;
 use crate::key::Key;
-use crate::wire::Source;
 
 /// Reads one key, or many with `--lines`.
 pub(crate) async fn get(
@@ -26,14 +26,10 @@ pub(crate) async fn get(
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let floor = args.floor.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
-    let request = client.get(&key).level(args.level.read_level);
-    let got = request.floor(floor.unwrap_or_default()).await?;
-    if got.source == Source::Hints {
-        output.note("no replica of this key could be reached; one node kept this for them");
-    }
-    if got.source == Source::Recovering {
-        output.note("the replicas that answered are catching up, so newer values may be missing");
-    }
+    let request = client.get(&key).consistency(args.level.with(args.options));
+    let got =
+        request.floor(floor.unwrap_or_default()).await.map_err(|error| key_error(&key, error))?;
+    note_short(&got, output);
     if output.format == Format::Json {
         output.print(render::get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });

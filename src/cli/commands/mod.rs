@@ -6,6 +6,7 @@
 mod apply;
 mod backup;
 mod bench;
+mod bucket;
 mod delete;
 mod demo;
 mod doctor;
@@ -61,6 +62,7 @@ async fn dispatch(
         Command::Export(args) => export::export(common, args, output).await,
         Command::Siblings(args) => siblings::siblings(common, args, output).await,
         Command::Explain(args) => explain::explain(common, args, output).await,
+        Command::Bucket(args) => bucket::bucket(common, args, output).await,
         Command::Status(args) => status::status(common, args, output).await,
         Command::Members(_) => members::members(common, output).await,
         Command::Ring(args) => ring::ring(common, args, output).await,

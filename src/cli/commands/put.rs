@@ -22,10 +22,7 @@ pub(crate) async fn put(
     let context = args.context.as_deref().map(context_of).transpose()?;
     let value = value_of(args.value.as_deref().unwrap_or_default(), output)?;
     let client = connect(common).await?;
-    let mut request = client.put(&key, value).level(args.level.write_level);
-    if args.level.strict {
-        request = request.strict();
-    }
+    let mut request = client.put(&key, value).consistency(args.level.with(args.options));
     request = match context {
         Some(context) => request.context(context),
         None if args.blind => request.blind(),

@@ -5,6 +5,7 @@
 use std::time::{Duration, SystemTime};
 
 use crate::cli::args::{Common, ExpireArgs, Format, PersistArgs, RenewArgs};
+use crate::cli::connection::key_error;
 use crate::cli::connection::{connect, context_of, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -12,7 +13,7 @@ use crate::cli::expiry::Expiry;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
 use crate::cli::words;
-use crate::cli::writes::describe_acks;
+use crate::cli::writes::{describe_acks, note_short};
 use crate::client::{RenewResponse, RequestError};
 use crate::key::Key;
 
@@ -63,20 +64,23 @@ async fn renew(
         None => (client.persist(&key), "never expires".to_owned()),
     };
     let conditions = args.conditions.unwrap_or_default();
-    let mut request = request.conditions(conditions).context(context.unwrap_or_default());
-    request = request.read_level(args.read.read_level).level(args.level.write_level);
-    if args.level.strict {
-        request = request.strict();
-    }
-    match request.await.map_err(|error| failed(&key, error))? {
+    let request = request
+        .conditions(conditions)
+        .context(context.unwrap_or_default())
+        .consistency(args.read.read_level, args.level.with(args.options));
+    let response = request.await.map_err(|error| failed(&key, error))?;
+    match response {
         RenewResponse::Renewed { replicas, fallbacks, needed } => {
             output.print(match output.format {
-                Format::Json => render::renewed_json(replicas, fallbacks, needed),
+                Format::Json => {
+                    render::renewed_json(replicas, fallbacks, needed, response.is_short())
+                }
                 Format::Table => {
                     let acks = describe_acks(replicas, fallbacks, needed);
                     format!("{} {effect}: {acks}\n", output.paint.good("ok"))
                 }
             });
+            note_short(response.is_short(), output);
             Ok(Exit::Ok)
         }
         RenewResponse::NotFound if args.context.is_some() => Err(CliError::new(
@@ -104,7 +108,7 @@ async fn renew(
 /// writes, `--retry`, does not apply.
 fn failed(key: &Key, error: RequestError) -> CliError {
     let is_unknown = error.may_have_applied();
-    let mut failure = CliError::from(error);
+    let mut failure = key_error(key, error);
     if is_unknown {
         failure.next =
             format!("repeat the command, or see when it expires:\n{}", show_command(key));

@@ -24,10 +24,12 @@ use super::leadership::{Leadership, NoLeader};
 use super::membership::{Membership, RemoteMember};
 use super::planning::{basis, by_id, check_preconditions, ring_changes};
 use super::register::Output;
-use crate::ring::steps::apply_changes;
+use crate::ring::steps::{RingChange, SettingChange, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
-use crate::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
+use crate::wire::{
+    ChangeOutcome, ClusterRequest, FailureReason, ProposedChange, Request, Requirement, RingRequest,
+};
 
 /// The longest that a client waits. It allows for a leader that has just died: the others must
 /// notice, the next leader waits for it to return, and the new ring must reach the members' disks.
@@ -92,6 +94,7 @@ impl ChangeRequests {
         waits: u64,
         basis: String,
         changes: Vec<ProposedChange>,
+        settings: Vec<SettingChange>,
     ) -> Result<(), FailureReason> {
         let ring = core.register.ring().ok_or_else(|| {
             RingRequest::Change.refused("there is no ring yet", "run `ringdove status`")
@@ -99,7 +102,7 @@ impl ChangeRequests {
         // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
         // Refuse here what no leader could grant, so that the client gets a definite answer.
-        check_preconditions(core, &ring_changes(ring, &changes, true)?)?;
+        check_preconditions(core, &all_changes(ring, &changes, &settings)?)?;
         if self.pending.len() >= MAX_PENDING {
             return Err(RingRequest::Change.refused("too many changes at once", "try again later"));
         }
@@ -107,7 +110,7 @@ impl ChangeRequests {
         // again would match old requests.
         let number = core.random.random();
         let (since, next_told) = (core.me.now, core.me.now);
-        let wanted = ChangeRequest { number, basis, changes };
+        let wanted = ChangeRequest { number, basis, changes, settings };
         let (told, moved, decided) = (None, false, None);
         let asked = PendingChange {
             client: waits,
@@ -121,6 +124,23 @@ impl ChangeRequests {
         self.pending.insert(number, asked);
         self.tick(core, leadership);
         Ok(())
+    }
+
+    /// Like [`ChangeRequests::submit`] for a setting, once the cluster has switched its feature on.
+    pub(super) fn submit_setting(
+        &mut self,
+        core: &mut Core,
+        leadership: &Leadership,
+        waits: u64,
+        change: SettingChange,
+    ) -> Result<(), FailureReason> {
+        let request = Request::Cluster(ClusterRequest::Change(change.clone()));
+        if let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
+            && core.register.ring().is_some_and(|ring| !ring.has(feature))
+        {
+            return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
+        }
+        self.submit(core, leadership, waits, String::new(), Vec::new(), vec![change])
     }
 
     /// Resends pending requests to the leader, and tells clients that have timed out that the
@@ -389,6 +409,19 @@ fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<
     }
 }
 
+/// The changes of the ring for both parts of a request.
+fn all_changes(
+    ring: &Ring,
+    proposed: &[ProposedChange],
+    settings: &[SettingChange],
+) -> Result<Vec<RingChange>, FailureReason> {
+    // `ring_changes` refuses an empty list, which is right only if the whole request is empty.
+    let only_settings = proposed.is_empty() && !settings.is_empty();
+    let mut changes = if only_settings { Vec::new() } else { ring_changes(ring, proposed, true)? };
+    changes.extend(settings.iter().cloned().map(RingChange::Setting));
+    Ok(changes)
+}
+
 /// The ring that results from a request, or `None` if the request changes nothing. Only members for
 /// which the predicate holds get new partitions.
 fn grant(
@@ -402,7 +435,8 @@ fn grant(
         return Err(RingRequest::Change
             .refused(format!("plan {} no longer holds", wanted.basis), "plan the change again"));
     }
-    let next = apply_changes(ring, &ring_changes(ring, &wanted.changes, true)?, may_own)?;
+    let changes = all_changes(ring, &wanted.changes, &wanted.settings)?;
+    let next = apply_changes(ring, &changes, may_own)?;
     // These three fields advance with every ring, so they do not count as a change.
     let same =
         Ring { epoch: ring.epoch, previous: ring.previous, highest: ring.highest, ..next.clone() }
@@ -416,7 +450,9 @@ fn grant(
 /// and that leader may have died since. So if the request changes members or settings, only those
 /// are compared.
 fn is_result_of(before: &Ring, granted: &Ring, ring: &Ring) -> bool {
-    let planned = |it: &Ring| (it.members.clone(), it.settings.clone(), it.paused, it.lost.clone());
+    let planned = |it: &Ring| {
+        (it.members.clone(), it.settings.clone(), it.policies.clone(), it.paused, it.lost.clone())
+    };
     let told = planned(granted) != planned(before) && planned(granted) == planned(ring);
     granted.hash() == ring.hash() || (told && granted.previous == ring.previous)
 }

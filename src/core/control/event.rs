@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::state::ControlState;
 use crate::causality::Actor;
-use crate::ring::steps::{Report, Verdict};
+use crate::ring::steps::{Report, SettingChange, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
@@ -129,6 +129,8 @@ pub enum Ask {
         /// The changes.
         changes: Vec<ProposedChange>,
     },
+    /// Change a setting.
+    Setting(SettingChange),
     /// Force a ring of these members alone.
     Force {
         /// Their names or IDs.

@@ -162,7 +162,11 @@ impl Control {
     pub(super) fn on_client_request(&mut self, waits: u64, ask: Ask) {
         let begun = match (&self.core.phase, ask) {
             (Phase::Member(_), Ask::Change { basis, changes }) => {
-                self.requests.submit(&mut self.core, &self.leadership, waits, basis, changes)
+                let (core, leadership) = (&mut self.core, &self.leadership);
+                self.requests.submit(core, leadership, waits, basis, changes, Vec::new())
+            }
+            (Phase::Member(_), Ask::Setting(change)) => {
+                self.requests.submit_setting(&mut self.core, &self.leadership, waits, change)
             }
             (Phase::Member(_), Ask::Force { left }) => {
                 self.requests.force(&mut self.core, waits, &left)

@@ -16,12 +16,12 @@ use super::step::{Options, Settings, Step, StepResult, get, newest, read, value,
 use super::times::{Expiry, ExpiryOption, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
-use crate::wire::{Action, Basis, Conditions, GetReply, Put, PutReply, Renew, Request, Ttl, Write};
+use crate::wire::{Action, Basis, Conditions, GetReply, PutReply, Renew, Request, Ttl, Write};
 
 /// Gives a write its TTL. `old` is the metadata of the previous value, for `KEEPTTL`. A deadline in
 /// the past turns the write into a delete.
 pub fn with_expiry(
-    put: Put,
+    mut write: Write,
     expiry: Expiry,
     old: Option<&Meta>,
     now_ms: u64,
@@ -31,15 +31,19 @@ pub fn with_expiry(
         Expiry::Kept => old.and_then(Meta::expires_at).map(signed),
         Expiry::At(at) | Expiry::After(at) => Some(at),
     };
-    let write = match deadline.map(|at| (at, at.saturating_sub(signed(now_ms)))) {
-        None => Write::from(put),
+    // `KEEPTTL` also keeps the absence of a TTL.
+    write.options.no_default_ttl = expiry == Expiry::Kept && old.is_some();
+    match deadline.map(|at| (at, at.saturating_sub(signed(now_ms)))) {
+        None => {}
         // A blind write replaces nothing, so it cannot be a delete.
-        Some((_, ..=0)) if put.basis != Basis::Blind => Write::from(Put { value: None, ..put }),
-        Some((at, ms)) => Write::from(put).with_ttl(match expiry {
-            Expiry::After(_) => Ttl::of_ms(ms.max(1).unsigned_abs()),
-            _ => Ttl::until(at.max(0).unsigned_abs(), now_ms),
-        }),
-    };
+        Some((_, ..=0)) if write.put.basis != Basis::Blind => write.put.value = None,
+        Some((at, ms)) => {
+            write.ttl = Some(match expiry {
+                Expiry::After(_) => Ttl::of_ms(ms.max(1).unsigned_abs()),
+                _ => Ttl::until(at.max(0).unsigned_abs(), now_ms),
+            });
+        }
+    }
     write.check().map_err(Reply::error)?;
     Ok(Request::Put(write))
 }
@@ -95,7 +99,7 @@ fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
 /// Gives a key a new expiry if the conditions hold. The reply is 1, or 0 if nothing changes.
 fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditions) -> StepResult {
     let new = deadline(expiry, settings.now_ms);
-    let renew = Renew { conditions, ..Renew::new(new, settings.read) };
+    let renew = Renew { conditions, ..Renew::new(new, settings.read.unwrap_or_default()) };
     if settings.renews_here(&key) {
         return ask_for(renew, settings, key, |put| Reply::Number(put.dot.is_some().into()));
     }
@@ -207,7 +211,7 @@ pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             // A value that was written after the read keeps its own TTL.
             let renew = Renew {
                 only: got.context,
-                ..Renew::new(deadline(expiry, settings.now_ms), settings.read)
+                ..Renew::new(deadline(expiry, settings.now_ms), settings.read.unwrap_or_default())
             };
             ask_for(renew, settings, key, |_| reply)
         }),

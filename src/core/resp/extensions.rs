@@ -14,28 +14,37 @@ use super::times::{Expiry, ExpiryOption, signed};
 use crate::causality::{Dot, Value};
 use crate::wire::{Answer, Basis, GetReply, Level, PutReply, Question, Request, Response};
 
-/// `RD.GET key [LEVEL level]`: all values, and the context with which a write replaces exactly
-/// these.
+/// `RD.GET key [LEVEL level] [LOCAL] [AVAILABLE]`: all values, and the context with which a write
+/// replaces exactly these.
 pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (key, mut read_level) = (settings.key(&arguments[1])?, settings.read);
+    let (key, mut chosen) = (settings.key(&arguments[1])?, settings.reading());
     let mut options = Options::from(arguments, 2);
     while let Some(option) = options.next() {
         match option.as_str() {
-            "LEVEL" => read_level = level(options.value()?)?,
+            "LEVEL" => chosen.level = level(options.value()?)?,
+            "LOCAL" => chosen.local = true,
+            "AVAILABLE" => chosen.available = true,
             _ => return Err(syntax()),
         }
     }
-    let get = settings.get_at(key, read_level);
+    let get = settings.get_at(key, chosen);
     Ok(Step::Ask(get, Box::new(|answer, _| Ok(Step::Done(shown(&read(answer)?))))))
 }
 
 fn shown(got: &GetReply) -> Reply {
-    Reply::map([
+    let fields = [
         ("context", Reply::text(BASE64URL_NOPAD.encode(&got.context))),
         ("values", Reply::Array(got.values.iter().map(value_shown).collect())),
         ("omitted", Reply::Number(got.omitted.into())),
         ("answered", Reply::Number(got.answered.into())),
-    ])
+    ];
+    marked(fields, got.is_short())
+}
+
+/// A map of these fields, and of `short` if the request fell short of its level.
+fn marked(fields: impl IntoIterator<Item = (&'static str, Reply)>, is_short: bool) -> Reply {
+    let fields = fields.into_iter().chain(is_short.then_some(("short", Reply::Number(1))));
+    Reply::Map(fields.map(|(name, value)| (Reply::text(name), value)).collect())
 }
 
 fn value_shown((dot, value): &(Dot, Value)) -> Reply {
@@ -51,12 +60,13 @@ fn value_shown((dot, value): &(Dot, Value)) -> Reply {
     ])
 }
 
-/// `RD.SET key value [CONTEXT context | BLIND] [LEVEL level] [STRICT] [EX | PX | EXAT | PXAT time]`
+/// `RD.SET key value [CONTEXT context | BLIND] [LEVEL level] [STRICT] [LOCAL] [AVAILABLE]
+/// [EX | PX | EXAT | PXAT time]`
 pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     write(settings, arguments, Some(arguments[2].clone()), 3)
 }
 
-/// `RD.DEL key [CONTEXT context] [LEVEL level] [STRICT]`
+/// `RD.DEL key [CONTEXT context] [LEVEL level] [STRICT] [LOCAL] [AVAILABLE]`
 pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     write(settings, arguments, None, 2)
 }
@@ -68,34 +78,38 @@ fn write(
     from: usize,
 ) -> StepResult {
     let key = settings.key(&arguments[1])?;
-    let mut put = settings.put(key, value, Basis::Overwrite);
+    let (mut basis, mut chosen) = (Basis::Overwrite, settings.write);
     let mut expiry = Expiry::Never;
     let mut options = Options::from(arguments, from);
     while let Some(option) = options.next() {
         match option.as_str() {
-            "CONTEXT" if put.basis == Basis::Overwrite => put.basis = context(options.value()?)?,
-            "BLIND" if put.basis == Basis::Overwrite => put.basis = Basis::Blind,
-            "LEVEL" => put.level = level(options.value()?)?,
-            "STRICT" => put.strict = true,
-            "EX" | "PX" | "EXAT" | "PXAT" if put.value.is_some() => {
+            "CONTEXT" if basis == Basis::Overwrite => basis = context(options.value()?)?,
+            "BLIND" if basis == Basis::Overwrite => basis = Basis::Blind,
+            "LEVEL" => chosen.level = level(options.value()?)?,
+            "STRICT" => chosen.strict = true,
+            "LOCAL" => chosen.local = true,
+            "AVAILABLE" => chosen.available = true,
+            "EX" | "PX" | "EXAT" | "PXAT" if value.is_some() => {
                 let time = ExpiryOption::timed(&option, || options.value())?;
                 expiry = time.expiry(&arguments[0], settings.now_ms)?;
             }
             _ => return Err(syntax()),
         }
     }
+    let put = settings.put_at(key, value, basis, chosen);
     let put = with_expiry(put, expiry, None, settings.now_ms)?;
     Ok(Step::Ask(put, Box::new(|answer, _| Ok(Step::Done(outcome(&written(answer)?))))))
 }
 
 fn outcome(reply: &PutReply) -> Reply {
-    Reply::map([
+    let fields = [
         ("context", Reply::text(BASE64URL_NOPAD.encode(&reply.context))),
         ("dot", reply.dot.map_or(Reply::Null, |dot| Reply::text(dot.to_string()))),
         ("siblings", Reply::Number(reply.siblings.into())),
         ("owners", Reply::Number(reply.owners.into())),
         ("fallbacks", Reply::Number(reply.fallbacks.into())),
-    ])
+    ];
+    marked(fields, reply.is_short())
 }
 
 fn context(argument: &Bytes) -> Result<Basis, Reply> {
@@ -105,8 +119,20 @@ fn context(argument: &Bytes) -> Result<Basis, Reply> {
     Ok(Basis::Context(token.into()))
 }
 
-fn level(argument: &Bytes) -> Result<Level, Reply> {
-    text(argument)?.to_ascii_lowercase().parse().map_err(Reply::error)
+/// A level, or `None` for `DEFAULT`, which leaves it to the bucket's policy.
+fn level(argument: &Bytes) -> Result<Option<Level>, Reply> {
+    match text(argument)?.to_ascii_lowercase().as_str() {
+        "default" => Ok(None),
+        named => named.parse().map(Some).map_err(Reply::error),
+    }
+}
+
+fn switch(argument: &Bytes) -> Result<bool, Reply> {
+    match text(argument)?.to_ascii_lowercase().as_str() {
+        "yes" => Ok(true),
+        "no" => Ok(false),
+        _ => Err(syntax()),
+    }
 }
 
 /// `RD.SIBLINGS [LIMIT count]`: the keys of this bucket with several values, and how many each has.
@@ -135,31 +161,32 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     ))
 }
 
-/// `RD.LEVEL [READ level] [WRITE level] [STRICT yes | no]`: sets the levels of this connection, and
-/// returns them.
+/// `RD.LEVEL [READ level] [WRITE level] [STRICT | LOCAL | AVAILABLE yes | no]`: sets the levels and
+/// options of this connection, and returns them with what the bucket's policy adds.
 pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (mut read, mut write, mut strict) = (settings.read, settings.write, settings.strict);
+    let (mut read, mut write) = (settings.read, settings.write);
     let mut options = Options::from(arguments, 1);
     while let Some(option) = options.next() {
         let value = options.value()?;
         match option.as_str() {
             "READ" => read = level(value)?,
-            "WRITE" => write = level(value)?,
-            "STRICT" => {
-                strict = match text(value)?.to_ascii_lowercase().as_str() {
-                    "yes" => true,
-                    "no" => false,
-                    _ => return Err(syntax()),
-                }
-            }
+            "WRITE" => write.level = level(value)?,
+            "STRICT" => write.strict = switch(value)?,
+            "LOCAL" => write.local = switch(value)?,
+            "AVAILABLE" => write.available = switch(value)?,
             _ => return Err(syntax()),
         }
     }
-    (settings.read, settings.write, settings.strict) = (read, write, strict);
+    (settings.read, settings.write) = (read, write);
+    let policy = settings.policy();
+    let applies = read.is_none() || write.level.is_none();
+    let shown = |on: bool| Reply::text(if on { "yes" } else { "no" });
     Ok(Step::Done(Reply::map([
-        ("read", Reply::text(read.to_string())),
-        ("write", Reply::text(write.to_string())),
-        ("strict", Reply::text(if strict { "yes" } else { "no" })),
+        ("read", Reply::text(read.unwrap_or(policy.read_level).to_string())),
+        ("write", Reply::text(write.level.unwrap_or(policy.write_level).to_string())),
+        ("strict", shown(write.strict || write.level.is_none() && policy.strict)),
+        ("local", shown(write.local || applies && policy.local)),
+        ("available", shown(write.available || applies && policy.available)),
     ])))
 }
 

@@ -13,7 +13,7 @@ use super::reply::Reply;
 use super::step::{Options, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
 use super::times::{Expiry, ExpiryOption, Unit};
 use crate::key::Key;
-use crate::wire::{Basis, GetReply, Request, Response};
+use crate::wire::{Basis, GetReply, Request, Response, Write};
 
 /// `MGET key [key ...]`
 pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
@@ -170,7 +170,7 @@ pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let mut puts = Vec::new();
     for pair in pairs.rev().filter(|pair| seen.insert(&pair[0])) {
         let key = settings.key(&pair[0])?;
-        puts.push(Request::from(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
+        puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
     }
     puts.reverse();
     Ok(Step::AskAll(
@@ -196,7 +196,7 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
             let there = keys.into_iter().zip(got).filter(|(_, got)| !got.values.is_empty());
             let deletes: Vec<Request> =
-                there.map(|(key, got)| Request::from(delete(settings, key, &got))).collect();
+                there.map(|(key, got)| Request::Put(delete(settings, key, &got))).collect();
             let count = deletes.len() as i64;
             Ok(Step::AskAll(
                 deletes,
@@ -210,7 +210,7 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 /// A delete of the values that were read.
-fn delete(settings: &mut Settings, key: Key, got: &GetReply) -> crate::wire::Put {
+fn delete(settings: &mut Settings, key: Key, got: &GetReply) -> Write {
     settings.put(key, None, seen(got))
 }
 
@@ -235,7 +235,7 @@ pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             if reply == Reply::Null {
                 return Ok(Step::Done(reply));
             }
-            let put = Request::from(delete(settings, key, &got));
+            let put = Request::Put(delete(settings, key, &got));
             Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
         }),
     ))

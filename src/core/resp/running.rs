@@ -78,7 +78,8 @@ impl Running {
     ) -> Option<Finished> {
         let (requests, then, keeps_values) = match step.unwrap_or_else(Step::Done) {
             Step::Done(reply) => {
-                return Some(Finished { reply: self.with_unknown_outcome(reply), closes: false });
+                let reply = self.with_advice(self.with_unknown_outcome(reply), settings);
+                return Some(Finished { reply, closes: false });
             }
             Step::Close(reply) => return Some(Finished { reply, closes: true }),
             Step::Ask(request, then) => {
@@ -158,6 +159,20 @@ impl Running {
             self.refusal.get_or_insert_with(|| Box::new(failure.clone()));
         }
         spec.outcome != RequestOutcome::Ok
+    }
+
+    /// Adds to an error for lack of replicas how to be served by fewer.
+    fn with_advice(&self, reply: Reply, settings: &Settings) -> Reply {
+        let (Reply::Error(error), Some(refusal)) = (&reply, &self.refusal) else { return reply };
+        let by_policy = settings.read.is_none() && settings.write.level.is_none();
+        if settings.write.available || by_policy && settings.policy().available {
+            return reply;
+        }
+        let one_request = "send RD.LEVEL AVAILABLE yes on this connection";
+        match refusal.availability_advice(&settings.bucket, one_request) {
+            Some(advice) => Reply::Error(format!("{error}; {advice}")),
+            None => reply,
+        }
     }
 
     /// Turns an error into `UNKNOWN` if another request of the command has written something. A

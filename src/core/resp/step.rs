@@ -11,11 +11,14 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
+use crate::ring::BucketPolicy;
 use crate::ring::{MemberNumber, Ring, Token};
+use crate::wire::Read;
 use crate::wire::{
     Action, Basis, FailureCode, FailureReason, Get, GetReply, Level, Operation, Outcome, Put,
     PutReply, Request, Response,
 };
+use crate::wire::{Consistency, Write};
 
 /// The next step of a command.
 #[allow(
@@ -53,12 +56,10 @@ pub struct Settings {
     pub name: String,
     /// The bucket of the connection's keys.
     pub bucket: String,
-    /// How many replicas must answer a read.
-    pub read: Level,
-    /// How many nodes must have a write on their disks.
-    pub write: Level,
-    /// Whether only replicas count towards the write level, and hints on fallback nodes do not.
-    pub strict: bool,
+    /// How many replicas must answer a read. With `None` the bucket's policy applies.
+    pub read: Option<Level>,
+    /// The level of writes, and the options of all requests.
+    pub write: Consistency,
     /// The node's clock, in milliseconds since 1970.
     pub now_ms: u64,
     /// The ring and this node's number in it, once the cluster changes TTLs by renewals.
@@ -77,15 +78,13 @@ const TIMEOUT_MS: u32 = 5_000;
 impl Settings {
     /// The settings of a new connection.
     pub fn new(id: u64, operation: u128) -> Self {
-        let (read, write) = (Level::default(), Level::default());
         Settings {
             version: Version::Two,
             id,
             name: String::new(),
             bucket: DEFAULT_BUCKET.to_owned(),
-            read,
-            write,
-            strict: false,
+            read: None,
+            write: Consistency::default(),
             now_ms: 0,
             switched_ring: None,
             figures: NodeStats::default(),
@@ -105,43 +104,64 @@ impl Settings {
         Key::new(&self.bucket, key).map_err(Reply::error)
     }
 
-    /// A read with the connection's level.
-    pub fn get(&self, key: &[u8]) -> Result<Request, Reply> {
-        Ok(self.get_at(self.key(key)?, self.read))
+    /// The policy of the connection's bucket, or the defaults if it has none.
+    pub fn policy(&self) -> BucketPolicy {
+        let ring = self.switched_ring.as_ref();
+        ring.and_then(|(ring, _)| ring.policies.of(&self.bucket)).copied().unwrap_or_default()
     }
 
-    /// A read with this level.
-    pub fn get_at(&self, key: Key, level: Level) -> Request {
-        Request::from(Get {
-            key,
-            floor: Bytes::new(),
-            level,
-            timeout_ms: TIMEOUT_MS,
-            forwarded: false,
-        })
+    /// The connection's level and options for reads.
+    pub fn reading(&self) -> Consistency {
+        Consistency { level: self.read, ..self.write }
+    }
+
+    /// A read with the connection's level.
+    pub fn get(&self, key: &[u8]) -> Result<Request, Reply> {
+        Ok(self.get_at(self.key(key)?, self.reading()))
+    }
+
+    /// A read with this level and these options.
+    pub fn get_at(&self, key: Key, chosen: Consistency) -> Request {
+        let (floor, level) = (Bytes::new(), chosen.sent_level());
+        let get = Get { key, floor, level, timeout_ms: TIMEOUT_MS, forwarded: false };
+        Request::Get(Read::from(get).with_options(chosen.options()))
     }
 
     /// An operation with the connection's write level.
     pub fn operation(&self, key: Key, action: Action) -> Request {
-        let operation = Operation::new(key, action).with_level(self.write, self.strict);
+        let operation = Operation::new(key, action)
+            .with_level(self.write.sent_level(), self.write.strict)
+            .with_options(self.write.options_with_read(self.read));
         Request::Operation(operation.with_timeout_ms(TIMEOUT_MS))
     }
 
-    /// Builds a write request, which is a delete if there is no value.
-    pub fn put(&mut self, key: Key, value: Option<Bytes>, basis: Basis) -> Put {
+    /// Builds a write with the connection's level. It is a delete if there is no value.
+    pub fn put(&mut self, key: Key, value: Option<Bytes>, basis: Basis) -> Write {
+        self.put_at(key, value, basis, self.write)
+    }
+
+    /// Builds a write with this level and these options.
+    pub fn put_at(
+        &mut self,
+        key: Key,
+        value: Option<Bytes>,
+        basis: Basis,
+        chosen: Consistency,
+    ) -> Write {
         self.operation = self.operation.wrapping_add(1);
-        Put {
+        let put = Put {
             key,
             value,
             basis,
-            level: self.write,
-            strict: self.strict,
+            level: chosen.sent_level(),
+            strict: chosen.strict,
             operation: self.operation,
             again: false,
             writer: if self.name.is_empty() { "redis".to_owned() } else { self.name.clone() },
             timeout_ms: TIMEOUT_MS,
             forwarded: false,
-        }
+        };
+        Write::from(put).with_options(chosen.options())
     }
 }
 

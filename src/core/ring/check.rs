@@ -48,6 +48,12 @@ impl Ring {
         if self.protocol > Feature::NEWEST_PROTOCOL {
             return refuse("it has a protocol of a later release");
         }
+        if !self.policies.are_valid() {
+            return refuse("it has an invalid bucket policy, or too many");
+        }
+        if !self.policies.is_empty() && !self.has(Feature::RequestOptions) {
+            return refuse("it has bucket policies before the switch to their protocol");
+        }
         if self.settings.copies == 0 { refuse("at least one copy is wanted") } else { Ok(()) }
     }
 

@@ -41,6 +41,7 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
         settings,
         lost: Vec::new(),
         away: Vec::new(),
+        policies: Default::default(),
         secret,
         dead,
         highest,

@@ -16,11 +16,14 @@
 mod check;
 mod epoch;
 mod founding;
+mod level;
 mod member;
 mod partition;
 pub mod planner;
+mod policy;
 pub mod preview;
 mod protocol;
+mod serving;
 pub mod steps;
 mod table;
 mod token;
@@ -29,9 +32,12 @@ mod view;
 pub use check::RingError;
 pub use epoch::Epoch;
 pub use founding::{PARTITIONS_PER_MEMBER, found};
+pub use level::Level;
 pub use member::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, is_name};
 pub use partition::{Change, Partition, enough};
+pub use policy::{BadPattern, BucketPattern, BucketPolicy, POLICIES_MAX, Policies};
 pub use protocol::{Feature, PROTOCOL_UNSWITCHED};
+pub use serving::Unserved;
 #[cfg(test)]
 pub use table::tests::alone;
 pub use table::{Away, REVOKED_MAX, Ring, Settings};

@@ -18,7 +18,7 @@ pub const PROTOCOL_UNSWITCHED: u16 = 6;
 pub enum Feature {
     /// A TTL is changed by a renewal record, without writing the value again.
     Renewals,
-    /// Requests may be local or available.
+    /// Requests may be local or available, and buckets may have policies.
     RequestOptions,
 }
 
@@ -42,7 +42,7 @@ impl Feature {
             Feature::Renewals => {
                 "Until the switch, EXPIRE rewrites the value, so it can race with DEL and SET and undo them."
             }
-            Feature::RequestOptions => "Local and available requests are refused until then.",
+            Feature::RequestOptions => "Bucket policies, --local and --available are refused.",
         }
     }
 }

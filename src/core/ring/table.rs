@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 use super::{
-    ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, SLOTS, Slot, Token, enough,
+    ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Policies, SLOTS, Slot, Token, enough,
 };
 use crate::causality::{RetiredActors, Secret};
 use crate::pack::{is_zero, pack};
@@ -81,6 +81,9 @@ pub struct Ring {
     /// releases compute the same hash.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub protocol: u16,
+    /// The bucket policies. Not serialized while empty, as they are before the switch.
+    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    pub policies: Policies,
 }
 
 /// A member that left while it did not answer. Only its disk may hold some writes, so its actors

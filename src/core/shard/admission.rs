@@ -101,7 +101,8 @@ impl<D: Disk> Shard<D> {
 
     /// Handles a request that a client has sent, or that a member has forwarded: refuses it,
     /// forwards it to a replica, or starts to coordinate it.
-    pub(super) fn on_request(&mut self, reply_to: ReplyTo, head: Head, request: Request) {
+    pub(super) fn on_request(&mut self, reply_to: ReplyTo, head: Head, mut request: Request) {
+        self.apply_policy(reply_to, &mut request);
         let keyed = request.spec().keyed();
         let token = keyed.map_or(head.token, |keyed| Token::of(keyed.key));
         let floor = match self.check_request(reply_to, &request, token) {
@@ -152,7 +153,7 @@ impl<D: Disk> Shard<D> {
                 .check()
                 .map(|()| DotSet::EMPTY)
                 .map_err(|why| FailureReason::InvalidWrite { problem: why.to_string() }),
-            Request::Operation(_) | Request::Question(_) => Ok(DotSet::EMPTY),
+            Request::Operation(_) | Request::Question(_) | Request::Cluster(_) => Ok(DotSet::EMPTY),
         }
     }
 
@@ -190,6 +191,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
             Request::Question(question) => self.on_question(reply_to, head, question),
+            Request::Cluster(_) => core.refuse(reply_to, head.token, FailureReason::NotForShards),
         }
     }
 

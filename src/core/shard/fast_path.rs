@@ -133,9 +133,12 @@ impl<D: Disk> Shard<D> {
         &mut self,
         reply_to: ReplyTo,
         token: Token,
-        options: Options,
-        message: MessageRef<'_>,
+        mut options: Options,
+        mut message: MessageRef<'_>,
     ) -> bool {
+        if !self.apply_policy_fast(reply_to, &mut options, &mut message) {
+            return false;
+        }
         let (key, value) = match &message {
             MessageRef::Put(put) => (put.key, put.value),
             MessageRef::Get(get) => (get.key, &[][..]),

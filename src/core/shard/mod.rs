@@ -64,6 +64,7 @@ mod in_flight;
 mod keys;
 mod local_replica;
 mod metrics;
+mod policy;
 mod put;
 mod quorum;
 mod read_repair;

@@ -147,7 +147,11 @@ impl<D: Disk> Shard<D> {
                 get_from_hints(&mut self.core, &self.hints, reply_to, read);
             }
             // An operation must know the key's values, so a fallback cannot coordinate it.
-            Request::Put(_) | Request::Get(_) | Request::Operation(_) | Request::Question(_) => {
+            Request::Put(_)
+            | Request::Get(_)
+            | Request::Operation(_)
+            | Request::Question(_)
+            | Request::Cluster(_) => {
                 let reason = failure.unwrap_or(FailureReason::NoReplicaReachable { level });
                 self.core.refuse(reply_to, token, reason);
             }

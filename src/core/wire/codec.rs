@@ -121,7 +121,7 @@ macro_rules! messages {
 messages! {
     Request {
         fixed: Put Get;
-        packed: Question;
+        packed: Question Cluster;
         operation: Operation;
     }
 }
@@ -129,7 +129,7 @@ messages! {
 messages! {
     Response {
         fixed: PutReply GetReply;
-        packed: Answer;
+        packed: Answer Policies;
         failure: Failure;
     }
 }
@@ -218,12 +218,13 @@ mod fixed {
     use crate::wire::body::{self, Body};
 
     pub(super) fn write<T: Body>(
-        _protocol: u16,
+        protocol: u16,
         header: Header,
         body: &T,
         out: &mut Vec<u8>,
     ) -> Result<(), WireError> {
-        seal(Header { flags: body.flags(), ..header }, out, |out| body.put(out))
+        let flags = super::legacy::flags_for(protocol, body.flags());
+        seal(Header { flags, ..header }, out, |out| body.put(out))
     }
 
     pub(super) fn read<T: Body>(header: &Header, bytes: &Bytes) -> Result<T, WireError> {

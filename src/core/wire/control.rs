@@ -36,7 +36,7 @@ use super::gossip::{self, News};
 use super::{ChangeOutcome, Kind, ProposedChange, WireError};
 use crate::causality::Actor;
 use crate::pack::pack_into;
-use crate::ring::steps::Report;
+use crate::ring::steps::{Report, SettingChange};
 use crate::ring::{ClusterId, Epoch, NodeId, Ring};
 
 crate::released_names!(wire::control);
@@ -177,6 +177,10 @@ pub struct ChangeRequest {
     pub basis: String,
     /// The changes, which are applied together.
     pub changes: Vec<ProposedChange>,
+    /// Changes of settings, which are applied with the others. An earlier release would skip this
+    /// field, so it stays empty until the switch to protocol 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<SettingChange>,
 }
 
 impl ControlMessage {

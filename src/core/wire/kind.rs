@@ -124,6 +124,10 @@ kinds! {
     Answer = 22, Reply, Answers, 0;
     /// Any other request about one key. Since protocol 7.
     Operation = 23, Request, Brings, FLAG_FORWARDED | Options::FLAGS;
+    /// Lists or changes settings of the cluster. Since protocol 7.
+    Cluster = 24, Request, Asks, 0;
+    /// The bucket policies. Since protocol 7.
+    Policies = 25, Reply, Answers, 0;
 
     /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES;

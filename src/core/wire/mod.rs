@@ -15,6 +15,7 @@
 //! message.
 
 mod body;
+mod cluster;
 mod codec;
 pub mod control;
 pub mod datagram;
@@ -29,7 +30,6 @@ mod handshake;
 mod keys;
 mod kind;
 pub mod legacy;
-mod level;
 mod limits;
 mod message;
 mod operation;
@@ -37,6 +37,7 @@ mod options;
 mod payload;
 mod peer;
 mod plan;
+mod policy;
 mod question;
 mod read;
 mod renew;
@@ -44,6 +45,7 @@ mod resolve;
 mod table;
 mod write;
 
+pub use cluster::{ClusterRequest, PolicyList};
 pub use codec::{Content, decode, encode, encode_for, split};
 pub use error::WireError;
 pub use explanation::*;
@@ -56,17 +58,19 @@ pub use frame::{
 pub use handshake::*;
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
-pub use level::Level;
 pub use message::*;
 pub use operation::{Action, Operation};
-pub use options::{FLAG_AVAILABLE, FLAG_LOCAL, Options};
+pub use options::{FLAG_AVAILABLE, FLAG_BY_POLICY, FLAG_LOCAL, FLAG_NO_DEFAULT_TTL, Options};
 pub use payload::{Hop, Payload, Request, Response};
 pub use peer::*;
 pub use plan::*;
+pub use policy::Consistency;
 pub use question::*;
 pub use read::Read;
 pub use renew::{Conditions, Renew};
 pub use table::*;
 pub use write::{BadWriter, Ttl, Write};
+
+pub use crate::ring::Level;
 
 crate::released_names!(wire);

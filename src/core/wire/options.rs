@@ -2,13 +2,17 @@
 //!
 //! They travel as flags of the frame's header, so the bodies of requests stay as they are.
 //!
-//! Invariant: a request with an option is sent only to nodes that speak the protocol of its
+//! Invariant: a local or available request is sent only to nodes that speak the protocol of its
 //! [`Requirement`](super::Requirement). Not here: what the options do (`shard`).
 
 /// The flag of [`Options::local`]. Since protocol 7.
 pub const FLAG_LOCAL: u8 = 4;
 /// The flag of [`Options::available`]. Since protocol 7.
 pub const FLAG_AVAILABLE: u8 = 8;
+/// The flag of [`Options::by_policy`]. Since protocol 7.
+pub const FLAG_BY_POLICY: u8 = 64;
+/// The flag of [`Options::no_default_ttl`]. Since protocol 7.
+pub const FLAG_NO_DEFAULT_TTL: u8 = 128;
 
 /// How a read, a write or an operation meets its level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,14 +24,19 @@ pub struct Options {
     /// The request waits for its level while enough replicas are reachable, and otherwise goes on
     /// with those that are. Such an answer is *short*.
     pub available: bool,
+    /// The client has named no level, so the bucket's policy applies if there is one.
+    pub by_policy: bool,
+    /// A value without a TTL does not get that of the bucket's policy.
+    pub no_default_ttl: bool,
 }
 
 impl Options {
     /// No option is set.
-    pub const NONE: Options = Options { local: false, available: false };
+    pub const NONE: Options =
+        Options { local: false, available: false, by_policy: false, no_default_ttl: false };
 
     /// All flags that stand for options.
-    pub(super) const FLAGS: u8 = FLAG_LOCAL | FLAG_AVAILABLE;
+    pub(super) const FLAGS: u8 = FLAG_LOCAL | FLAG_AVAILABLE | FLAG_BY_POLICY | FLAG_NO_DEFAULT_TTL;
 
     /// Sets [`Options::local`].
     #[must_use]
@@ -41,6 +50,18 @@ impl Options {
         Options { available, ..self }
     }
 
+    /// Sets [`Options::by_policy`].
+    #[must_use]
+    pub const fn with_by_policy(self, by_policy: bool) -> Self {
+        Options { by_policy, ..self }
+    }
+
+    /// Sets [`Options::no_default_ttl`].
+    #[must_use]
+    pub const fn with_no_default_ttl(self, no_default_ttl: bool) -> Self {
+        Options { no_default_ttl, ..self }
+    }
+
     /// Whether the request is local, available or both.
     #[inline]
     pub const fn is_local_or_available(self) -> bool {
@@ -50,13 +71,21 @@ impl Options {
     /// The options among the flags of a request's header.
     #[inline]
     pub const fn from_flags(flags: u8) -> Self {
-        Options { local: flags & FLAG_LOCAL != 0, available: flags & FLAG_AVAILABLE != 0 }
+        Options {
+            local: flags & FLAG_LOCAL != 0,
+            available: flags & FLAG_AVAILABLE != 0,
+            by_policy: flags & FLAG_BY_POLICY != 0,
+            no_default_ttl: flags & FLAG_NO_DEFAULT_TTL != 0,
+        }
     }
 
     /// The flags for a request's header.
     #[inline]
     pub fn to_flags(self) -> u8 {
         let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
-        flag(FLAG_LOCAL, self.local) | flag(FLAG_AVAILABLE, self.available)
+        flag(FLAG_LOCAL, self.local)
+            | flag(FLAG_AVAILABLE, self.available)
+            | flag(FLAG_BY_POLICY, self.by_policy)
+            | flag(FLAG_NO_DEFAULT_TTL, self.no_default_ttl)
     }
 }

@@ -7,8 +7,8 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use super::{
-    Answer, Failure, FailureReason, Get, GetReply, Kind, Message, Operation, Options, PeerMessage,
-    Put, PutReply, Question, Read, WireError, Write, legacy,
+    Answer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message, Operation,
+    Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, WireError, Write, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -22,6 +22,8 @@ pub enum Request {
     Question(Question),
     /// Does anything else with one key.
     Operation(Operation),
+    /// Lists or changes settings of the cluster.
+    Cluster(ClusterRequest),
 }
 
 /// The answer to a [`Request`].
@@ -34,6 +36,8 @@ pub enum Response {
     GetReply(GetReply),
     /// The answer to a question.
     Answer(Answer),
+    /// The bucket policies.
+    Policies(PolicyList),
     /// The request had no effect.
     Failure(FailureReason),
 }
@@ -80,7 +84,7 @@ impl Request {
             | Request::Operation(Operation { timeout_ms, forwarded, .. }) => {
                 Some(Hop { timeout_ms, forwarded })
             }
-            Request::Question(_) => None,
+            Request::Question(_) | Request::Cluster(_) => None,
         }
     }
 
@@ -97,7 +101,7 @@ impl Request {
             Request::Put(Write { options, .. })
             | Request::Get(Read { options, .. })
             | Request::Operation(Operation { options, .. }) => Some(options),
-            Request::Question(_) => None,
+            Request::Question(_) | Request::Cluster(_) => None,
         }
     }
 
@@ -166,6 +170,11 @@ impl From<Response> for Message {
             Response::PutReply(reply) => Message::PutReply(reply),
             Response::GetReply(reply) => Message::GetReply(reply),
             Response::Answer(answer) => Message::Answer(answer),
+            // No `Message` asks for this, so only a faulty node sends it in reply to one.
+            Response::Policies(_) => {
+                let problem = WireError::OutOfPlace { kind: Kind::Policies }.to_string();
+                Message::Failure(Failure::from(&FailureReason::MalformedFrame { problem }))
+            }
             Response::Failure(reason) => Message::Failure(Failure::from(&reason)),
         }
     }

@@ -15,13 +15,14 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, Answer, Basis, Get, Kind, Level, Operation, Options, Outcome, PROTOCOL_KEYS,
-    PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Request, Response, StoreReason,
-    Write,
+    Action, Answer, Basis, ClusterRequest, Get, Kind, Level, Operation, Options, Outcome,
+    PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Request, Response,
+    StoreReason, Write,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::ring::Feature;
+use crate::ring::steps::SettingChange;
 
 /// The properties of a client's request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,6 +165,7 @@ impl Request {
             Request::Put(write) => put_spec(write),
             Request::Operation(operation) => operation_spec(operation),
             Request::Question(question) => question_spec(question),
+            Request::Cluster(request) => cluster_spec(request),
         }
     }
 
@@ -188,6 +190,12 @@ impl Request {
             Request::Operation(operation) => match operation.action {
                 Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
             },
+            Request::Cluster(ClusterRequest::Policies) => {
+                Some(protocol(Feature::RequestOptions.protocol(), "list bucket policies"))
+            }
+            Request::Cluster(ClusterRequest::Change(
+                SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
+            )) => Some(switch(Feature::RequestOptions, "store bucket policies")),
             Request::Question(question) => match question {
                 Question::Keys { .. } => Some(protocol(PROTOCOL_KEYS, "list keys")),
                 Question::Explain { .. }
@@ -277,6 +285,22 @@ fn question_spec(question: &Question) -> RequestSpec<'_> {
     }
 }
 
+fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
+    let (role, effect) = match request {
+        ClusterRequest::Policies => (RequiredRole::Read, SideEffect::None),
+        ClusterRequest::Change(_) => (RequiredRole::Admin, SideEffect::Ring),
+    };
+    RequestSpec {
+        role,
+        // Policies name buckets, which a token for other buckets must not learn of.
+        scope: Scope::AllBuckets,
+        effect,
+        bytes: 0,
+        epoch: EpochRule::Ring,
+        label: MetricLabel::Question,
+    }
+}
+
 impl<'a> RequestSpec<'a> {
     /// The key and the fields that go with it, if a replica of that key coordinates the request.
     #[inline]
@@ -310,6 +334,8 @@ impl HeaderSpec {
             Kind::Get => Some(Self::READ),
             Kind::Put | Kind::Operation => Some(Self::WRITE),
             Kind::Question
+            | Kind::Cluster
+            | Kind::Policies
             | Kind::Hello
             | Kind::Welcome
             | Kind::Refused
@@ -408,6 +434,7 @@ impl Response {
                 Answer::Changed(_) => write(RequestOutcome::Ok),
                 Answer::Undecided(_) => write(RequestOutcome::Unknown),
             },
+            Response::Policies(_) => read(false),
             Response::Failure(_) => {
                 ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
             }
@@ -466,7 +493,9 @@ impl Payload {
                 Response::PutReply(_) | Response::GetReply(_) | Response::Failure(_) => {
                     LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
                 }
-                Response::Answer(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::ClientsOnly),
+                Response::Answer(_) | Response::Policies(_) => {
+                    LaneSpec::new(None, EpochRule::Ring, Traffic::ClientsOnly)
+                }
             },
             Payload::Peer(message) => message.spec(),
         }

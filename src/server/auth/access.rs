@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::security::{Grant, Role, SecretId, number_text};
+use crate::wire::ClusterRequest;
 use crate::wire::{Denial, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope};
 
 /// The rights of a connection's caller.
@@ -111,23 +112,26 @@ pub(in crate::server) fn audit(
     from: impl FnOnce() -> Option<SocketAddr>,
     request: &Request,
 ) {
-    let question = match request {
-        Request::Question(question) => question,
-        Request::Put(_) | Request::Get(_) | Request::Operation(_) => return,
-    };
-    let what = match question {
-        Question::Change { changes, .. } => {
+    let what = match request {
+        Request::Question(Question::Change { changes, .. }) => {
             format!("[{}]", changes.iter().map(change).collect::<Vec<_>>().join(", "))
         }
-        Question::Force { left } => format!("force-epoch, left are {left:?}"),
-        Question::Explain { .. }
-        | Question::Siblings { .. }
-        | Question::Keys { .. }
-        | Question::Status
-        | Question::Members
-        | Question::Ring
-        | Question::Plan { .. }
-        | Question::Doctor => return,
+        Request::Question(Question::Force { left }) => format!("force-epoch, left are {left:?}"),
+        Request::Cluster(ClusterRequest::Change(change)) => format!("[{change:?}]"),
+        Request::Put(_)
+        | Request::Get(_)
+        | Request::Operation(_)
+        | Request::Cluster(ClusterRequest::Policies)
+        | Request::Question(
+            Question::Explain { .. }
+            | Question::Siblings { .. }
+            | Question::Keys { .. }
+            | Question::Status
+            | Question::Members
+            | Question::Ring
+            | Question::Plan { .. }
+            | Question::Doctor,
+        ) => return,
     };
     let who = match access.token() {
         Some(number) => format!("token {}", number_text(number)),

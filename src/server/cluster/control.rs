@@ -27,7 +27,7 @@ use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
 use crate::server::queues::control_mailbox::{
-    ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
+    ControlEvent, ControlInbox, ControlRequest, PendingQuestion, ReceivedMessage,
 };
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::state::context::NodeContext;
@@ -35,6 +35,7 @@ use crate::server::state::driver_context::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{Answer, FailureReason, LogStats, ProposedChange, Question, Response};
+use crate::wire::{ClusterRequest, PolicyList};
 
 /// The most plans that are computed at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;
@@ -329,6 +330,7 @@ impl ControlLoop {
             }
             Effect::Publish(view) => {
                 self.context.set_ring(Arc::clone(&view.ring));
+                self.context.set_view(view.clone());
                 if self.control.kept_revocations(&view.ring) {
                     self.context.secrets.trust_lineage(&view.ring);
                 }
@@ -367,7 +369,13 @@ impl ControlLoop {
     }
 
     async fn on_question(&mut self, asked: PendingQuestion) {
-        let PendingQuestion { origin, question, recovering } = asked;
+        let PendingQuestion { origin, request, recovering } = asked;
+        let question = match request {
+            ControlRequest::Question(question) => question,
+            ControlRequest::Cluster(request) => {
+                return self.on_cluster_request(origin, request).await;
+            }
+        };
         if let Some(recovering) = recovering {
             self.control.set_recovering(recovering);
         }
@@ -399,14 +407,26 @@ impl ControlLoop {
                 None
             }
         };
-        let message = match answer {
-            Some(answer) => Response::Answer(answer),
-            None => {
-                let waiting_for = self.control.status_part().waiting;
-                Response::Failure(FailureReason::NoRingToShow { waiting_for })
+        self.reply(origin, answer.map_or_else(|| self.no_ring(), Response::Answer));
+    }
+
+    async fn on_cluster_request(&mut self, origin: Origin, request: ClusterRequest) {
+        match request {
+            ClusterRequest::Change(change) => self.change_ring(origin, Ask::Setting(change)).await,
+            ClusterRequest::Policies => {
+                let list = self
+                    .context
+                    .view()
+                    .map(|view| PolicyList { policies: view.ring.policies.list() });
+                self.reply(origin, list.map_or_else(|| self.no_ring(), Response::Policies));
             }
-        };
-        self.reply(origin, message);
+        }
+    }
+
+    /// The refusal of a request to show a part of the ring, while there is none.
+    fn no_ring(&self) -> Response {
+        let waiting_for = self.control.status_part().waiting;
+        Response::Failure(FailureReason::NoRingToShow { waiting_for })
     }
 
     /// Starts a ring change. The client is answered once the change is decided or refused.

@@ -190,7 +190,7 @@ impl Node {
                 Duration::ZERO
             }),
             clock_offsets: Mutex::default(),
-            identity: Mutex::new(Identity { id, ring: None, addr: advertise }),
+            identity: Mutex::new(Identity { id, ring: None, view: None, addr: advertise }),
         });
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();

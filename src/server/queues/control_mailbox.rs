@@ -11,6 +11,7 @@ use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, NodeId};
 use crate::security::Stream;
 use crate::shard::event::Origin;
+use crate::wire::ClusterRequest;
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
 use crate::wire::{Question, RecoveryState};
@@ -41,11 +42,24 @@ pub(in crate::server) struct ControlInbox {
     pub(in crate::server) messages: async_channel::Receiver<ReceivedMessage>,
 }
 
+/// A client's request that the control machine answers.
+#[derive(Debug)]
+pub(in crate::server) enum ControlRequest {
+    Question(Question),
+    Cluster(ClusterRequest),
+}
+
+impl From<Question> for ControlRequest {
+    fn from(question: Question) -> Self {
+        ControlRequest::Question(question)
+    }
+}
+
 /// A question, and the destination of its answer.
 #[derive(Debug)]
 pub(in crate::server) struct PendingQuestion {
     pub(in crate::server) origin: Origin,
-    pub(in crate::server) question: Question,
+    pub(in crate::server) request: ControlRequest,
     pub(in crate::server) recovering: Option<BTreeMap<MemberNumber, RecoveryState>>,
 }
 
@@ -80,8 +94,13 @@ impl ControlMailbox {
     /// Asks a question, whose answer goes to the driver that `origin` names. Returns `false` if the
     /// queue is full.
     #[must_use]
-    pub(in crate::server) fn ask(&self, origin: Origin, question: Question) -> bool {
-        self.questions.try_send(PendingQuestion { origin, question, recovering: None }).is_ok()
+    pub(in crate::server) fn ask(
+        &self,
+        origin: Origin,
+        request: impl Into<ControlRequest>,
+    ) -> bool {
+        let request = request.into();
+        self.questions.try_send(PendingQuestion { origin, request, recovering: None }).is_ok()
     }
 
     /// Like [`ControlMailbox::ask`], for questions about the state of the cluster. `recovering`
@@ -94,7 +113,11 @@ impl ControlMailbox {
         recovering: BTreeMap<MemberNumber, RecoveryState>,
     ) -> bool {
         self.questions
-            .try_send(PendingQuestion { origin, question, recovering: Some(recovering) })
+            .try_send(PendingQuestion {
+                origin,
+                request: question.into(),
+                recovering: Some(recovering),
+            })
             .is_ok()
     }
 

@@ -6,6 +6,7 @@
 use super::gathers::Parts;
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
+use crate::server::queues::control_mailbox::ControlRequest;
 use crate::wire::{Frame, Get, Operation, Put, Question, Read, Request, Write, legacy};
 
 /// A valid request, classified by its destination.
@@ -15,7 +16,7 @@ pub(in crate::server) enum Destination {
     /// To all shards of this node. Their parts are merged into the answer.
     Shards(Question, Parts),
     /// To the control machine.
-    Control(Question),
+    Control(ControlRequest),
 }
 
 /// Recomputes every field of a request that a client could get wrong, and finds its destination.
@@ -36,6 +37,9 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
             return Ok(to_key(Token::of(key), request));
         }
         Request::Question(question) => question,
+        Request::Cluster(request) => {
+            return Ok(Destination::Control(ControlRequest::Cluster(request)));
+        }
     };
     Ok(match question {
         Question::Explain { ref bucket, ref key } => {
@@ -49,6 +53,6 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
         | Question::Ring
         | Question::Plan { .. }
         | Question::Change { .. }
-        | Question::Force { .. } => Destination::Control(question),
+        | Question::Force { .. } => Destination::Control(question.into()),
     })
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::ring::{NodeId, Ring};
+use crate::ring::{NodeId, Ring, View};
 use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::network::fronts::Fronts;
@@ -107,6 +107,8 @@ pub(in crate::server) struct Identity {
     pub(in crate::server) id: NodeId,
     /// The ring, once there is one.
     pub(in crate::server) ring: Option<Arc<Ring>>,
+    /// The view that was last given to the shards.
+    pub(in crate::server) view: Option<Arc<View>>,
     /// The address at which others reach the node. It follows the advertised name.
     pub(in crate::server) addr: SocketAddr,
 }
@@ -124,6 +126,16 @@ impl NodeContext {
     /// Replaces the node's ring.
     pub(in crate::server) fn set_ring(&self, ring: Arc<Ring>) {
         self.identity().ring = Some(ring);
+    }
+
+    /// Replaces the node's view.
+    pub(in crate::server) fn set_view(&self, view: View) {
+        self.identity().view = Some(Arc::new(view));
+    }
+
+    /// The ring under which the shards serve requests, and the members that this node reaches.
+    pub(in crate::server) fn view(&self) -> Option<Arc<View>> {
+        self.identity().view.clone()
     }
 
     /// Replaces the address at which others reach the node.

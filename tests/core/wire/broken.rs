@@ -31,6 +31,8 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Question
         | Kind::Answer
         | Kind::Operation
+        | Kind::Cluster
+        | Kind::Policies
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -270,7 +272,11 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
         let unless = |fits: bool| (!fits).then_some(WireError::OutOfPlace { kind });
         assert_eq!(
             wire::decode(header, body.clone()).err(),
-            unless(!greets && !controls && kind != Kind::Operation)
+            unless(
+                !greets
+                    && !controls
+                    && ![Kind::Operation, Kind::Cluster, Kind::Policies].contains(&kind)
+            )
         );
         let as_payload = Frame::<Payload>::decode(header, &body);
         assert_eq!(as_payload.err(), unless(!greets && !controls));

@@ -11,7 +11,7 @@ mod vectors;
 
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{self, Frame, Greeting, Header, Kind, Request, WireError};
+use ringdove::wire::{self, Frame, Greeting, Header, Kind, Request, Response, WireError};
 
 /// Anything that a frame can carry.
 #[derive(Debug, Clone, PartialEq)]
@@ -20,6 +20,8 @@ pub enum Spoken {
     Message(Frame),
     /// A request that the released `Message` cannot hold.
     Request(Frame<Request>),
+    /// A response that the released `Message` cannot hold.
+    Response(Frame<Response>),
     /// A frame of the handshake.
     Greeting(Greeting),
     /// A message of the control plane.
@@ -31,6 +33,7 @@ impl Spoken {
         match self {
             Spoken::Message(frame) => frame.message.kind(),
             Spoken::Request(frame) => frame.message.kind(),
+            Spoken::Response(frame) => frame.message.kind(),
             Spoken::Greeting(Greeting::Hello(_)) => Kind::Hello,
             Spoken::Greeting(Greeting::Welcome(_)) => Kind::Welcome,
             Spoken::Greeting(Greeting::Refused(_)) => Kind::Refused,
@@ -43,6 +46,7 @@ impl Spoken {
         match self {
             Spoken::Message(frame) => wire::encode(frame, &mut out),
             Spoken::Request(frame) => wire::encode(frame, &mut out),
+            Spoken::Response(frame) => wire::encode(frame, &mut out),
             Spoken::Greeting(greeting) => greeting.encode(&mut out),
             Spoken::Control(message) => message.encode(&mut out),
         }
@@ -58,7 +62,8 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
             Greeting::decode(header, &body).map(Spoken::Greeting)
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
-        Kind::Operation => Frame::decode(header, &body).map(Spoken::Request),
+        Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
+        Kind::Policies => Frame::decode(header, &body).map(Spoken::Response),
         _ => wire::decode(header, body).map(Spoken::Message),
     }
 }

@@ -5,7 +5,7 @@ use ringdove::key::Key;
 use ringdove::ring::{Epoch, Feature, Token};
 use ringdove::wire::{
     Action, FLAG_AVAILABLE, FLAG_FORWARDED, FLAG_LOCAL, Frame, Get, HEADER_BYTES, Level, Operation,
-    Options, Renew, Request, encode, peek,
+    Options, Renew, Request, encode, encode_for, peek,
 };
 
 use super::Spoken;
@@ -48,5 +48,23 @@ fn options_are_flags_of_the_header_and_need_the_switch() {
             let feature = request.requirement().and_then(|requirement| requirement.feature);
             assert_eq!((request.options(), feature), (options, Some(Feature::RequestOptions)));
         }
+    }
+}
+
+#[test]
+fn the_flags_about_policies_are_dropped_for_earlier_releases() {
+    let options = Options::NONE.with_by_policy(true).with_no_default_ttl(true);
+    for plain in requests() {
+        let request = plain.clone().with_options(options);
+        assert_eq!(request.requirement(), plain.requirement());
+        let bytes = encoded(request.clone());
+        assert_eq!(peek(&bytes).expect("valid").expect("whole").flags, 64 | 128 | FLAG_FORWARDED);
+        let frame = Frame::<Request>::split(&mut BytesMut::from(&bytes[..])).expect("valid");
+        let frame = frame.expect("whole");
+        assert_eq!(frame.message, request);
+        let (mut old, mut expected) = (Vec::new(), Vec::new());
+        encode_for(6, &frame, &mut old).expect("it fits into a frame");
+        encode_for(6, &frame.map(|_| plain), &mut expected).expect("it fits into a frame");
+        assert_eq!(old, expected);
     }
 }

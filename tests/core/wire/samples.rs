@@ -5,8 +5,10 @@ use ringdove::causality::{
     Actor, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, RetiredActors, Secret, Value,
 };
 use ringdove::key::Key;
+use ringdove::ring::steps::SettingChange;
 use ringdove::ring::{
-    ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, Token,
+    BucketPolicy, ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot,
+    Token,
 };
 use ringdove::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use ringdove::wire::*;
@@ -96,6 +98,22 @@ fn operation() -> Sample {
         spoken: Spoken::Request(frame.map(|_| Request::Operation(operation))),
         fields: Vec::new(),
     }
+}
+
+/// The request that sets a policy, or the list that has it.
+fn with_policy(kind: Kind) -> Sample {
+    let Spoken::Message(frame) = sample(Kind::Question).spoken else { panic!("a question") };
+    let (pattern, mut policy) = ("cart*".parse().expect("a pattern"), BucketPolicy::default());
+    (policy.read_level, policy.write_level) = (Level::One, Level::Count(2));
+    (policy.strict, policy.local, policy.available, policy.ttl_ms) = (true, true, true, Some(900));
+    let spoken = if kind == Kind::Cluster {
+        let change = ClusterRequest::Change(SettingChange::SetPolicy { pattern, policy });
+        Spoken::Request(frame.map(|_| Request::Cluster(change)))
+    } else {
+        let list = PolicyList { policies: vec![(pattern, policy)] };
+        Spoken::Response(frame.map(|_| Response::Policies(list)))
+    };
+    Sample { spoken, fields: Vec::new() }
 }
 
 /// The forms that only renewals have, each with the name of its vector.
@@ -190,6 +208,7 @@ fn vote() -> ControlMessage {
         lineage: 0,
         lost: Vec::new(),
         away: Vec::new(),
+        policies: Default::default(),
         protocol: 0,
     };
     let after = RingId { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };
@@ -222,6 +241,7 @@ pub fn sample(kind: Kind) -> Sample {
             greeting(Greeting::Refused(Refused::new(Refusal::OtherCluster, "no, because")))
         }
         Kind::Operation => operation(),
+        Kind::Cluster | Kind::Policies => with_policy(kind),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {
             bucket: "cart".to_owned(),

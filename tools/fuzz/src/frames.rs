@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
+use ringdove::wire::Options;
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
     Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, PROTOCOL_FAILURE_REASONS,
@@ -33,7 +34,10 @@ pub(crate) fn check(bytes: &[u8]) {
             comes_back(header, &body, Greeting::decode, Greeting::encode)
         }
         Kind::Control => comes_back(header, &body, ControlMessage::decode, ControlMessage::encode),
-        Kind::Operation => comes_back(header, &body, Frame::<Request>::decode, encode),
+        Kind::Operation | Kind::Cluster => {
+            comes_back(header, &body, Frame::<Request>::decode, encode)
+        }
+        Kind::Policies => comes_back(header, &body, Frame::<Response>::decode, encode),
         _ => comes_back(header, &body, |header, body| decode(header, body.clone()), encode),
     };
     assert!(
@@ -58,6 +62,8 @@ pub(crate) fn check(bytes: &[u8]) {
     if let Some(again) = again
         && !is_packed(header.kind)
         && !has_ttl_field
+        // Neither has it fields for the options of a request.
+        && Options::from_flags(header.flags) == Options::NONE
     {
         assert_eq!(again, sealed, "a message with a fixed body has two encodings");
     }
@@ -75,7 +81,9 @@ fn check_write(frame: &Frame<Request>, body: &[u8]) {
     encode_for(PROTOCOL_TTL_FIELD - 1, frame, &mut old).expect("a small write fits");
     let read = Frame::<Request>::split(&mut BytesMut::from(&old[..])).expect("an own frame");
     let without_deadline = write.clone().with_ttl(write.ttl.map(|ttl| Ttl::of_ms(ttl.ms)));
-    assert_eq!(read.map(|frame| frame.message), Some(Request::Put(without_deadline)));
+    let options = write.options.with_by_policy(false).with_no_default_ttl(false);
+    let expected = Request::Put(without_deadline.with_options(options));
+    assert_eq!(read.map(|frame| frame.message), Some(expected));
 }
 
 /// Checks that a failure can be shown, and that cutting its reason off gives the older encoding.
@@ -132,6 +140,8 @@ fn is_packed(kind: Kind) -> bool {
             | Kind::Question
             | Kind::Answer
             | Kind::Operation
+            | Kind::Cluster
+            | Kind::Policies
             | Kind::Summary
             | Kind::SlotHashes
             | Kind::Count

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use bytes::BytesMut;
 use data_encoding::HEXLOWER;
 use ringdove::causality::{Actor, Dot, DotSet};
+use ringdove::ring::steps::SettingChange;
 use ringdove::security::{ClusterSecret, Grant, Role, Token};
 use ringdove::wire::control::{ChangeRequest, ControlMessage, Vote};
 use ringdove::wire::{Basis, HEADER_BYTES, Message, Put, peek, split, split_raw};
@@ -82,7 +83,10 @@ pub(crate) fn control_messages() -> Vec<Vec<u8>> {
     };
     let (after, ballot, ring) = (*after, *ballot, ring.clone());
     let (cluster, hash, actors) = (ring.cluster, ring.hash(), vec![Actor::new(1, 9)]);
-    let wanted = ChangeRequest { number: 1, basis: "abc".to_owned(), changes: Vec::new() };
+    let pattern = "cache-*".parse().expect("a pattern");
+    let settings = vec![SettingChange::SetPolicy { pattern, policy: Default::default() }];
+    let wanted =
+        ChangeRequest { number: 1, basis: "abc".to_owned(), changes: Vec::new(), settings };
     let messages = [
         ControlMessage::Prepare { after, ballot },
         ControlMessage::Accept { after, vote: Vote { ballot, ring: ring.clone() } },

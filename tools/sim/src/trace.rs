@@ -67,7 +67,7 @@ impl Brief for Request {
                 let forwarded = if get.forwarded { " forwarded" } else { "" };
                 format!("get {} level {}{forwarded}", get.key, get.level)
             }
-            Request::Question(_) => "question".to_owned(),
+            Request::Question(_) | Request::Cluster(_) => "question".to_owned(),
             Request::Operation(Operation { action, key, level, forwarded, .. }) => {
                 let forwarded = if *forwarded { " forwarded" } else { "" };
                 format!("{action:?} {key} level {level}{forwarded}")
@@ -97,7 +97,7 @@ impl Brief for Response {
             Response::Failure(failure) => {
                 format!("failure {:?}: {failure}", failure.code())
             }
-            Response::Answer(_) => "answer".to_owned(),
+            Response::Answer(_) | Response::Policies(_) => "answer".to_owned(),
         }
     }
 }

@@ -12,6 +12,7 @@ mod connection;
 mod event_loop;
 mod links;
 mod maintenance;
+mod policy;
 mod report;
 mod requests;
 mod routes;
@@ -30,7 +31,7 @@ use self::routes::Routes;
 use self::schedule::Schedule;
 use self::stats::Stats;
 use crate::cli::args::{BenchArgs, Common, Format};
-use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::connection::{Client, connect, wrong_answer};
 use crate::cli::credentials::credentials;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -54,7 +55,9 @@ pub(crate) async fn bench(
 ) -> Result<Exit, CliError> {
     Key::new(&args.bucket, b"k")?;
     raise_open_files_limit();
-    let routes = routes(common, args).await?;
+    let client = connect(common).await?;
+    let args = &policy::resolve(&client, args, output).await?;
+    let routes = routes(common, client, args).await?;
     let hello = Hello {
         patience_ms: Some(millis(CONNECT_TIMEOUT)),
         ..Hello::new(Purpose::Client { name: common.writer.clone() })
@@ -94,8 +97,7 @@ pub(crate) async fn bench(
 
 /// Finds the nodes that get requests: the members of the ring, or with `--endpoints-only` the
 /// endpoints.
-async fn routes(common: &Common, args: &BenchArgs) -> Result<Routes, CliError> {
-    let client = connect(common).await?;
+async fn routes(common: &Common, client: Client, args: &BenchArgs) -> Result<Routes, CliError> {
     if args.endpoints_only {
         let endpoints = common.endpoint.clone();
         return rt::blocking(move || Routes::to_endpoints(&endpoints)).await;
@@ -145,12 +147,14 @@ fn describe_run(args: &BenchArgs, nodes: usize) -> String {
         None => count(args.keys, "key", "keys"),
     };
     format!(
-        "{load} · {} · {:.0} % reads at {}, writes at {}{} · values of {}, {keys} · {} s\n\n",
+        "{load} · {} · {:.0} % reads at {}, writes at {}{}{}{} · values of {}, {keys} · {} s\n\n",
         count(nodes as u64, "node", "nodes"),
         args.read_share * 100.0,
-        args.read.read_level,
-        args.write.write_level,
+        args.read.read_level.unwrap_or_default(),
+        args.write.write_level.unwrap_or_default(),
         if args.write.strict { " strict" } else { "" },
+        if args.options.local { ", local" } else { "" },
+        if args.options.available { ", available" } else { "" },
         size(args.value_bytes.into()),
         args.seconds.as_secs_f64(),
     )

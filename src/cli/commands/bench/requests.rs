@@ -11,10 +11,10 @@ use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_distr::Zipf;
 
-use crate::cli::args::{BenchArgs, Common};
+use crate::cli::args::{BenchArgs, Common, OptionArgs};
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
-use crate::wire::{self, Basis, Frame, Get, Message, Put, WireError};
+use crate::wire::{self, Basis, Frame, Get, Options, Put, WireError};
 
 /// One request, from the moment when it is due.
 #[derive(Debug, Clone, Copy)]
@@ -101,14 +101,20 @@ impl Requests {
     ) -> Result<(), WireError> {
         let timeout_ms = self.timeout_ms;
         let message = if request.reads {
-            let level = self.args.read.read_level;
-            Message::Get(Get { key, floor: Bytes::new(), level, timeout_ms, forwarded: false })
+            let level = self.args.read.read_level.unwrap_or_default();
+            wire::Request::from(Get {
+                key,
+                floor: Bytes::new(),
+                level,
+                timeout_ms,
+                forwarded: false,
+            })
         } else {
-            Message::Put(Put {
+            wire::Request::from(Put {
                 key,
                 value: Some(self.value.clone()),
                 basis: Basis::Overwrite,
-                level: self.args.write.write_level,
+                level: self.args.write.write_level.unwrap_or_default(),
                 strict: self.args.write.strict,
                 // Not derived from the seed: nodes would take the writes of a second run for
                 // retries.
@@ -119,6 +125,9 @@ impl Requests {
                 forwarded: false,
             })
         };
+        let OptionArgs { local, available } = self.args.options;
+        let message =
+            message.with_options(Options::NONE.with_local(local).with_available(available));
         let frame = Frame { slot: token.slot(), epoch: Epoch(0), request: id, token, message };
         wire::encode(&frame, out)
     }

@@ -27,10 +27,7 @@ pub(crate) async fn delete(
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let context = args.context.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
-    let mut request = client.delete(&key).level(args.level.write_level);
-    if args.level.strict {
-        request = request.strict();
-    }
+    let mut request = client.delete(&key).consistency(args.level.with(args.options));
     if let Some(context) = context {
         request = request.context(context);
     }

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use self::backup::import_backup;
 use crate::causality::{Value, as_shown};
-use crate::cli::args::{Common, Format, ImportArgs, WriteArgs};
+use crate::cli::args::{Common, Format, ImportArgs};
 use crate::cli::bulk;
 use crate::cli::connection::Client;
 use crate::cli::connection::connect;
@@ -33,6 +33,7 @@ use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone};
 use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
+use crate::wire::Consistency;
 use crate::wire::{Basis, Request};
 
 /// The number of writes in flight, and of values read ahead.
@@ -81,7 +82,7 @@ pub(crate) async fn import(
     let (values, to_do) = async_channel::bounded(IN_FLIGHT);
     let directory = args.source.clone();
     let reader = rt::spawn(rt::blocking(move || read(&directory, &values)));
-    let write = |_| rt::spawn(write(client.clone(), to_do.clone(), args.level));
+    let write = |_| rt::spawn(write(client.clone(), to_do.clone(), args.level.with(args.options)));
     let writers: Vec<_> = (0..IN_FLIGHT).map(write).collect();
     drop(to_do);
     let mut summary = Summary::default();
@@ -187,11 +188,11 @@ fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
 }
 
 /// Writes values until there are no more.
-async fn write(client: Client, values: Receiver<StoredValue>, level: WriteArgs) -> Summary {
+async fn write(client: Client, values: Receiver<StoredValue>, chosen: Consistency) -> Summary {
     let mut summary = Summary::default();
     while let Ok(value) = values.recv().await {
         let written = match value {
-            Ok((key, value)) => write_one(&client, &key, &value, level)
+            Ok((key, value)) => write_one(&client, &key, &value, chosen)
                 .await
                 .map_err(|error| format!("{key}: {}", error.problem())),
             Err(why) => Err(why),
@@ -220,13 +221,13 @@ async fn write_one(
     client: &Client,
     key: &Key,
     value: &Value,
-    level: WriteArgs,
+    chosen: Consistency,
 ) -> Result<Imported, RequestError> {
-    let mut put = client.put(key, value.bytes.clone()).basis(Basis::Blind);
-    put = put.level(level.write_level);
-    if level.strict {
-        put = put.strict();
-    }
+    let put = client
+        .put(key, value.bytes.clone())
+        .basis(Basis::Blind)
+        .consistency(chosen)
+        .no_default_ttl();
     let mut write = put.retry(value.meta.operation).into_write();
     write.put.writer.clone_from(&value.meta.writer);
     let expiry = value.meta.expires_at().map(Expiry::At);

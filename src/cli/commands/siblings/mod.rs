@@ -3,15 +3,18 @@
 mod resolve;
 
 use self::resolve::resolve;
-use crate::cli::args::{Common, Format, KeyArgs, ReadArgs, SiblingsArgs, SiblingsCommand};
+use crate::cli::args::{Common, Format, KeyArgs, SiblingsArgs, SiblingsCommand};
+use crate::cli::connection::key_error;
 use crate::cli::connection::{connect, key_of, member_names, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::reads::note_short;
 use crate::cli::reads::{not_found, note_omitted};
 use crate::cli::render::{self, NumberedValues};
 use crate::cli::words;
 use crate::key::Key;
+use crate::wire::Consistency;
 use crate::wire::{Answer, Question};
 
 /// Runs a command about siblings.
@@ -24,7 +27,9 @@ pub(crate) async fn siblings(
         SiblingsCommand::List { bucket, limit } => {
             list(common, bucket.clone(), *limit, output).await
         }
-        SiblingsCommand::Show { key, level } => show_one(common, key, level, output).await,
+        SiblingsCommand::Show { key, level, options } => {
+            show_one(common, key, level.with(*options), output).await
+        }
         SiblingsCommand::Resolve(args) => resolve(common, args, output).await,
     }
 }
@@ -58,12 +63,13 @@ async fn list(
 async fn show_one(
     common: &Common,
     key: &KeyArgs,
-    level: &ReadArgs,
+    chosen: Consistency,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let key = key_of(key)?;
     let client = connect(common).await?;
-    let got = client.get(&key).level(level.read_level).await?;
+    let got = client.get(&key).consistency(chosen).await.map_err(|error| key_error(&key, error))?;
+    note_short(&got, output);
     if output.format == Format::Json {
         output.print(render::get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });

@@ -34,6 +34,7 @@ pub(super) fn ring_of(ids: &[u128]) -> Ring {
         lineage: 0,
         lost: Vec::new(),
         away: Vec::new(),
+        policies: Default::default(),
         protocol: 0,
     }
 }

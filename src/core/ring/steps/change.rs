@@ -13,6 +13,7 @@ use crate::ring::{
 };
 
 use super::same_members;
+use super::setting::{self, SettingChange};
 
 /// A node that will become a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +69,8 @@ pub enum RingChange {
         /// Whether the tokens that were revoked before are forgotten.
         only: bool,
     },
+    /// A setting such as a bucket policy changes.
+    Setting(SettingChange),
     /// Steps that can wait are paused.
     Pause,
     /// Paused steps continue.
@@ -88,7 +91,7 @@ pub struct Refused {
     pub next: String,
 }
 
-fn refused<T>(what: impl Into<String>, next: impl Into<String>) -> Result<T, Refused> {
+pub(super) fn refused<T>(what: impl Into<String>, next: impl Into<String>) -> Result<T, Refused> {
     Err(Refused { what: what.into(), next: next.into() })
 }
 
@@ -133,6 +136,9 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
     match ring_change {
         // These change no goal.
         RingChange::Pause | RingChange::Resume | RingChange::Revoke { .. } => false,
+        RingChange::Setting(
+            SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
+        ) => false,
         // An abort leaves no goals, except for members that leave anyway.
         RingChange::Abort => next.members.iter().any(|member| member.leaving),
         RingChange::Admit(_) | RingChange::Manual(_) => !next.settings.manual,
@@ -223,6 +229,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             Ok(())
         }
         RingChange::Revoke { tokens, only } => revoke(next, tokens, *only),
+        RingChange::Setting(change) => setting::grant(next, change),
         RingChange::Rebalance => Ok(()),
         RingChange::Manual(manual) => {
             next.settings.manual = *manual;

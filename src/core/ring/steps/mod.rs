@@ -12,6 +12,7 @@
 mod advance;
 mod change;
 mod follows;
+mod setting;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,7 @@ pub use change::{
     Newcomer, Refused, RingChange, apply_changes, plan_around, retire_actors, set_goals,
 };
 pub use follows::replica_sets_follow;
+pub use setting::SettingChange;
 
 crate::released_names!(ring::steps);
 

@@ -292,7 +292,9 @@ fn hints_suffice(forward: &Forward, hints: &Hints) -> bool {
         Request::Get(read) => {
             read.options.available && read.get.floor.is_empty() && hints.has_any(&read.get.key)
         }
-        Request::Put(_) | Request::Operation(_) | Request::Question(_) => false,
+        Request::Put(_) | Request::Operation(_) | Request::Question(_) | Request::Cluster(_) => {
+            false
+        }
     }
 }
 

@@ -18,7 +18,9 @@ pub(super) fn request_for_other_zone(mut request: Request) -> Request {
                 Action::Renew(renew) => renew.read = Level::One,
             }
         }
-        Request::Question(_) => unreachable!("only requests about a key are forwarded"),
+        Request::Question(_) | Request::Cluster(_) => {
+            unreachable!("only requests about a key are forwarded")
+        }
     }
     let options = request.options().with_local(false);
     request.with_options(options)
@@ -35,6 +37,6 @@ pub(super) fn answer_from_other_zone(answer: Response, needed: u8) -> Response {
             Response::PutReply(PutReply { owners: 0, fallbacks: 0, needed, ..reply })
         }
         Response::GetReply(reply) => Response::GetReply(GetReply { answered: 0, needed, ..reply }),
-        Response::Answer(_) | Response::Failure(_) => answer,
+        Response::Answer(_) | Response::Policies(_) | Response::Failure(_) => answer,
     }
 }

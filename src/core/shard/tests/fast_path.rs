@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, Plan};
 use crate::histories;
 use crate::key::Key;
-use crate::ring::{Epoch, Token};
+use crate::ring::{BucketPolicy, Epoch, Token};
 use crate::shard::fast_path::SLOW_PATH_ONLY;
 use crate::wire::{
     Action, Basis, Frame, Get, Level, Operation, Options, Put, Renew, Request, Response, Ttl, Write,
@@ -40,6 +40,12 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     let has_zones = seed >= FIRST_SEED_WITH_ZONES;
     if has_zones {
         plan.zones = ["a", "b", "a", "b"].map(str::to_owned).to_vec();
+    }
+    if seed % 3 == 2 {
+        let (read_level, write_level, ttl_ms) = (Level::One, Level::All, Some(5_000));
+        let policy =
+            BucketPolicy { read_level, write_level, strict: true, ttl_ms, ..Default::default() };
+        plan.policies.set(&"def*".parse().expect("a prefix"), Some(policy));
     }
     let mut cluster = Cluster::new(plan);
     let mut contexts = std::collections::BTreeMap::new();
@@ -94,6 +100,8 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         let [local, available] = [(); 2].map(|()| has_zones && rng.random_bool(0.5));
         let message =
             message.with_options(Options::NONE.with_local(local).with_available(available));
+        let options = message.options().with_by_policy(request % 2 == 0);
+        let message = message.with_options(options.with_no_default_ttl(request % 5 == 0));
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
         cluster.client(node, frame);
         match rng.random_range(0..60) {

@@ -92,6 +92,7 @@ fn describe_request(request: &Request) -> String {
         }
         Request::Get(read) => format!("Get {} level={}", read.get.key, read.get.level),
         Request::Question(question) => format!("{question:?}"),
+        Request::Cluster(request) => format!("{request:?}"),
         Request::Operation(operation) => match operation.action {
             Action::Renew(_) => format!("Renew {} level={}", operation.key, operation.level),
         },
@@ -105,6 +106,7 @@ fn describe_response(response: &Response) -> String {
         Response::GetReply(reply) => get_reply(reply) + short,
         Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code()),
         Response::Answer(answer) => format!("{answer:?}"),
+        Response::Policies(list) => format!("{list:?}"),
     }
 }
 

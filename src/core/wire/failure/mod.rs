@@ -7,6 +7,7 @@
 //! it is a `PutReply` with the outcome `Unknown`. Not here: the bytes (`failure_body`), and reading
 //! the English of a [`Failure`] (`legacy`).
 
+mod advice;
 mod code;
 mod denial;
 mod reason;

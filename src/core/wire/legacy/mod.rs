@@ -15,7 +15,8 @@ pub(super) use peers::peer_message_for;
 pub use renewal::renewal_put;
 pub use ttl::{fold_ttl, unfold_ttl};
 
-use super::{Action, Request};
+use super::{Action, FLAG_BY_POLICY, FLAG_NO_DEFAULT_TTL, Request};
+use crate::ring::Feature;
 
 /// The request with any old encoding in it replaced by its typed form.
 #[inline]
@@ -25,7 +26,9 @@ pub fn upgrade(request: Request) -> Request {
             Some(operation) => Request::Operation(operation.with_options(write.options)),
             None => Request::Put(unfold_ttl(write)),
         },
-        Request::Get(_) | Request::Question(_) | Request::Operation(_) => request,
+        Request::Get(_) | Request::Question(_) | Request::Cluster(_) | Request::Operation(_) => {
+            request
+        }
     }
 }
 
@@ -41,6 +44,16 @@ pub(super) fn request_for(protocol: u16, request: &Request) -> Option<Request> {
         },
         Request::Put(write) => (write.ttl.is_some() && protocol < super::PROTOCOL_TTL_FIELD)
             .then(|| Request::from(fold_ttl(write.clone())).with_options(write.options)),
-        Request::Get(_) | Request::Question(_) => None,
+        Request::Get(_) | Request::Question(_) | Request::Cluster(_) => None,
+    }
+}
+
+/// The flags of a header for a node with this protocol. An older node closes the connection on the
+/// flags about bucket policies, and its cluster has no policies, so they are dropped.
+#[inline]
+pub(super) fn flags_for(protocol: u16, flags: u8) -> u8 {
+    match protocol < Feature::RequestOptions.protocol() {
+        true => flags & !(FLAG_BY_POLICY | FLAG_NO_DEFAULT_TTL),
+        false => flags,
     }
 }

@@ -108,12 +108,16 @@ pub(super) async fn ask(
         .map_err(|denial| Some(Problem::forbidden(denial.to_string())))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
+    let key = message.spec().keyed().map(|keyed| keyed.key.clone());
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.http.timings.record(kind, outcome, began.elapsed());
     match reply? {
-        Ok(Response::Failure(failure)) => Err(Some(failure.into())),
+        Ok(Response::Failure(failure)) => Err(Some(match key {
+            Some(key) => Problem::refused(&failure, key.bucket()),
+            None => failure.into(),
+        })),
         Ok(reply) => Ok(reply),
         Err(_stopped) => Err(None),
     }

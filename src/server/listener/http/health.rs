@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 
 use super::ask::{RequestContext, question};
+use super::bucket_health;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::route::Health;
 use crate::http::{FullResponse, respond, text};
+use crate::key::Key;
 use crate::render::paint::Paint;
 use crate::render::status_text;
 use crate::rt;
@@ -19,8 +21,10 @@ use crate::server::metrics::gauges::ShardGauges;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
+use crate::server::state::driver_context::wall_ms;
 use crate::wire::gossip::DiskState;
 use crate::wire::{Answer, Question, Status};
+use crate::wire::{ClusterRequest, Request};
 
 /// How long the threads of this node have to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +34,7 @@ const WIDTH: usize = 100;
 const PATHS: &str = "
 /v1/kv/BUCKET/KEY    a key: GET, PUT, DELETE
 /v1/status           this page as JSON; also members, ring, doctor, siblings
-/health/ready        for probes; also live, cluster
+/health/ready        for probes; also live, buckets, cluster
 /metrics             for Prometheus
 /openapi.json        everything, for programs
 ";
@@ -45,10 +49,14 @@ pub(super) async fn answer(
     mut query: Query,
 ) -> Result<FullResponse, Problem> {
     let verbose = query.switch("verbose")?;
+    let bucket = if health == Health::Buckets { query.take("bucket") } else { None };
+    // Building a key in the bucket validates the bucket's name.
+    bucket.as_ref().map(|bucket| Key::new(bucket, b"k")).transpose()?;
     query.end()?;
     match health {
         Health::Live => Ok(check_response(&live(context).await, verbose)),
         Health::Ready => Ok(check_response(&ready(context).await, verbose)),
+        Health::Buckets => Ok(check_response(&buckets(context, bucket.as_deref()).await, verbose)),
         Health::Cluster => cluster(context, verbose).await,
     }
 }
@@ -133,6 +141,17 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
         false => Err("this node is stopping".to_owned()),
     };
     vec![("ring", ring), ("storage", storage), ("running", running)]
+}
+
+/// The checks of readiness, and that of the policy of one bucket or of all policies.
+async fn buckets(context: &RequestContext, bucket: Option<&str>) -> Vec<Check> {
+    let mut checks = ready(context).await;
+    let list = Request::Cluster(ClusterRequest::Policies);
+    let shows_names = bucket.is_some() || context.access.check(&list.spec(), wall_ms()).is_ok();
+    // Without a view, the check of the ring has failed already.
+    let view = context.view();
+    checks.extend(view.map(|view| ("replicas", bucket_health::check(&view, bucket, shows_names))));
+    checks
 }
 
 async fn status(context: &RequestContext) -> Result<Status, Problem> {

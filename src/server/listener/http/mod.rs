@@ -28,6 +28,7 @@
 mod ask;
 mod batch;
 mod body;
+mod bucket_health;
 mod health;
 mod keys;
 mod local_dispatch;

@@ -160,9 +160,9 @@ async fn read(
     query: Query,
     head: &Parts,
 ) -> Result<FullResponse, Problem> {
-    let get = reads::get(key.clone(), query, &head.headers)?;
-    context.startup_gate.wait(Some(get.timeout_ms)).await;
-    match ask(context, wire::Request::from(get)).await {
+    let read = reads::get(key.clone(), query, &head.headers)?;
+    context.startup_gate.wait(Some(read.get.timeout_ms)).await;
+    match ask(context, wire::Request::Get(read)).await {
         Ok(wire::Response::GetReply(reply)) => {
             Ok(reads::get_response(&key, Form::of(&head.headers), reply))
         }
@@ -187,7 +187,12 @@ async fn write(
         return Err(Problem::invalid("a delete has no body; nothing was deleted", "leave it out"));
     }
     context.startup_gate.wait(Some(write.put.timeout_ms)).await;
-    let write = writes::with_expiry(write, expiry, wall_ms())?;
+    let mut write = writes::with_expiry(write, expiry, wall_ms())?;
+    // The shard would apply the policy too, but the response must name the TTL that it gives.
+    if let Some(view) = context.view() {
+        let policy = view.ring.policies.of(write.put.key.bucket()).copied();
+        write.apply_policy(&policy.unwrap_or_default());
+    }
     let written = WriteSummary::of(&write);
     match ask(context, wire::Request::Put(write)).await {
         Ok(wire::Response::PutReply(reply)) => Ok(written.answer(reply)),

@@ -70,6 +70,7 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         lineage: 0,
         lost: Vec::new(),
         away: Vec::new(),
+        policies: Default::default(),
         protocol: 0,
     }
 }

@@ -26,12 +26,14 @@ use self::json::Json;
 use self::union::{Conflict, union};
 use crate::cli::args::{Common, MergeKind, ResolveArgs};
 use crate::cli::connection::Client;
+use crate::cli::connection::key_error;
 use crate::cli::connection::{connect, key_of, member_names};
 use crate::cli::error::{self, CliError};
 use crate::cli::exit::Exit;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::{file_bytes, not_text};
 use crate::cli::output::Output;
+use crate::cli::reads::note_short;
 use crate::cli::reads::{not_found, note_omitted};
 use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
 use crate::cli::words::{self, count};
@@ -62,7 +64,9 @@ pub(super) async fn resolve(
     let merges = args.merge.is_some() || args.edit;
     // This must precede the read, whose read repair would replace the ancestor on a stale replica.
     let explanation = if merges && given.is_none() { explained(&client, &key).await } else { None };
-    let got = client.get(&key).level(args.read.read_level).await?;
+    let read = client.get(&key).consistency(args.read.with(args.options));
+    let got = read.await.map_err(|error| key_error(&key, error))?;
+    note_short(&got, output);
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
@@ -106,11 +110,12 @@ pub(super) async fn resolve(
             }
         }
     };
-    let mut request =
-        client.put(&key, value).context(got.context.clone()).level(args.write.write_level);
-    if args.write.strict {
-        request = request.strict();
-    }
+    let mut request = client
+        .put(&key, value)
+        .context(got.context.clone())
+        .consistency(args.write.with(args.options));
+    // The flags and the siblings decide on the TTL, also if that means none.
+    request = request.no_default_ttl();
     let inherits = args.ttl.is_none() && !args.no_ttl;
     let sources = picked.map_or(&shown.values[..], |index| &shown.values[index..=index]);
     let deadline = ttl::inherited(sources).filter(|_| inherits);

@@ -45,6 +45,7 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) zones: Vec<String>,
     /// Whether the ring has switched to the newest protocol.
     pub(in crate::shard) is_switched: bool,
+    pub(in crate::shard) policies: crate::ring::Policies,
 }
 
 impl Default for Plan {
@@ -62,6 +63,7 @@ impl Default for Plan {
             partitions: 1,
             zones: Vec::new(),
             is_switched: true,
+            policies: Default::default(),
         }
     }
 }
@@ -129,6 +131,7 @@ impl Cluster {
         let mut ring = Ring {
             partitions: (0..plan.partitions).map(partition).collect(),
             settings: Settings { copies: plan.replica_set.len() as u8, ..Settings::default() },
+            policies: plan.policies.clone(),
             ..ring_of((1..=plan.nodes).map(member))
         };
         if plan.is_switched {

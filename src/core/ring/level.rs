@@ -34,7 +34,7 @@ impl Level {
 
 impl Level {
     /// The level's encoding: one byte for the variant, and one for the number of `Count`.
-    pub(super) fn to_bytes(self) -> [u8; 2] {
+    pub(crate) fn to_bytes(self) -> [u8; 2] {
         match self {
             Level::One => [0, 0],
             Level::Quorum => [1, 0],
@@ -45,7 +45,7 @@ impl Level {
 
     /// The level with this encoding, if there is one.
     #[inline]
-    pub(super) fn from_bytes(bytes: [u8; 2]) -> Option<Self> {
+    pub(crate) fn from_bytes(bytes: [u8; 2]) -> Option<Self> {
         match bytes {
             [0, 0] => Some(Level::One),
             [1, 0] => Some(Level::Quorum),

@@ -1,0 +1,96 @@
+//! The arguments of `bucket`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use crate::render::words::parse_ttl;
+use crate::ring::{BucketPattern, Level};
+
+const EXAMPLES: &str = "\
+Examples:
+  ringdove bucket set carts --available
+  ringdove bucket list
+  ringdove bucket unset carts
+
+A bucket's policy applies to all requests that name no level, from any client: Redis, HTTP, Rust or
+this command. Buckets need not be created, and one without a policy uses quorums.";
+
+/// The arguments of `bucket`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct PolicyArgs {
+    #[command(subcommand)]
+    pub command: BucketCommand,
+}
+
+/// What `bucket` can do.
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum BucketCommand {
+    /// Set or replace the policy of a bucket, or of all buckets with a prefix
+    Set(SetPolicyArgs),
+    /// List the policies
+    #[command(after_help = "Examples:\n  ringdove bucket list\n  ringdove bucket list -o json")]
+    List,
+    /// Remove a policy; the keys of its buckets stay
+    #[command(
+        after_help = "Examples:\n  ringdove bucket unset carts\n  ringdove bucket unset 'cache-*'"
+    )]
+    Unset {
+        /// The name or prefix, as `bucket list` shows it
+        #[arg(value_name = "NAME")]
+        pattern: BucketPattern,
+    },
+}
+
+const SET_EXAMPLES: &str = "\
+Examples:
+  ringdove bucket set default --available         Redis clients keep working in a split
+  ringdove bucket set orders --strict             every read sees every completed write
+  ringdove bucket set 'cache-*' -r one --ttl 1h   for all buckets whose names begin with cache-
+
+The command replaces the whole policy, so flags that are left out return to their defaults. A bucket
+gets the policy for its name, or else the one for its longest prefix. A request that names a level
+gets nothing of the policy but its TTL.
+
+A cluster has at most 256 policies. A change needs the admin role and a majority of the members.";
+
+/// The arguments of `bucket set`. They have no environment variables, because those that configure
+/// one client must not end up in a policy for all.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = SET_EXAMPLES)]
+pub(crate) struct SetPolicyArgs {
+    /// A bucket's name, or a prefix and *; put that in quotes for the shell
+    #[arg(value_name = "NAME")]
+    pub pattern: BucketPattern,
+    /// How many replicas must answer a read: one, quorum, all or a number
+    #[arg(
+        id = "policy_read_level",
+        short = 'r',
+        long = "read-level",
+        value_name = "LEVEL",
+        default_value = "quorum"
+    )]
+    pub read_level: Level,
+    /// How many replicas must have a write on disk
+    #[arg(
+        id = "policy_write_level",
+        short = 'w',
+        long = "write-level",
+        value_name = "LEVEL",
+        default_value = "quorum"
+    )]
+    pub write_level: Level,
+    /// Count replicas only, not nodes that keep a write for a replica that is down
+    #[arg(id = "policy_strict", long = "strict")]
+    pub strict: bool,
+    /// Count only replicas in the zone of the node that is asked
+    #[arg(id = "policy_local", long = "local")]
+    pub local: bool,
+    /// If too few replicas are reachable for the level, go on with those that are
+    #[arg(id = "policy_available", long = "available")]
+    pub available: bool,
+    /// The TTL of values that are written without one from now on
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
+    pub ttl: Option<Duration>,
+}

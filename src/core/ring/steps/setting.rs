@@ -1,0 +1,113 @@
+//! Changes of the settings that rings have had since protocol 7.
+//!
+//! Invariant: a setting under which requests could never succeed is refused. Not here: whether the
+//! cluster has switched the setting's feature on (`control`).
+
+use serde::{Deserialize, Serialize};
+
+use super::change::{Refused, refused};
+use crate::ring::{BucketPattern, BucketPolicy, Level, POLICIES_MAX, Ring};
+
+/// A requested change of a setting. Unlike the released
+/// [`ProposedChange`](crate::wire::ProposedChange), this type can get new variants.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SettingChange {
+    /// Replaces the whole policy for a pattern.
+    SetPolicy {
+        /// The buckets of the policy.
+        pattern: BucketPattern,
+        /// The new policy.
+        policy: BucketPolicy,
+    },
+    /// Removes the policy for exactly this pattern, if there is one.
+    UnsetPolicy {
+        /// The buckets of the policy.
+        pattern: BucketPattern,
+    },
+}
+
+pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refused> {
+    match change {
+        SettingChange::SetPolicy { pattern, policy } => {
+            check_policy(next, policy)?;
+            next.policies.set(pattern, Some(*policy));
+        }
+        SettingChange::UnsetPolicy { pattern } => next.policies.set(pattern, None),
+    }
+    if next.policies.len() > POLICIES_MAX {
+        return refused(
+            format!("a cluster has at most {POLICIES_MAX} bucket policies"),
+            "cover several buckets with one prefix, or remove a policy: `ringdove bucket list`",
+        );
+    }
+    Ok(())
+}
+
+fn check_policy(ring: &Ring, policy: &BucketPolicy) -> Result<(), Refused> {
+    if !policy.is_valid() {
+        return refused("the policy has a level or a TTL of 0", "use at least 1");
+    }
+    let copies = ring.settings.copies;
+    for level in [policy.read_level, policy.write_level] {
+        if matches!(level, Level::Count(count) if count > copies) {
+            let what = format!("level {level} is above the replication factor of {copies}");
+            return refused(what, "use a lower level, or `all`");
+        }
+    }
+    if policy.strict && policy.local {
+        return refused(
+            "writes cannot be both strict and local unless copies are counted by zone",
+            "leave out --strict or --local",
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pack::{pack, unpack};
+    use crate::ring::alone;
+    use crate::ring::steps::{RingChange, apply_changes};
+
+    fn apply(ring: &Ring, change: SettingChange) -> Result<Ring, Refused> {
+        apply_changes(ring, &[RingChange::Setting(change)], |_| true)
+    }
+
+    fn set(pattern: &str, policy: BucketPolicy) -> SettingChange {
+        SettingChange::SetPolicy { pattern: pattern.parse().expect("a pattern"), policy }
+    }
+
+    #[test]
+    fn policies_are_part_of_a_ring_only_while_there_are_some() {
+        let is_packed = |ring: &Ring| pack(ring).windows(8).any(|bytes| bytes == b"policies");
+        let (ring, policy) = (alone().with_all_features(), BucketPolicy::default());
+        let with = apply(&ring, set("a*", policy)).expect("a ring");
+        assert_eq!((with.policies.of("ab"), &with.partitions), (Some(&policy), &ring.partitions));
+        assert_eq!(unpack(&pack(&with)), Ok(with.clone()));
+        assert!(Ring { protocol: 0, ..with.clone() }.check().is_err());
+        let pattern = "a*".parse().expect("a pattern");
+        let without = apply(&with, SettingChange::UnsetPolicy { pattern }).expect("a ring");
+        assert_eq!([&ring, &with, &without].map(is_packed), [false, true, false]);
+    }
+
+    #[test]
+    fn impossible_policies_and_too_many_are_refused() {
+        let (mut ring, plain) = (alone().with_all_features(), BucketPolicy::default());
+        for (policy, why) in [
+            (BucketPolicy { read_level: Level::Count(4), ..plain }, "replication factor of 3"),
+            (BucketPolicy { write_level: Level::Count(0), ..plain }, "of 0"),
+            (BucketPolicy { ttl_ms: Some(0), ..plain }, "of 0"),
+            (BucketPolicy { strict: true, local: true, ..plain }, "counted by zone"),
+        ] {
+            let refusal = apply(&ring, set("a", policy)).expect_err("a refusal");
+            assert!(refusal.what.contains(why), "{refusal}");
+        }
+        for number in 0..POLICIES_MAX {
+            ring.policies.set(&format!("b{number}").parse().expect("a name"), Some(plain));
+        }
+        assert!(apply(&ring, set("b0", BucketPolicy { strict: true, ..plain })).is_ok());
+        let refusal = apply(&ring, set("c", plain)).expect_err("a refusal");
+        assert!(refusal.what.contains("at most 256"), "{refusal}");
+    }
+}

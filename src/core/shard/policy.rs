@@ -1,0 +1,47 @@
+//! Applies bucket policies to the requests of this node's clients.
+//!
+//! Invariant: a policy is applied once, by the node that the client talks to. So a forwarded request
+//! is final, and coordinators and replicas know nothing of policies. Not here: what a policy
+//! changes (`wire`).
+
+use super::Shard;
+use super::replies::ReplyTo;
+use crate::key::bucket_of;
+use crate::ring::Policies;
+use crate::storage::Disk;
+use crate::wire::{MessageRef, Options, Request};
+
+impl<D: Disk> Shard<D> {
+    /// The policies for a request from this sender, unless there are none.
+    #[inline]
+    fn policies(&self, reply_to: ReplyTo) -> Option<&Policies> {
+        let policies = &self.core.view.as_ref()?.ring.policies;
+        (!policies.is_empty() && matches!(reply_to, ReplyTo::Client(_))).then_some(policies)
+    }
+
+    /// Applies the policy of the request's bucket, if it has one.
+    pub(super) fn apply_policy(&self, reply_to: ReplyTo, request: &mut Request) {
+        let policies = self.policies(reply_to);
+        if let Some(policy) = policies.and_then(|all| all.of(request.spec().keyed()?.key.bucket()))
+        {
+            request.apply_policy(policy);
+        }
+        if let Some(options) = request.options_mut() {
+            (options.by_policy, options.no_default_ttl) = (false, false);
+        }
+    }
+
+    /// [`Shard::apply_policy`] for the fast path. Returns `false` if the request needs the slow
+    /// path.
+    #[inline]
+    pub(super) fn apply_policy_fast(
+        &self,
+        reply_to: ReplyTo,
+        options: &mut Options,
+        message: &mut MessageRef<'_>,
+    ) -> bool {
+        let policies = self.policies(reply_to);
+        let policy = policies.and_then(|all| all.of(bucket_of(message.key()?)?));
+        policy.is_none_or(|policy| message.apply_policy(options, policy))
+    }
+}

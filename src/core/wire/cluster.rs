@@ -1,0 +1,25 @@
+//! Requests about the whole cluster that the released [`Question`](super::Question) cannot hold.
+//!
+//! They travel as MessagePack with named fields, in frames of the kind
+//! [`Kind::Cluster`](super::Kind::Cluster). Not here: how a change is decided (`control`).
+
+use serde::{Deserialize, Serialize};
+
+use crate::ring::steps::SettingChange;
+use crate::ring::{BucketPattern, BucketPolicy};
+
+/// A request about the cluster's settings. Since protocol 7.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterRequest {
+    /// Lists the bucket policies. The response is a [`PolicyList`].
+    Policies,
+    /// Changes a setting. The response is that of any other ring change.
+    Change(SettingChange),
+}
+
+/// The bucket policies in the ring of the node that answers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyList {
+    /// The policies, sorted by their patterns.
+    pub policies: Vec<(BucketPattern, BucketPolicy)>,
+}

@@ -1,0 +1,117 @@
+//! What a client has chosen for a request, and what the bucket's policy adds to that.
+//!
+//! Invariant: a request that names a level gets nothing of a policy but the default TTL, so no
+//! policy weakens what a client has asked for. Applying a second policy changes nothing. Not here:
+//! which policy a bucket has (`ring`).
+
+use super::{Action, Level, MessageRef, Operation, Options, Read, Request, Ttl, Write, write};
+use crate::ring::BucketPolicy;
+
+/// The level and the options that a client has chosen for a request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Consistency {
+    /// The level. With `None` the bucket's policy applies, or else a quorum.
+    pub level: Option<Level>,
+    /// Whether only replicas count for a write.
+    pub strict: bool,
+    /// See [`Options::local`].
+    pub local: bool,
+    /// See [`Options::available`].
+    pub available: bool,
+}
+
+impl Consistency {
+    /// The level that is sent. It counts unless a policy replaces it.
+    #[inline]
+    pub fn sent_level(self) -> Level {
+        self.level.unwrap_or_default()
+    }
+
+    /// The options that are sent.
+    #[inline]
+    pub fn options(self) -> Options {
+        let options = Options::NONE.with_local(self.local).with_available(self.available);
+        options.with_by_policy(self.level.is_none())
+    }
+
+    /// The options of a request that also reads at `read`. The policy applies only if the client
+    /// has named neither level.
+    pub fn options_with_read(self, read: Option<Level>) -> Options {
+        Consistency { level: self.level.or(read), ..self }.options()
+    }
+}
+
+impl Options {
+    /// Adds the options of the policy if the request names no level. Returns whether it does so.
+    #[inline]
+    fn adopt(&mut self, policy: &BucketPolicy) -> bool {
+        let applies = std::mem::take(&mut self.by_policy);
+        self.local |= applies && policy.local;
+        self.available |= applies && policy.available;
+        applies
+    }
+
+    /// The TTL that the policy gives to a value without one.
+    #[inline]
+    fn default_ttl(&self, policy: &BucketPolicy) -> Option<Ttl> {
+        policy.ttl_ms.filter(|_| !self.no_default_ttl).map(Ttl::of_ms)
+    }
+}
+
+impl Write {
+    /// Fills in what the write leaves to its bucket's policy.
+    pub fn apply_policy(&mut self, policy: &BucketPolicy) {
+        let Write { put, ttl, options } = self;
+        if options.adopt(policy) {
+            (put.level, put.strict) = (policy.write_level, put.strict || policy.strict);
+        }
+        if put.value.is_some() && ttl.is_none() {
+            *ttl = options.default_ttl(policy);
+        }
+        options.no_default_ttl = true;
+    }
+}
+
+impl Request {
+    /// Fills in what the request leaves to its bucket's policy.
+    pub fn apply_policy(&mut self, policy: &BucketPolicy) {
+        match self {
+            Request::Put(write) => write.apply_policy(policy),
+            Request::Get(Read { get, options }) => {
+                if options.adopt(policy) {
+                    get.level = policy.read_level;
+                }
+            }
+            Request::Operation(Operation { level, strict, options, action, .. }) => {
+                if options.adopt(policy) {
+                    (*level, *strict) = (policy.write_level, *strict || policy.strict);
+                    match action {
+                        Action::Renew(renew) => renew.read = policy.read_level,
+                    }
+                }
+            }
+            Request::Question(_) | Request::Cluster(_) => {}
+        }
+    }
+}
+
+impl MessageRef<'_> {
+    /// [`Request::apply_policy`] for the fast path. Returns `false` if the result is an invalid
+    /// write, which the slow path must refuse.
+    #[must_use]
+    pub fn apply_policy(&mut self, options: &mut Options, policy: &BucketPolicy) -> bool {
+        let applies = options.adopt(policy);
+        match self {
+            MessageRef::Put(put) => {
+                if applies {
+                    (put.level, put.strict) = (policy.write_level, put.strict || policy.strict);
+                }
+                put.ttl = put.ttl.or(options.default_ttl(policy));
+                return write::check(put.writer, put.ttl).is_ok();
+            }
+            MessageRef::Get(get) if applies => get.level = policy.read_level,
+            _ => {}
+        }
+        true
+    }
+}

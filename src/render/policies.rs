@@ -1,0 +1,76 @@
+//! Bucket policies as a table, as JSON, and as the command that sets one.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::columns::columns;
+use super::json_line;
+use super::paint::Paint;
+use crate::ring::{BucketPattern, BucketPolicy, Level};
+use crate::shell;
+
+/// The names of the options that a policy has.
+fn options(policy: &BucketPolicy) -> impl Iterator<Item = &'static str> + use<> {
+    let all = [("strict", policy.strict), ("local", policy.local), ("available", policy.available)];
+    all.into_iter().filter_map(|(name, on)| on.then_some(name))
+}
+
+/// A TTL as one word that `--ttl` takes.
+fn ttl(ms: u64) -> String {
+    humantime::format_duration(Duration::from_millis(ms)).to_string().replace(' ', "")
+}
+
+/// A table with a row for each policy.
+pub(crate) fn policies_text(policies: &[(BucketPattern, BucketPolicy)], paint: Paint) -> String {
+    let mut rows = vec![["BUCKET", "READ", "WRITE", "TTL", "OPTIONS"].map(str::to_owned).to_vec()];
+    rows.extend(policies.iter().map(|(pattern, policy)| {
+        vec![
+            pattern.to_string(),
+            policy.read_level.to_string(),
+            policy.write_level.to_string(),
+            policy.ttl_ms.map_or_else(|| "none".to_owned(), ttl),
+            Vec::from_iter(options(policy)).join(", "),
+        ]
+    }));
+    columns(&rows, &[], |row, _, cell| if row == 0 { paint.dim(cell) } else { cell.to_owned() })
+}
+
+/// The policies as `[{bucket, read_level, write_level, strict, local, available, ttl_ms}]`.
+pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> String {
+    #[derive(Serialize)]
+    struct PolicyJson<'a> {
+        bucket: &'a str,
+        read_level: String,
+        write_level: String,
+        strict: bool,
+        local: bool,
+        available: bool,
+        ttl_ms: Option<u64>,
+    }
+    json_line(&Vec::from_iter(policies.iter().map(|(pattern, policy)| PolicyJson {
+        bucket: pattern.as_str(),
+        read_level: policy.read_level.to_string(),
+        write_level: policy.write_level.to_string(),
+        strict: policy.strict,
+        local: policy.local,
+        available: policy.available,
+        ttl_ms: policy.ttl_ms,
+    })))
+}
+
+/// The command that sets this policy.
+pub(crate) fn policy_command(pattern: &BucketPattern, policy: &BucketPolicy) -> String {
+    let levels = [("read", policy.read_level), ("write", policy.write_level)];
+    let levels = levels.into_iter().filter(|(_, level)| *level != Level::default());
+    let mut flags =
+        String::from_iter(levels.map(|(name, level)| format!(" --{name}-level {level}")));
+    flags.extend(options(policy).map(|name| format!(" --{name}")));
+    flags.extend(policy.ttl_ms.map(|ms| format!(" --ttl {}", ttl(ms))));
+    let name = shell::quote(pattern.as_str());
+    // The command would take a name that begins with a dash for a flag.
+    match pattern.as_str().starts_with('-') {
+        true => format!("ringdove bucket set{flags} -- {name}"),
+        false => format!("ringdove bucket set {name}{flags}"),
+    }
+}

@@ -1,0 +1,84 @@
+//! `bucket`, and the flags that do for one command what a policy does for all.
+
+use serde_json::json;
+
+use super::process::{Peer, directory};
+use super::tools::free_addr;
+
+#[test]
+fn policies_are_set_listed_and_removed() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let run = |line: &str| peer.run(&Vec::from_iter(line.split(' ')));
+    assert!(run("bucket list").with(0).out.starts_with("no bucket has a policy"));
+    run("put kept v -b cache-1").with(0);
+    let exported = run("export").with(0).out;
+    run("delete kept -b cache-1").with(0);
+    run("bucket set cache-* -r one --write-level all --available --ttl 90m").with(0);
+    run("bucket set orders --strict").with(0);
+    assert!(run("bucket set orders --strict").with(0).out.contains("already"));
+    let table = "BUCKET   READ    WRITE   TTL    OPTIONS\n\
+                 cache-*  one     all     1h30m  available\n\
+                 orders   quorum  quorum  none   strict\n";
+    assert_eq!(run("bucket list").with(0).out, table);
+    let first = json!({"bucket": "cache-*", "read_level": "one", "write_level": "all",
+        "strict": false, "local": false, "available": true, "ttl_ms": 5_400_000});
+    assert_eq!(run("bucket list -o json").with(0).json()[0], first);
+
+    let expires = |key: &str| {
+        let got = run(&format!("get {key} -b cache-1 -o json")).with(0).json();
+        got["values"][0].get("expires_at").is_some()
+    };
+    run("put new v -b cache-1").with(0);
+    peer.fed(&["import", "-"], exported.as_bytes()).with(0);
+    assert_eq!((expires("new"), expires("kept")), (true, false));
+
+    let note = run("bucket set cache-* --local").with(0).err;
+    let old = "set 'cache-*' --read-level one --write-level all --available --ttl 1h30m";
+    assert!(note.contains(old), "{note}");
+    assert!(run("bucket unset cache-1").with(0).out.contains("nothing was changed"));
+    assert_eq!(run("bucket unset cache-* -o json").with(0).json()["changed"], true);
+    for (line, exit, why) in [
+        ("bucket set a*b", 2, "* only at the end"),
+        ("bucket set a --ttl 0s", 2, "at least 1ms"),
+        ("bucket set a -w 4", 7, "replication factor"),
+        ("bucket set a --strict --local", 7, "leave out --strict or --local"),
+    ] {
+        let error = run(line).with(exit).err;
+        assert!(error.contains(why), "{line}: {error}");
+    }
+}
+
+#[test]
+fn commands_go_on_with_the_reachable_replicas_and_say_so() {
+    let dir = directory();
+    let addrs = [free_addr().to_string(), free_addr().to_string()];
+    let [ann, bob] = [0, 1].map(|place| {
+        let data = dir.path().join(place.to_string());
+        let node = ["start", "--listen", &addrs[place], "--data", data.to_str().expect("UTF-8")];
+        let more = ["--seeds", &addrs.join(","), "--zone", ["east", "west"][place]];
+        Peer::listening(&[&node[..], &more].concat())
+    });
+    let run = |line: &str| ann.run(&Vec::from_iter(line.split(' ')));
+    run("status --wait 60s").with(0);
+    run("bucket set carts --available").with(0);
+    assert_eq!(bob.stop(), 0);
+
+    let error = run("get k -b shop").with(5).err;
+    assert!(error.contains("`ringdove bucket set shop --available"), "{error}");
+    assert!(error.contains("add --available"), "{error}");
+    for line in ["put k v", "get k", "expire k 1h", "siblings show k", "delete k"] {
+        for more in ["--available", "-b carts"] {
+            let note = run(&format!("{line} {more}")).with(0).err;
+            assert!(note.contains("fell short"), "{line} {more}: {note}");
+        }
+    }
+    assert!(run("get k --available").with(3).err.contains("may still have one"));
+    assert_eq!(run("put k v -b carts -o json").with(0).json()["short"], true);
+    run("get k -b carts -r quorum").with(5);
+    assert_eq!(run("put k v --local").with(0).err, "");
+    let note = ann.fed(&["put", "--lines", "-", "--available"], b"a\t1\nb\t2\n").with(0).err;
+    assert!(note.contains("2 requests fell short"), "{note}");
+    let note = ann.fed(&["get", "--lines", "-"], b"a\n").with(1).err;
+    assert!(note.contains("bucket set default --available"), "{note}");
+}
