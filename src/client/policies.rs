@@ -14,8 +14,8 @@ impl<E: From<RequestError>> Client<E> {
         }
     }
 
-    /// Replaces the whole policy for a bucket name or prefix. This is a change of the ring: it needs
-    /// the admin role and a majority of the members, and is sent only once.
+    /// Replaces the whole policy for a bucket name or prefix. This is a change of the ring: it
+    /// needs the admin role and a majority of the members, and is sent only once.
     ///
     /// ```no_run
     /// use ringdove::client::{BucketPolicy, Client};

@@ -75,8 +75,8 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
         client.start_request(self.into_request()).await
     }
 
-    /// The request as a message, for [`Client::start`]. A message always names its level, and cannot
-    /// hold `local` or `available`. To pipeline a request with those, use [`Self::start`].
+    /// The request as a message, for [`Client::start`]. A message always names its level, and
+    /// cannot hold `local` or `available`. To pipeline a request with those, use [`Self::start`].
     pub fn into_message(self) -> Message {
         Message::Get(self.get)
     }
@@ -224,8 +224,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
         client.start_request(Request::Put(self.into_write())).await
     }
 
-    /// The request as a message, for [`Client::start`]. A message always names its level, and cannot
-    /// hold `local`, `available` or `no_default_ttl`. To pipeline a request with those, use
+    /// The request as a message, for [`Client::start`]. A message always names its level, and
+    /// cannot hold `local`, `available` or `no_default_ttl`. To pipeline a request with those, use
     /// [`Self::start`].
     pub fn into_message(self) -> Message {
         Message::Put(legacy::fold_ttl(self.into_write()))

@@ -15,8 +15,7 @@ use super::writes::{
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{get_json, put_json};
 use crate::text::{Decoder, NotText};
-use crate::wire::{Consistency, Write};
-use crate::wire::{Get, Level, Outcome, Put, Request, Response};
+use crate::wire::{Consistency, Get, Level, Outcome, Put, Request, Response, Write};
 
 /// The parameters that all lines of a batch share.
 #[derive(Debug, Clone)]

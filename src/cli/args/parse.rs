@@ -20,8 +20,8 @@ use crate::cli::words::fitted;
 use crate::wire::Level;
 
 /// Commands that are suggested only for near misses of their names.
-const RISKY_COMMANDS: [&str; 8] =
-    ["abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
+const RISKY_COMMANDS: [&str; 9] =
+    ["bucket", "abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// The names that other stores use for a command, each with Ringdove's name.
 const SYNONYMS: [(&str, &str); 15] = [
     ("set", "put"),

@@ -2,9 +2,7 @@
 
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;
-use crate::cli::connection::Client;
-use crate::cli::connection::key_error;
-use crate::cli::connection::{connect, context_of, member_names, named_key};
+use crate::cli::connection::{Client, connect, context_of, key_error, member_names, named_key};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;

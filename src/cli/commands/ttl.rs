@@ -5,8 +5,7 @@
 use std::time::{Duration, SystemTime};
 
 use crate::cli::args::{Common, ExpireArgs, Format, PersistArgs, RenewArgs};
-use crate::cli::connection::key_error;
-use crate::cli::connection::{connect, context_of, named_key};
+use crate::cli::connection::{connect, context_of, key_error, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::Expiry;

@@ -11,14 +11,11 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
-use crate::ring::BucketPolicy;
-use crate::ring::{MemberNumber, Ring, Token};
-use crate::wire::Read;
+use crate::ring::{BucketPolicy, MemberNumber, Ring, Token};
 use crate::wire::{
-    Action, Basis, FailureCode, FailureReason, Get, GetReply, Level, Operation, Outcome, Put,
-    PutReply, Request, Response,
+    Action, Basis, Consistency, FailureCode, FailureReason, Get, GetReply, Level, Operation,
+    Outcome, Put, PutReply, Read, Request, Response, Write,
 };
-use crate::wire::{Consistency, Write};
 
 /// The next step of a command.
 #[allow(

@@ -1,8 +1,8 @@
 //! Applies bucket policies to the requests of this node's clients.
 //!
-//! Invariant: a policy is applied once, by the node that the client talks to. So a forwarded request
-//! is final, and coordinators and replicas know nothing of policies. Not here: what a policy
-//! changes (`wire`).
+//! Invariant: a policy is applied once, by the node that the client talks to. So a forwarded
+//! request is final, and coordinators and replicas know nothing of policies. Not here: what a
+//! policy changes (`wire`).
 
 use super::Shard;
 use super::replies::ReplyTo;

@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::security::{Grant, Role, SecretId, number_text};
-use crate::wire::ClusterRequest;
-use crate::wire::{Denial, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope};
+use crate::wire::{
+    ClusterRequest, Denial, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope,
+};
 
 /// The rights of a connection's caller.
 #[derive(Debug, Clone)]
@@ -113,16 +114,11 @@ pub(in crate::server) fn audit(
     request: &Request,
 ) {
     let what = match request {
-        Request::Question(Question::Change { changes, .. }) => {
-            format!("[{}]", changes.iter().map(change).collect::<Vec<_>>().join(", "))
-        }
-        Request::Question(Question::Force { left }) => format!("force-epoch, left are {left:?}"),
-        Request::Cluster(ClusterRequest::Change(change)) => format!("[{change:?}]"),
-        Request::Put(_)
-        | Request::Get(_)
-        | Request::Operation(_)
-        | Request::Cluster(ClusterRequest::Policies)
-        | Request::Question(
+        Request::Question(question) => match question {
+            Question::Change { changes, .. } => {
+                format!("[{}]", changes.iter().map(change).collect::<Vec<_>>().join(", "))
+            }
+            Question::Force { left } => format!("force-epoch, left are {left:?}"),
             Question::Explain { .. }
             | Question::Siblings { .. }
             | Question::Keys { .. }
@@ -130,8 +126,13 @@ pub(in crate::server) fn audit(
             | Question::Members
             | Question::Ring
             | Question::Plan { .. }
-            | Question::Doctor,
-        ) => return,
+            | Question::Doctor => return,
+        },
+        Request::Cluster(ClusterRequest::Change(change)) => format!("[{change:?}]"),
+        Request::Put(_)
+        | Request::Get(_)
+        | Request::Operation(_)
+        | Request::Cluster(ClusterRequest::Policies) => return,
     };
     let who = match access.token() {
         Some(number) => format!("token {}", number_text(number)),

@@ -27,15 +27,17 @@ use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
 use crate::server::queues::control_mailbox::{
-    ControlEvent, ControlInbox, ControlRequest, PendingQuestion, ReceivedMessage,
+    ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
 };
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
+use crate::server::requests::validation::ControlRequest;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
-use crate::wire::{Answer, FailureReason, LogStats, ProposedChange, Question, Response};
-use crate::wire::{ClusterRequest, PolicyList};
+use crate::wire::{
+    Answer, ClusterRequest, FailureReason, LogStats, PolicyList, ProposedChange, Question, Response,
+};
 
 /// The most plans that are computed at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;

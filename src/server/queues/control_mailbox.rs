@@ -10,8 +10,8 @@ use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, NodeId};
 use crate::security::Stream;
+use crate::server::requests::validation::ControlRequest;
 use crate::shard::event::Origin;
-use crate::wire::ClusterRequest;
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
 use crate::wire::{Question, RecoveryState};
@@ -40,19 +40,6 @@ pub(in crate::server) struct ControlInbox {
     pub(in crate::server) questions: async_channel::Receiver<PendingQuestion>,
     pub(in crate::server) events: async_channel::Receiver<ControlEvent>,
     pub(in crate::server) messages: async_channel::Receiver<ReceivedMessage>,
-}
-
-/// A client's request that the control machine answers.
-#[derive(Debug)]
-pub(in crate::server) enum ControlRequest {
-    Question(Question),
-    Cluster(ClusterRequest),
-}
-
-impl From<Question> for ControlRequest {
-    fn from(question: Question) -> Self {
-        ControlRequest::Question(question)
-    }
 }
 
 /// A question, and the destination of its answer.

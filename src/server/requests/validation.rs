@@ -6,8 +6,9 @@
 use super::gathers::Parts;
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
-use crate::server::queues::control_mailbox::ControlRequest;
-use crate::wire::{Frame, Get, Operation, Put, Question, Read, Request, Write, legacy};
+use crate::wire::{
+    ClusterRequest, Frame, Get, Operation, Put, Question, Read, Request, Write, legacy,
+};
 
 /// A valid request, classified by its destination.
 pub(in crate::server) enum Destination {
@@ -17,6 +18,19 @@ pub(in crate::server) enum Destination {
     Shards(Question, Parts),
     /// To the control machine.
     Control(ControlRequest),
+}
+
+/// A client's request that the control machine answers.
+#[derive(Debug)]
+pub(in crate::server) enum ControlRequest {
+    Question(Question),
+    Cluster(ClusterRequest),
+}
+
+impl From<Question> for ControlRequest {
+    fn from(question: Question) -> Self {
+        ControlRequest::Question(question)
+    }
 }
 
 /// Recomputes every field of a request that a client could get wrong, and finds its destination.

@@ -3,10 +3,9 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
-use ringdove::wire::Options;
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
-    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, PROTOCOL_FAILURE_REASONS,
+    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Options, PROTOCOL_FAILURE_REASONS,
     PROTOCOL_TTL_FIELD, Payload, Request, Response, Ttl, Way, WireError, decode, encode,
     encode_for, split_raw, strip_failure_reason,
 };

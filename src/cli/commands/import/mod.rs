@@ -20,8 +20,7 @@ use self::backup::import_backup;
 use crate::causality::{Value, as_shown};
 use crate::cli::args::{Common, Format, ImportArgs};
 use crate::cli::bulk;
-use crate::cli::connection::Client;
-use crate::cli::connection::connect;
+use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::{self, Expiry};
@@ -33,8 +32,7 @@ use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone};
 use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
-use crate::wire::Consistency;
-use crate::wire::{Basis, Request};
+use crate::wire::{Basis, Consistency, Request};
 
 /// The number of writes in flight, and of values read ahead.
 const IN_FLIGHT: usize = 16;

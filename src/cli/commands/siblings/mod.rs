@@ -4,18 +4,15 @@ mod resolve;
 
 use self::resolve::resolve;
 use crate::cli::args::{Common, Format, KeyArgs, SiblingsArgs, SiblingsCommand};
-use crate::cli::connection::key_error;
-use crate::cli::connection::{connect, key_of, member_names, wrong_answer};
+use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::reads::note_short;
-use crate::cli::reads::{not_found, note_omitted};
+use crate::cli::reads::{not_found, note_omitted, note_short};
 use crate::cli::render::{self, NumberedValues};
 use crate::cli::words;
 use crate::key::Key;
-use crate::wire::Consistency;
-use crate::wire::{Answer, Question};
+use crate::wire::{Answer, Consistency, Question};
 
 /// Runs a command about siblings.
 pub(crate) async fn siblings(

@@ -4,14 +4,13 @@
 
 use std::net::SocketAddr;
 
-use thiserror::Error;
-
 use crate::causality::Actor;
 use crate::ring::planner::plan;
 use crate::ring::{
     Change, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Partition, REVOKED_MAX, Ring, is_name,
 };
 
+use super::refusal::{Refused, refused};
 use super::same_members;
 use super::setting::{self, SettingChange};
 
@@ -79,20 +78,6 @@ pub enum RingChange {
     /// members stay, unless they are lost or have rejoined with a new node ID. Completed replica
     /// changes stay.
     Abort,
-}
-
-/// Why a change is refused. The ring stays as it is.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{what}; nothing was changed; {next}")]
-pub struct Refused {
-    /// The obstacle.
-    pub what: String,
-    /// The remedy.
-    pub next: String,
-}
-
-pub(super) fn refused<T>(what: impl Into<String>, next: impl Into<String>) -> Result<T, Refused> {
-    Err(Refused { what: what.into(), next: next.into() })
 }
 
 /// The next ring with all these changes applied, and goals that follow from them and from which

@@ -12,6 +12,7 @@
 mod advance;
 mod change;
 mod follows;
+mod refusal;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -23,10 +24,9 @@ use serde::{Deserialize, Serialize};
 use super::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
 pub use advance::{Limits, advance};
-pub use change::{
-    Newcomer, Refused, RingChange, apply_changes, plan_around, retire_actors, set_goals,
-};
+pub use change::{Newcomer, RingChange, apply_changes, plan_around, retire_actors, set_goals};
 pub use follows::replica_sets_follow;
+pub use refusal::Refused;
 pub use setting::SettingChange;
 
 crate::released_names!(ring::steps);

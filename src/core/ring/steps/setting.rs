@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::change::{Refused, refused};
+use super::refusal::{Refused, refused};
 use crate::ring::{BucketPattern, BucketPolicy, Level, POLICIES_MAX, Ring};
 
 /// A requested change of a setting. Unlike the released

@@ -23,8 +23,7 @@ use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::wire::gossip::DiskState;
-use crate::wire::{Answer, Question, Status};
-use crate::wire::{ClusterRequest, Request};
+use crate::wire::{Answer, ClusterRequest, Question, Request, Status};
 
 /// How long the threads of this node have to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
