@@ -7,7 +7,8 @@
 //!
 //! A frozen node, or a network that drops every packet, does not break a TCP connection. So a
 //! connection on which a request has timed out counts as silent: it takes no further requests, but
-//! those in flight may still be answered.
+//! those in flight may still be answered. A fourth task, if the client has other endpoints, finds a
+//! silent node sooner by heartbeats (`heartbeat`).
 //!
 //! Invariant: every request that was sent ends exactly once: it is answered, times out, or is lost
 //! with the connection. The requests in flight and the unsent bytes are bounded. Not here: failover
@@ -27,10 +28,11 @@ use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use super::dial::DialedConnection;
+use super::heartbeat::{Heartbeat, Step};
 use super::permits::{Permit, Permits};
 use crate::rt::{self, TcpStream};
 use crate::security::{ReadingHalf, WritingHalf};
-use crate::wire::{self, Frame, Request, Response, Welcome, WireError};
+use crate::wire::{self, Frame, HEARTBEAT_ID, Request, Response, Welcome, WireError};
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.
@@ -71,6 +73,9 @@ pub(super) struct Connection {
     shared: Arc<Shared>,
     wake_writer: Sender<()>,
     wake_sweeper: Sender<()>,
+    wake_watcher: Sender<()>,
+    /// The index of the endpoint that was dialled.
+    pub(super) endpoint: usize,
     pub(super) welcome: Welcome,
 }
 
@@ -82,26 +87,32 @@ pub(super) struct Deadlines {
     /// The deadline for any bytes from the node, if the request can be hedged at another node. When
     /// it passes, the request yields [`NoReply::Silent`], once.
     pub silence: Option<Instant>,
+    /// Whether the request is held back while the node may be frozen. Once sent, it could not be
+    /// retried elsewhere.
+    pub needs_live_node: bool,
 }
 
 #[derive(Debug)]
 struct Shared {
     state: Mutex<State>,
     permits: Permits,
-    /// The number of socket reads that returned bytes. A change shows that the node is alive.
+    /// The number of socket reads that returned bytes of replies. A change shows that the node
+    /// serves requests.
     reads: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     outbox: Vec<u8>,
-    /// Requests that wait for room in the outbox.
+    /// Requests that wait for room in the outbox, or for the answer to a heartbeat.
     blocked_senders: Vec<Waker>,
     waiting: HashMap<u64, WaitingRequest>,
     last_request: u64,
     broken: Option<NoReply>,
     /// Whether a request has timed out, or the node has sent nothing for too long.
     silent: bool,
+    /// `None` if the client has no other endpoint to go to.
+    heartbeat: Option<Heartbeat>,
 }
 
 #[derive(Debug)]
@@ -109,6 +120,8 @@ struct WaitingRequest {
     deadlines: Deadlines,
     /// The value of [`Shared::reads`] when the request was sent.
     reads: u64,
+    /// The size of the request's frame.
+    bytes: usize,
     progress: Progress,
 }
 
@@ -173,6 +186,40 @@ impl Shared {
         any
     }
 
+    /// Notes that bytes have arrived, and wakes the writes that waited for a sign of life.
+    fn on_heard(&self) {
+        let mut state = self.state();
+        if state.heartbeat.as_mut().is_some_and(|heartbeat| heartbeat.on_heard(Instant::now())) {
+            let blocked = std::mem::take(&mut state.blocked_senders);
+            drop(state);
+            blocked.into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Takes the next step of the heartbeat. `None` if the connection needs no more of them.
+    fn step_heartbeat(&self, now: Instant, protocol: u16) -> Option<Step> {
+        let mut state = self.state();
+        if !state.is_usable() {
+            return None;
+        }
+        let bytes = state.waiting.values().map(|waiting| waiting.bytes).sum();
+        let step = state.heartbeat.as_mut()?.step(now, bytes);
+        match step {
+            Step::Wait(_) => {}
+            Step::Send => wire::encode_for(protocol, &Frame::heartbeat(), &mut state.outbox)
+                .expect("a heartbeat fits into a frame"),
+            Step::GiveUp => {
+                state.silent = true;
+                // Reads in flight are hedged now.
+                let hedged = state.waiting.values_mut().map(|it| &mut it.deadlines.silence);
+                hedged.flatten().for_each(|at| *at = now);
+                drop(state);
+                self.expire(now);
+            }
+        }
+        Some(step)
+    }
+
     /// Fails all requests, because the connection has ended. Only the first reason is kept.
     fn fail_all(&self, why: NoReply) {
         let mut state = self.state();
@@ -191,10 +238,16 @@ impl Shared {
 
 impl Connection {
     /// Starts the tasks of a connection that was just opened.
-    pub(super) fn start(opened: DialedConnection) -> Self {
+    pub(super) fn start(
+        endpoint: usize,
+        opened: DialedConnection,
+        heartbeat: Option<Heartbeat>,
+    ) -> Self {
         let DialedConnection { stream, welcome, buffer } = opened;
         let permits = Permits::new(IN_FLIGHT_MAX);
-        let shared = Shared { state: Mutex::default(), permits, reads: AtomicU64::new(0) };
+        let is_watched = heartbeat.is_some();
+        let state = Mutex::new(State { heartbeat, ..State::default() });
+        let shared = Shared { state, permits, reads: AtomicU64::new(0) };
         let shared = Arc::new(shared);
         let (wake_writer, written) = async_channel::bounded(1);
         let (wake_sweeper, swept) = async_channel::bounded(1);
@@ -203,7 +256,12 @@ impl Connection {
         rt::spawn(write(writing, socket.clone(), Arc::clone(&shared), written)).detach();
         rt::spawn(read(reading, socket, buffer, Arc::clone(&shared))).detach();
         rt::spawn(sweep(Arc::clone(&shared), swept)).detach();
-        Connection { shared, wake_writer, wake_sweeper, welcome }
+        let (wake_watcher, watched) = async_channel::bounded(1);
+        if is_watched {
+            let (shared, wake_writer) = (Arc::clone(&shared), wake_writer.clone());
+            rt::spawn(watch(shared, welcome.protocol, wake_writer, watched)).detach();
+        }
+        Connection { shared, wake_writer, wake_sweeper, wake_watcher, endpoint, welcome }
     }
 
     /// Whether new requests may use this connection.
@@ -219,19 +277,21 @@ impl Connection {
         deadlines: Deadlines,
     ) -> Result<SentRequest, SendError> {
         let permit = self.shared.permits.acquire().await.ok_or(SendError::Unusable)?;
-        self.wait_for_outbox_space().await;
+        self.wait_until_ready(deadlines.needs_live_node).await;
         let mut state = self.shared.state();
         if !state.is_usable() {
             return Err(SendError::Unusable);
         }
         state.last_request += 1;
         frame.request = state.last_request;
-        let writer_sleeps = state.outbox.is_empty();
+        let unsent = state.outbox.len();
+        let writer_sleeps = unsent == 0;
         wire::encode_for(self.welcome.protocol, frame, &mut state.outbox)
             .map_err(SendError::Encode)?;
         let sweeper_sleeps = state.waiting.is_empty();
         let reads = self.shared.reads.load(Ordering::Relaxed);
-        let waiting = WaitingRequest { deadlines, reads, progress: Progress::Sent(None) };
+        let bytes = state.outbox.len() - unsent;
+        let waiting = WaitingRequest { deadlines, reads, bytes, progress: Progress::Sent(None) };
         state.waiting.insert(frame.request, waiting);
         drop(state);
         // A full channel means that the task has a wake-up pending already.
@@ -244,10 +304,19 @@ impl Connection {
         Ok(SentRequest { connection: Arc::clone(self), request: frame.request, _permit: permit })
     }
 
-    async fn wait_for_outbox_space(&self) {
+    /// Waits until the outbox has room and, if that is needed, the node is known to be alive.
+    async fn wait_until_ready(&self, needs_live_node: bool) {
         poll_fn(|context| {
             let mut state = self.shared.state();
-            if state.outbox.len() < OUTBOX_BYTES_MAX || !state.is_usable() {
+            let mut is_held = false;
+            if let Some(heartbeat) = &mut state.heartbeat {
+                let now = Instant::now();
+                if heartbeat.on_request(now) {
+                    let _ = self.wake_watcher.try_send(());
+                }
+                is_held = needs_live_node && heartbeat.is_in_doubt(now);
+            }
+            if state.outbox.len() < OUTBOX_BYTES_MAX && !is_held || !state.is_usable() {
                 return Poll::Ready(());
             }
             state.blocked_senders.push(context.waker().clone());
@@ -350,14 +419,24 @@ async fn read(
         match stream.read(&mut chunk).await {
             Ok(0) => break NoReply::Broken("the node closed the connection".to_owned()),
             Ok(len) => {
-                shared.reads.fetch_add(1, Ordering::Relaxed);
                 buffer.extend_from_slice(&chunk[..len]);
+                // A node that is cut off answers heartbeats, and its reads must still be hedged.
+                if !is_only_heartbeat(&buffer) {
+                    shared.reads.fetch_add(1, Ordering::Relaxed);
+                }
+                shared.on_heard();
             }
             Err(error) => break NoReply::Broken(format!("the connection broke: {error}")),
         }
     };
     shared.fail_all(why);
     let _ = socket.shutdown(Shutdown::Both);
+}
+
+/// Whether these bytes are the answer to a heartbeat, and nothing else.
+fn is_only_heartbeat(bytes: &[u8]) -> bool {
+    let header = wire::peek(bytes).ok().flatten();
+    header.is_some_and(|it| it.request == HEARTBEAT_ID && bytes.len() <= it.frame_bytes())
 }
 
 fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
@@ -386,6 +465,25 @@ async fn sweep(shared: Arc<Shared>, woken: Receiver<()>) {
         rt::sleep(SWEEP_INTERVAL).await;
         while shared.expire(Instant::now()) {
             rt::sleep(SWEEP_INTERVAL).await;
+        }
+    }
+}
+
+/// The watcher task: sends heartbeats while the node is quiet, and gives it up if it stays so.
+async fn watch(shared: Arc<Shared>, protocol: u16, wake_writer: Sender<()>, woken: Receiver<()>) {
+    loop {
+        let now = Instant::now();
+        match shared.step_heartbeat(now, protocol) {
+            Some(Step::Wait(until)) => {
+                // The channel closes when the connection is dropped.
+                if let Ok(Err(_)) = rt::timeout(until - now, woken.recv()).await {
+                    return;
+                }
+            }
+            Some(Step::Send) => {
+                let _ = wake_writer.try_send(());
+            }
+            Some(Step::GiveUp) | None => return,
         }
     }
 }

@@ -33,6 +33,16 @@
 //! A request that a node refuses because it is not ready is retried until its timeout. A write that
 //! a node refuses because its disk is full or has failed is retried at another node.
 //!
+//! A client with several endpoints does two more things:
+//!
+//! - A request that a node refuses for lack of replicas is retried once at each other endpoint,
+//!   because that node may be cut off. The client stays with the node that serves it. If none does,
+//!   the error is the first refusal.
+//! - When the node has sent nothing for a second, the client sends it a heartbeat, and writes wait
+//!   for the answer. Without an answer in another second, they go to another node. After half a
+//!   minute without requests, heartbeats are 15 seconds apart. All these times grow with a
+//!   [`ClientOptions::connect_timeout`] above its default.
+//!
 //! # Typed errors
 //!
 //! A client from [`Client::open`] fails with [`RequestError`], which has the reason of a failure as
@@ -64,6 +74,7 @@ mod connection;
 mod dial;
 mod error;
 mod failover;
+mod heartbeat;
 mod invalid;
 mod permits;
 mod policies;
@@ -72,6 +83,7 @@ mod renew;
 mod request;
 mod response;
 mod retry_policy;
+mod spares;
 mod stable;
 mod staggered;
 mod submit;
@@ -128,7 +140,8 @@ pub struct ClientOptions {
     /// How long a node may take for a request, unless the request sets its own timeout. A change of
     /// the ring may take longer: the client waits up to 22 seconds for its outcome.
     pub timeout: Duration,
-    /// How long one endpoint may take to accept this client.
+    /// How long one endpoint may take to accept this client. A third of it, but at least a second,
+    /// is the interval and the timeout of heartbeats.
     pub connect_timeout: Duration,
 }
 

@@ -1,9 +1,9 @@
 //! Chooses the node for new requests. The client uses one node at a time, and fails over when the
-//! connection breaks or the node stops replying.
+//! connection breaks, the node stops replying, or another node serves what this one refused.
 //!
 //! Invariant: all new requests go through one connection. Requests in flight on an abandoned
 //! connection may still be answered there. Not here: the order in which endpoints are tried
-//! (`failover`).
+//! (`failover`), and which spare connections are kept (`spares`).
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -12,13 +12,20 @@ use super::connection::Connection;
 use super::dial::{ClientIdentity, DialError, DialedConnection, dial};
 use super::error::{DialFailure, RequestError};
 use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
+use super::heartbeat::Heartbeat;
 use super::permits::Permits;
+use super::spares::Spares;
 use super::staggered::Staggered;
 use crate::rt;
+use crate::wire::Welcome;
 
 /// When dialling has taken the connect timeout divided by this, the next endpoint is dialled in
 /// parallel.
 const STAGGER_DIVISOR: u32 = 4;
+/// How long a spare connection is kept.
+const SPARE_LIFETIME: Duration = Duration::from_secs(10);
+/// The least time between two changes of the node that no request waits for.
+const MOVE_ON_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The endpoints, and the connection in use.
 #[derive(Debug)]
@@ -28,33 +35,63 @@ pub(super) struct Pool {
     connect_timeout: Duration,
     current: Mutex<Current>,
     dialling: Permits,
+    /// Apart from `dialling`, because a search for a spare must not hold up a failover.
+    dialling_spare: Permits,
 }
 
 #[derive(Debug)]
 struct Current {
-    /// The index of the endpoint in use, and the connection to it.
-    connection: Option<(usize, Arc<Connection>)>,
+    /// The connection in use.
+    connection: Option<Arc<Connection>>,
     failover: FailoverOrder,
+    spares: Spares<Arc<Connection>>,
+    /// When [`Pool::move_on`] last began to look for another node.
+    moved_on_at: Option<Instant>,
 }
 
 impl Current {
     fn usable(&self) -> Option<Arc<Connection>> {
-        let (_, connection) = self.connection.as_ref()?;
+        let connection = self.connection.as_ref()?;
         connection.is_usable().then(|| Arc::clone(connection))
     }
 
     /// Stops using the connection.
     fn abandon(&mut self) {
-        if let Some((at, _)) = self.connection.take() {
-            self.failover.on_disconnected(at, Instant::now());
+        if let Some(connection) = self.connection.take() {
+            self.failover.on_disconnected(connection.endpoint, Instant::now());
         }
     }
 
-    fn install(&mut self, at: usize, opened: DialedConnection) -> Arc<Connection> {
-        let connection = Arc::new(Connection::start(opened));
-        self.connection = Some((at, Arc::clone(&connection)));
-        self.failover.on_connected(at, Instant::now(), rand::random());
-        connection
+    fn is_in_use(&self, connection: &Arc<Connection>) -> bool {
+        self.connection.as_ref().is_some_and(|in_use| Arc::ptr_eq(in_use, connection))
+    }
+
+    fn install(&mut self, connection: &Arc<Connection>) {
+        self.connection = Some(Arc::clone(connection));
+        self.failover.on_connected(connection.endpoint, Instant::now(), rand::random());
+    }
+}
+
+/// A dial for a spare connection. It counts as failed when it is dropped, so that a dial which a
+/// request's timeout cancels is not repeated by the next request.
+struct SpareDial<'a> {
+    pool: &'a Pool,
+    at: usize,
+    /// `None` once the dial has succeeded.
+    began: Option<Instant>,
+}
+
+impl SpareDial<'_> {
+    fn succeed(&mut self) {
+        self.began = None;
+    }
+}
+
+impl Drop for SpareDial<'_> {
+    fn drop(&mut self) {
+        if let Some(began) = self.began {
+            self.pool.current().spares.on_dial_failed(self.at, began, Instant::now());
+        }
     }
 }
 
@@ -65,9 +102,18 @@ impl Pool {
         connect_timeout: Duration,
     ) -> Self {
         let failover = FailoverOrder::new(endpoints.len());
-        let current = Mutex::new(Current { connection: None, failover });
+        let spares = Spares::new(endpoints.len());
+        let current = Mutex::new(Current { connection: None, failover, spares, moved_on_at: None });
         let identity = Arc::new(identity);
-        Pool { endpoints, identity, connect_timeout, current, dialling: Permits::new(1) }
+        let (dialling, dialling_spare) = (Permits::new(1), Permits::new(1));
+        Pool { endpoints, identity, connect_timeout, current, dialling, dialling_spare }
+    }
+
+    fn start(&self, at: usize, opened: DialedConnection) -> Arc<Connection> {
+        // Heartbeats are of no use without another node to go to.
+        let heartbeat =
+            (self.len() > 1).then(|| Heartbeat::new(self.connect_timeout, Instant::now()));
+        Arc::new(Connection::start(at, opened, heartbeat))
     }
 
     /// The number of endpoints.
@@ -102,7 +148,9 @@ impl Pool {
         // Boxed, because dialling is rare and its future is large. Otherwise the future of every
         // request would contain it.
         let (at, opened) = Box::pin(self.dial_round(order)).await?;
-        Ok(self.current().install(at, opened))
+        let connection = self.start(at, opened);
+        self.current().install(&connection);
+        Ok(connection)
     }
 
     /// The connection in use, if it is usable. Starts a failback when one is due.
@@ -127,7 +175,8 @@ impl Pool {
             let Ok(opened) = dial(&endpoint, &identity, limit).await else { return };
             // The client may have been dropped by now.
             if let Some(pool) = pool.upgrade().filter(|_| opened.welcome.serving) {
-                pool.current().install(PREFERRED_ENDPOINT, opened);
+                let connection = pool.start(PREFERRED_ENDPOINT, opened);
+                pool.current().install(&connection);
             }
         };
         rt::spawn(returning).detach();
@@ -137,8 +186,7 @@ impl Pool {
     /// answered.
     pub(super) fn abandon(&self, left: &Arc<Connection>) {
         let mut current = self.current();
-        if current.connection.as_ref().is_some_and(|(_, connection)| Arc::ptr_eq(connection, left))
-        {
+        if current.is_in_use(left) {
             current.abandon();
         }
     }
@@ -172,5 +220,100 @@ impl Pool {
             });
             RequestError::Unreachable { tried: tried.collect() }
         })
+    }
+}
+
+impl Pool {
+    /// A connection to another node of the cluster of `refusing`, at an endpoint that is not among
+    /// those `asked`. The connection in use does not change. `None` if no such node is reachable.
+    pub(super) async fn spare(
+        self: &Arc<Self>,
+        refusing: &Connection,
+        asked: &[usize],
+    ) -> Option<Arc<Connection>> {
+        // A wrong endpoint must not turn a refusal into a write to another cluster.
+        let cluster = refusing.welcome.cluster;
+        let fits = |node: &Welcome| node.serving && (cluster.is_none() || node.cluster == cluster);
+        let open = || {
+            let current = self.current();
+            let mut all = current.connection.iter().chain(current.spares.open());
+            all.find(|it| !asked.contains(&it.endpoint) && it.is_usable() && fits(&it.welcome))
+                .cloned()
+        };
+        if let Some(connection) = open() {
+            return Some(connection);
+        }
+        let _turn = self.dialling_spare.acquire().await;
+        // Another request may have opened a connection while this one waited for the permit.
+        if let Some(connection) = open() {
+            return Some(connection);
+        }
+        let order = {
+            let (current, now) = (self.current(), Instant::now());
+            let mut order = current.failover.order(rand::random_range(0..self.len()));
+            order.retain(|at| !asked.contains(at) && current.spares.may_dial(*at, now));
+            order
+        };
+        let attempts = order.into_iter().map(|at| async move {
+            let mut attempt = SpareDial { pool: self, at, began: Some(Instant::now()) };
+            let opened = dial(&self.endpoints[at], &self.identity, self.connect_timeout).await;
+            let opened = opened.ok().filter(|opened| fits(&opened.welcome))?;
+            attempt.succeed();
+            Some(self.start(at, opened))
+        });
+        let mut attempts = Staggered::new(attempts, self.connect_timeout / STAGGER_DIVISOR);
+        loop {
+            if let Some(connection) = attempts.next().await? {
+                self.keep_spare(&connection);
+                return Some(connection);
+            }
+        }
+    }
+
+    fn keep_spare(self: &Arc<Self>, connection: &Arc<Connection>) {
+        let at = connection.endpoint;
+        self.current().spares.keep(at, Arc::clone(connection));
+        let (pool, kept) = (Arc::downgrade(self), Arc::downgrade(connection));
+        let closing = async move {
+            rt::sleep(SPARE_LIFETIME).await;
+            if let Some(pool) = pool.upgrade() {
+                pool.current().spares.remove(at, |spare| Arc::as_ptr(spare) == kept.as_ptr());
+            }
+        };
+        rt::spawn(closing).detach();
+    }
+
+    /// Uses the connection `to` from now on, unless the client has left `from` already.
+    pub(super) fn switch(self: &Arc<Self>, from: &Arc<Connection>, to: &Arc<Connection>) {
+        let mut current = self.current();
+        if !current.is_in_use(from) {
+            return;
+        }
+        current.abandon();
+        current.spares.remove(to.endpoint, |spare| Arc::ptr_eq(spare, to));
+        current.install(to);
+        drop(current);
+        // In a split, the node that is left may be the one that can serve other keys.
+        self.keep_spare(from);
+    }
+
+    /// Switches to another node in the background, because this one has refused a request for lack
+    /// of replicas, and that request is not retried.
+    pub(super) fn move_on(self: Arc<Self>, refusing: &Arc<Connection>) {
+        let (mut current, now) = (self.current(), Instant::now());
+        // The other nodes may refuse just the same, so the client does not move at each refusal.
+        let is_due = current.moved_on_at.is_none_or(|at| now >= at + MOVE_ON_INTERVAL);
+        if self.len() == 1 || !is_due || !current.is_in_use(refusing) {
+            return;
+        }
+        current.moved_on_at = Some(now);
+        drop(current);
+        let refusing = Arc::clone(refusing);
+        let moving = async move {
+            if let Some(spare) = self.spare(&refusing, &[refusing.endpoint]).await {
+                self.switch(&refusing, &spare);
+            }
+        };
+        rt::spawn(moving).detach();
     }
 }

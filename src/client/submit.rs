@@ -5,7 +5,7 @@
 use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -14,14 +14,15 @@ use futures_lite::{FutureExt, future};
 use super::Client;
 use super::checks::{check_protocol, check_request};
 use super::client_error::ClientError;
-use super::connection::{Deadlines, NoReply, SendError, SentRequest};
+use super::connection::{Connection, Deadlines, NoReply, SendError, SentRequest};
 use super::error::RequestError;
 use super::invalid::InvalidRequest;
+use super::pool::Pool;
 use super::request::millis;
 use super::retry_policy::RetryPolicy;
 use crate::ring::{Epoch, Token};
 use crate::rt;
-use crate::wire::{FailureCode, Frame, Message, Request, Response, SideEffect};
+use crate::wire::{FailureCode, Frame, Message, Outcome, Request, Response, SideEffect};
 
 /// The client waits this much longer than the timeout that it gives the node, so that the node's
 /// own report of a timeout can arrive.
@@ -43,6 +44,7 @@ impl<E: From<RequestError>> Client<E> {
     ///   the same one after a moment.
     /// - A write that a node refused because its disk is full or has failed is retried at another
     ///   node.
+    /// - A request that a node refused for lack of replicas is retried once at each other endpoint.
     pub async fn submit(&self, message: Message) -> Result<Message, E> {
         Ok(self.execute(as_request(message)?).await?.into())
     }
@@ -95,14 +97,60 @@ impl<E: From<RequestError>> Client<E> {
                     rt::sleep(pause).await;
                     cap_timeout(&mut frame.message, left - pause);
                 }
+                Ok(response) if lacks_replicas(response) && self.pool.len() > 1 => {
+                    drop(sent);
+                    // Boxed, because this is rare and its future is large.
+                    let retried = self.retry_at_others(&connection, &mut frame, &policy, deadline);
+                    return policy.outcome(Box::pin(retried).await.unwrap_or(ended));
+                }
                 _ => return policy.outcome(ended),
             }
         }
     }
 
+    /// Sends a request that a node has refused for lack of replicas to one other node after the
+    /// other, and stays with the one that serves it. Returns `None` if the refusal stands, and then
+    /// the request has had no effect anywhere.
+    async fn retry_at_others(
+        &self,
+        refusing: &Arc<Connection>,
+        frame: &mut Frame<Request>,
+        policy: &RetryPolicy,
+        deadline: Instant,
+    ) -> Option<Result<Response, NoReply>> {
+        let has_effect = policy.side_effect != SideEffect::None;
+        let deadlines = Deadlines { reply: deadline, silence: None, needs_live_node: has_effect };
+        let send_by = deadline - TIMEOUT_GRACE;
+        let time_left = || send_by.checked_duration_since(Instant::now());
+        let mut asked = vec![refusing.endpoint];
+        loop {
+            time_left()?;
+            let spare = within(send_by, self.pool.spare(refusing, &asked)).await.ok()??;
+            asked.push(spare.endpoint);
+            cap_timeout(&mut frame.message, time_left()?);
+            if check_protocol(&frame.message, &spare.welcome).is_err() {
+                continue;
+            }
+            let Ok(sent) = within(send_by, spare.send(frame, deadlines)).await.ok()? else {
+                continue;
+            };
+            let ended = sent.await;
+            match &ended {
+                Ok(response) if lacks_replicas(response) => continue,
+                Ok(Response::Failure(reason)) if is_node_local(reason.code()) => continue,
+                Err(_) if !has_effect => continue,
+                Ok(Response::PutReply(reply)) if reply.outcome == Outcome::Unknown => {}
+                Ok(Response::Failure(_)) | Err(_) => {}
+                Ok(_) => self.pool.switch(refusing, &spare),
+            }
+            return Some(ended);
+        }
+    }
+
     /// Sends a `Put`, `Get` or `Question` and returns a future of its reply, so that a caller can
     /// pipeline many requests without a task for each. This method waits only while 256 requests
-    /// are in flight. The request is not retried.
+    /// are in flight, or a write waits for the answer to a heartbeat. The request is not retried,
+    /// but after a refusal for lack of replicas, later ones go to another endpoint.
     pub async fn start(&self, message: Message) -> Result<Pending<E>, E> {
         self.start_request(as_request(message)?).await
     }
@@ -111,7 +159,7 @@ impl<E: From<RequestError>> Client<E> {
         let (mut frame, policy) = self.prepare(request)?;
         let deadline = Instant::now() + policy.timeout;
         let sent = self.send_by(deadline, &mut frame, &policy, false).await?;
-        Ok(Pending { sent, policy, error: PhantomData })
+        Ok(Pending { sent, policy, pool: Arc::downgrade(&self.pool), error: PhantomData })
     }
 
     /// Sends a request before the deadline. If it is a read that can be hedged `elsewhere`, a
@@ -129,6 +177,7 @@ impl<E: From<RequestError>> Client<E> {
             reply: deadline.max(now + policy.min_timeout()),
             silence: (elsewhere && policy.side_effect == SideEffect::None)
                 .then(|| now + half.max(HEDGE_DELAY_MIN)),
+            needs_live_node: policy.side_effect != SideEffect::None,
         };
         let sent = within(deadline, self.send(frame, deadlines)).await;
         sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout }))
@@ -172,6 +221,7 @@ impl<E: From<RequestError>> Client<E> {
 pub struct Pending<E = ClientError> {
     sent: SentRequest,
     policy: RetryPolicy,
+    pool: Weak<Pool>,
     error: PhantomData<fn() -> E>,
 }
 
@@ -180,8 +230,19 @@ impl<E: From<RequestError>> Future for Pending<E> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let ended = std::task::ready!(Pin::new(&mut self.sent).poll(context));
+        if ended.as_ref().is_ok_and(lacks_replicas)
+            && let Some(pool) = self.pool.upgrade()
+        {
+            pool.move_on(self.sent.connection());
+        }
         Poll::Ready(self.policy.outcome(ended).map(Message::from).map_err(E::from))
     }
+}
+
+/// Whether a node has refused a request because it reaches too few replicas. The code decides,
+/// because nodes of earlier releases name no reason.
+fn lacks_replicas(response: &Response) -> bool {
+    matches!(response, Response::Failure(reason) if reason.code() == FailureCode::LevelNotMet)
 }
 
 /// Whether a failure is about the state of one node, so that another node may serve the request.
@@ -198,12 +259,12 @@ fn is_node_local(code: FailureCode) -> bool {
     }
 }
 
-/// The reply to a request. If it gets none, this future never completes, so that the hedged attempt
-/// decides.
+/// The reply to a request. If it gets none, or its node lacks replicas, this future never
+/// completes, so that the hedged attempt decides.
 async fn reply_or_pending(sent: SentRequest) -> Result<Response, NoReply> {
     match sent.await {
-        Ok(message) => Ok(message),
-        Err(_) => future::pending().await,
+        Ok(message) if !lacks_replicas(&message) => Ok(message),
+        Ok(_) | Err(_) => future::pending().await,
     }
 }
 

@@ -3,7 +3,9 @@
 
 mod errors;
 mod failover;
+mod heartbeats;
 mod node;
+mod refusals;
 mod stable;
 mod ttl;
 

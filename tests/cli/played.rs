@@ -6,7 +6,9 @@ use std::net::{TcpListener, TcpStream};
 
 use bytes::{Bytes, BytesMut};
 use ringdove::ring::{ClusterId, MemberNumber, NodeId};
-use ringdove::wire::{self, Frame, Greeting, Message, Outcome, PutReply, Welcome};
+use ringdove::wire::{
+    self, Failure, FailureCode, Frame, Greeting, Message, Outcome, PutReply, Welcome,
+};
 
 use super::process::PATIENCE;
 
@@ -88,10 +90,16 @@ impl Played {
         self.next().expect("a request")
     }
 
-    /// The next request; `None` once the command has closed the connection.
+    /// The next request other than a heartbeat; `None` once the command has closed the connection.
     pub fn next(&mut self) -> Option<Frame> {
-        let (header, body) = self.frame()?;
-        Some(wire::decode(header, body).expect("a message"))
+        loop {
+            let (header, body) = self.frame()?;
+            let frame = wire::decode(header, body).expect("a message");
+            if header.request != wire::HEARTBEAT_ID {
+                return Some(frame);
+            }
+            self.reply(&frame, Message::Failure(Failure::new(FailureCode::Refused, "no key")));
+        }
     }
 
     pub fn reply(&mut self, to: &Frame, message: Message) {

@@ -3,13 +3,14 @@
 
 use std::io::Write;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::key::Key;
 use ringdove::rt;
 use serde_json::Value;
 
-use super::process::{Ended, ringdove};
+use super::process::{Ended, PATIENCE, ringdove};
 use super::stable::Three;
 
 fn key(number: u32) -> Key {
@@ -27,13 +28,39 @@ fn all_writes_but_the_first_get_past_a_stopped_node() {
         client.put(&key(0), "before").await.expect("all three run");
         assert_eq!(client.node().expect("connected").name, "ann");
         three.at(0).freeze();
+        // On a slow machine a heartbeat may have found the node silent by now.
         let first = client.put(&key(1), "v").await;
-        assert!(matches!(first, Err(ClientError::Unknown(_))), "{first:?}");
+        assert!(matches!(first, Ok(_) | Err(ClientError::Unknown(_))), "{first:?}");
         for number in 2..22 {
             client.put(&key(number), "v").await.expect("two nodes take writes");
         }
         let got = reader.get(&key(0)).await.expect("a read is asked elsewhere in time");
         assert_eq!(got.bytes().map(|bytes| &bytes[..]), Some(&b"before"[..]));
+    });
+}
+
+#[test]
+fn no_write_is_unknown_after_a_node_has_stopped_while_the_client_was_idle() {
+    let three = Three::start();
+    let endpoints: Vec<String> = (0..3).map(|peer| three.at(peer).addr.clone()).collect();
+    rt::block_on(async {
+        let client = Client::connect(&endpoints, ClientOptions::default()).await.expect("let in");
+        client.put(&key(0), "before").await.expect("all three run");
+        let name = client.node().expect("connected").name;
+        let used = ["ann", "bob", "cyd"].iter().position(|it| *it == name).expect("one of three");
+        three.at(used).freeze();
+        let deadline = Instant::now() + PATIENCE;
+        while client.node().is_some() {
+            assert!(Instant::now() < deadline, "the client does not notice");
+            rt::sleep(Duration::from_millis(20)).await;
+        }
+        let puts = (1..5).map(|number| {
+            let client = client.clone();
+            rt::spawn(async move { client.put(&key(number), "v").await })
+        });
+        for put in Vec::from_iter(puts) {
+            put.await.expect("two nodes take writes");
+        }
     });
 }
 
@@ -51,9 +78,11 @@ fn commands_get_past_a_node_that_stops_while_they_run() {
         writeln!(lines, "k{number}\tv").expect("it reads");
     }
     drop(lines);
-    let ended = Ended::of(put.wait_with_output().expect("it ends")).with(5);
+    let ended = Ended::of(put.wait_with_output().expect("it ends"));
     let summary: Value = ended.json();
-    assert_eq!((&summary["written"], &summary["unknown"]), (&20.into(), &1.into()), "{summary}");
+    // The first write is unknown, unless a heartbeat has found the node silent before it.
+    let outcome = (ended.code, summary["written"].as_u64(), summary["unknown"].as_u64());
+    assert!(matches!(outcome, (5, Some(20), Some(1)) | (0, Some(21), Some(0))), "{summary}");
 
     // Each connection of a benchmark begins at another endpoint.
     let args = ["bench", "--connections", "3", "--seconds", "2", "-o", "json"];

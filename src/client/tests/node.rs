@@ -6,6 +6,7 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 
@@ -64,8 +65,13 @@ impl Node {
 
     /// The next request.
     pub(super) fn request(&mut self) -> Frame {
-        let (header, body) = self.raw().expect("a request");
-        wire::decode(header, body).expect("a message")
+        self.next().expect("a request")
+    }
+
+    /// The next request; `None` once the client has closed the connection.
+    pub(super) fn next(&mut self) -> Option<Frame> {
+        let (header, body) = self.raw()?;
+        Some(wire::decode(header, body).expect("a message"))
     }
 
     pub(super) fn reply(&mut self, to: &Frame, message: Message) {
@@ -107,6 +113,15 @@ pub(super) fn node(script: impl FnOnce(TcpListener) + Send + 'static) -> (String
 /// Runs a script on the connection of one client, after the handshake.
 pub(super) fn serving(script: impl FnOnce(&mut Node) + Send + 'static) -> (String, JoinHandle<()>) {
     node(|listener| script(&mut Node::open(&listener, true)))
+}
+
+/// Waits until a condition holds.
+pub(super) fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "not within a minute: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 /// An endpoint at which no process listens.

@@ -27,6 +27,7 @@ mod fast_path;
 mod frame;
 pub mod gossip;
 mod handshake;
+mod heartbeat;
 mod keys;
 mod kind;
 pub mod legacy;
@@ -56,6 +57,7 @@ pub use frame::{
     FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,
 };
 pub use handshake::*;
+pub use heartbeat::HEARTBEAT_ID;
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
 pub use message::*;

@@ -12,6 +12,7 @@ use bytes::BytesMut;
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
+use crate::key::KeyError;
 use crate::server::auth::access::audit;
 use crate::server::queues::inbox::{Completion, DrainGuard, frame_of};
 use crate::server::queues::local_client::LOCAL_CONNECTION;
@@ -19,7 +20,7 @@ use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::server::requests::validation::{Destination, validate};
 use crate::shard::event::{Event, Origin};
 use crate::storage::Disk;
-use crate::wire::{self, FailureReason, Frame, Request, Response};
+use crate::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request, Response};
 
 impl<D: Disk> Driver<D> {
     /// Handles a complete frame from a client that the fast path did not take.
@@ -37,6 +38,9 @@ impl<D: Disk> Driver<D> {
                 return self.malformed(at, request, &error.to_string());
             }
         };
+        if frame.is_heartbeat() {
+            return self.answer_heartbeat(at);
+        }
         let id = self.sockets.connections.id(at);
         let Some(Connection { role: Role::Client(in_flight), access, .. }) =
             self.sockets.connections.get_mut(at)
@@ -72,6 +76,15 @@ impl<D: Disk> Driver<D> {
                 self.fail(origin, error.into());
             }
         }
+    }
+
+    /// Answers a client's heartbeat. It is not registered as a request, so that the metrics do not
+    /// count it as a refused one.
+    fn answer_heartbeat(&mut self, at: usize) {
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+        let answer = frame_of(HEARTBEAT_ID, Response::Failure(KeyError::Empty.into()));
+        assert!(connection.queue(&answer).is_ok(), "a few words fit into a frame");
+        self.answered(at);
     }
 
     pub(in crate::server) fn dispatch(&mut self, origin: Origin, destination: Destination) {
