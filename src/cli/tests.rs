@@ -199,6 +199,9 @@ fn golden_status() {
     }
     let full = Status { node_log: LogStats { free: 0, ..status.node_log }, ..status.clone() };
     assert!(status_text(&full, WIDTH, Paint::Plain).contains(" · 0 bytes free"));
+    let moves = (1..=500).map(|member| format!("n{member} is copying 2 partitions")).collect();
+    let moving = status_text(&Status { moves, ..status.clone() }, WIDTH, Paint::Plain);
+    assert!(moving.lines().count() <= 12 && moving.contains("497 more"), "{moving}");
     let books = serde_json::json!({"created": 9, "delivered": 7, "superseded": 2, "pending": 0});
     assert_eq!(json["node_hints"], books);
     status.health = "degraded".to_owned();

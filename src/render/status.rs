@@ -5,6 +5,9 @@ use super::paint::Paint;
 use super::words::{count, list, size, wrapped};
 use crate::wire::{LogStats, Status};
 
+/// The most entries of a rebalancing that are shown. There may be two for each member.
+const MOVES_SHOWN: usize = 4;
+
 /// The state of the cluster in sentences, and a small table of figures.
 pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String {
     let mut text = String::new();
@@ -62,7 +65,11 @@ fn ring(status: &Status) -> String {
     let partitions = count(status.partitions.into(), "partition", "partitions");
     let moves = match status.moves.as_slice() {
         [] => "no data moving".to_owned(),
-        moves => format!("rebalancing: {}", moves.join("; ")),
+        moves if moves.len() <= MOVES_SHOWN => format!("rebalancing: {}", moves.join("; ")),
+        moves => {
+            let (first, rest) = moves.split_at(MOVES_SHOWN - 1);
+            format!("rebalancing: {}; and {} more", first.join("; "), rest.len())
+        }
     };
     let (epoch, whole) = (status.epoch, status.partitions_whole);
     format!("epoch {epoch} · {partitions}, {whole} with all replicas up · {moves}")

@@ -62,6 +62,7 @@ mod planning;
 mod predecessor;
 mod problems;
 mod proposal;
+mod rebalancing;
 mod recent_nodes;
 pub mod register;
 mod ring_driver;

@@ -150,8 +150,8 @@ impl RingDriver {
             }
         }
         let next = plan_around(ring, |number| progress.misses(number), may_own);
-        let steps =
-            |departures| advance(ring, &progress, up, Limits { departures, ..Limits::default() });
+        let copies = self.pacing.copies(ring.partitions.len());
+        let steps = |departures| advance(ring, &progress, up, Limits { copies, departures });
         let living = core.live_voters();
         let decides = |next: &Ring| quorum(next, |id| living.contains(&id));
         // Remove as many leaving members as possible while the rest can still form a quorum.

@@ -140,6 +140,7 @@ impl Control {
         if !self.core.is_ring_check_due() {
             return;
         }
+        self.driver.pacing.sample(self.core.me.now);
         self.driver.compare_rings(&mut self.core);
         self.driver.forward_reports(&mut self.core);
         self.requests.tick(&mut self.core, &self.leadership);

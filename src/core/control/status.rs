@@ -102,7 +102,9 @@ impl Control {
         let (problems, apart) = (self.problems(), self.foreign_nodes.is_isolated(&self.core));
         let (alarms, others): (Vec<Found>, Vec<Found>) =
             problems.into_iter().partition(|found| found.problem.is_alarm());
-        let headline = [Some(availability.headline(apart)), availability.tolerance(ring)];
+        let is_stuck = others.iter().any(|found| found.problem.blocks_rebalancing());
+        let progress = self.core.rebalancing.sentence(self.core.me.now, is_stuck);
+        let headline = [Some(availability.headline(apart)), availability.tolerance(ring), progress];
         let sentences = alarms.iter().map(Found::sentence).chain(headline.into_iter().flatten());
         let sentences = sentences.chain(gravest(&others)).collect();
         Status {

@@ -1,8 +1,10 @@
-//! The schedule of anti-entropy: the peer of each round, and the background work that runs along
+//! The schedule of anti-entropy: the peers of each round, and the background work that runs along
 //! with the rounds.
 //!
 //! Not here: what is compared and copied (`anti_entropy`), and the search for corrupt values
 //! (`scrub`).
+
+use std::collections::BTreeSet;
 
 use super::Shard;
 use crate::ring::{MemberNumber, View};
@@ -19,21 +21,53 @@ impl<D: Disk> Shard<D> {
         let Some(view) = self.core.view.clone() else { return };
         let covered = self.outgoing.covered_slots(&self.core, &view);
         self.drop_old_copies(&view, covered);
-        let Some(peer) = self.round_peer(&view) else { return };
-        // A full node compares and copies nothing. It still hands off its outgoing slots, because
-        // dropping them makes room.
-        if self.core.can_accept_pages() {
-            self.anti_entropy.begin_rounds(&mut self.core, &view, peer);
+        let waited_for = self.outgoing.transition_peers(&self.core, &view);
+        let in_turn = self.peer_in_turn(&view, &waited_for);
+        let mut others = self.peers_out_of_turn(&view, waited_for);
+        others.retain(|peer| Some(*peer) != in_turn);
+        for peer in in_turn.into_iter().chain(others) {
+            // A full node compares and copies nothing. It still hands off its outgoing slots,
+            // because dropping them makes room.
+            if self.core.can_accept_pages() {
+                self.anti_entropy.begin_rounds(&mut self.core, &view, peer);
+            }
+            self.outgoing.request_clocks(&mut self.core, &view, peer);
         }
-        self.outgoing.request_clocks(&mut self.core, &view, peer);
     }
 
-    /// Chooses the peer for a round. Peers that a replica set change waits for come first. From
-    /// time to time the round goes to the next of all peers in turn, and then also does a share of
+    /// The peers that a round asks although it is not their turn, so that a step of a replica set
+    /// change takes one round however many peers it waits for.
+    fn peers_out_of_turn(
+        &self,
+        view: &View,
+        mut waited_for: BTreeSet<MemberNumber>,
+    ) -> BTreeSet<MemberNumber> {
+        // Each comparison holds up requests. Under load that is only worth it for a replica set
+        // that tolerates fewer failures until its step ends.
+        if self.anti_entropy.is_under_load() && !waited_for.is_empty() {
+            let urgent = self.core.pending_sources(view, |at| at.incoming().is_none());
+            waited_for.retain(|peer| urgent.contains(peer));
+        }
+        // A new request voids the answer to the last one, so a slow or distant peer that was asked
+        // in every round would never be heard.
+        let (now, timeout) = (self.core.now.elapsed, self.core.config.anti_entropy_interval);
+        waited_for.retain(|peer| {
+            let asked = self.anti_entropy.awaited_since(*peer);
+            let asked = asked.max(self.outgoing.awaited_since(*peer));
+            asked.is_none_or(|at| now >= at + timeout)
+        });
+        waited_for
+    }
+
+    /// Chooses the peer whose turn it is. Peers that a replica set change waits for come first.
+    /// From time to time the round goes to the next of all peers, and then also does a share of
     /// the background work.
-    fn round_peer(&mut self, view: &View) -> Option<MemberNumber> {
-        let waited_for = self.outgoing.transition_peers(&self.core, view);
-        if let Some(peer) = self.anti_entropy.next_transition_peer(&waited_for) {
+    fn peer_in_turn(
+        &mut self,
+        view: &View,
+        waited_for: &BTreeSet<MemberNumber>,
+    ) -> Option<MemberNumber> {
+        if let Some(peer) = self.anti_entropy.next_transition_peer(waited_for) {
             return Some(peer);
         }
         // All of this work may append to the log.

@@ -11,6 +11,7 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::core::Core;
 use super::hints::Hints;
@@ -64,6 +65,8 @@ pub(super) struct OutgoingSlots {
     /// The ID of the last request to each peer, by class of slots, and the slot at which the next
     /// request begins.
     asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
+    /// When each of those requests was sent, until it is answered.
+    unanswered: BTreeMap<(MemberNumber, u16), Duration>,
     /// Answers to other nodes' handoffs: clocks that are sent once they are durable.
     waiting: BTreeMap<u64, (MemberNumber, Head, Epoch, Clocks)>,
     next: u64,
@@ -127,7 +130,7 @@ impl OutgoingSlots {
         core: &Core<D>,
         view: &View,
     ) -> BTreeSet<MemberNumber> {
-        let mut peers = core.pending_sources(view);
+        let mut peers = core.pending_sources(view, |_| true);
         for (slot, outgoing) in &self.slots {
             let partition = view.ring.partition(*slot);
             let waits = partition.former.contains(&view.me) && partition.settling().is_none();
@@ -139,6 +142,11 @@ impl OutgoingSlots {
         }
         peers.retain(|peer| *peer != view.me && view.is_up(*peer));
         peers
+    }
+
+    /// When a peer was last sent a request for clocks that it has yet to answer.
+    pub(super) fn awaited_since(&self, peer: MemberNumber) -> Option<Duration> {
+        self.unanswered.range((peer, 0)..=(peer, u16::MAX)).map(|(_, at)| *at).max()
     }
 
     /// Reports that a leaving node holds no hints and no stray copies any more. It stays in the
@@ -180,6 +188,7 @@ impl OutgoingSlots {
             let request = core.ids.draw();
             let next = Slot::new(last.number() + 1).unwrap_or(leading_slot(0));
             self.asked.insert((peer, class), (request, next));
+            self.unanswered.insert((peer, class), core.now.elapsed);
             let wanted = PeerMessage::ClocksWanted(ClocksWanted { slots });
             core.send(peer, Head::slot(leading_slot(class), request), wanted);
         }
@@ -275,6 +284,7 @@ impl OutgoingSlots {
         if *request != head.request {
             return None;
         }
+        self.unanswered.remove(&(from, head.slot.number()));
         let mut covered = Vec::new();
         // Under another ring the peer may take this node for a replica, and then it sends clocks
         // that are not durable yet.

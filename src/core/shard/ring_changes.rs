@@ -45,6 +45,7 @@ impl<D: Disk> Shard<D> {
     /// Drops the slots in `covered`, whose replicas all have their data, unless they are still
     /// needed.
     pub(super) fn drop_old_copies(&mut self, view: &View, covered: Vec<Slot>) {
+        let dropped_before = self.core.metrics.slots_dropped;
         for slot in covered {
             // A settling replica still copies from the old set, of which this node is a part.
             // Skipped slots are considered again in a later round.
@@ -54,8 +55,11 @@ impl<D: Disk> Shard<D> {
             log::debug!("slot {slot}: the old copy is deleted, because all replicas have its data");
             self.anti_entropy.forget_slot(&mut self.core, &mut self.gets, slot);
             self.core.metrics.slots_dropped += 1;
-            // The ring may be waiting for this drop, and so may this node's leaving.
+            // The ring may be waiting for this drop.
             self.core.report_transition(view, view.ring.partition_index(slot));
+        }
+        // Once for all slots, because this looks at every outgoing one.
+        if self.core.metrics.slots_dropped > dropped_before {
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
     }

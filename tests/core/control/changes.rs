@@ -191,6 +191,8 @@ fn partitions_wait_while_paused_and_go_back_when_aborted() {
     );
     let status = net.machine(3).status_part();
     assert!(status.moves.join(" ").contains("partitions: paused"), "{:?}", status.moves);
+    let progress = "Rebalancing replicas: 0 of 50 done, paused.".to_owned();
+    assert!(status.sentences.contains(&progress), "{:?}", status.sentences);
 
     let stays = number(&net, "n2");
     change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");

@@ -8,7 +8,7 @@ use ringdove::control::register::{highest, successor};
 use ringdove::ring::{Epoch, Member, Ring};
 use ringdove::wire::control::ControlMessage;
 
-use super::changes::{change, leave, rests, settle, shards_report};
+use super::changes::{change, leave, rests, settle, some_report};
 use super::net::{Conditions, Net, STEP, addr, seconds};
 use crate::histories;
 
@@ -160,7 +160,8 @@ fn partitions_go_to_a_newcomer_as_members_report() {
         if done(&net) {
             break;
         }
-        shards_report(&mut net);
+        // One partition after the other, so that the leader is killed and returns meanwhile.
+        some_report(&mut net, |report| u32::from(report.first.number()) / 256 <= round);
         net.run(0.5);
         match (round, killed) {
             (8, _) => {

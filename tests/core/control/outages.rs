@@ -1,7 +1,7 @@
 //! Ring changes while members are down: steps that can go on do, and the others are reported.
 
 use ringdove::control::Event;
-use ringdove::ring::steps::{Limits, Report, Stage};
+use ringdove::ring::steps::{Report, Stage};
 use ringdove::ring::{MemberNumber, Partition, Ring};
 use ringdove::wire::ProposedChange;
 
@@ -45,7 +45,7 @@ fn a_node_that_joins_while_two_of_five_are_down_gets_what_can_move() {
     let down = ["n4", "n5"].map(|name| number(&net, name));
     let stuck = |at: &Partition| down.iter().all(|number| at.row.contains(number));
     let replica_sets = &ring(&net, 0).partitions;
-    assert!(replica_sets.iter().filter(|at| !is_there(at)).count() >= Limits::default().copies);
+    assert!(replica_sets.iter().any(|at| !is_there(at)), "some partitions cannot move");
     assert!(replica_sets.iter().all(|at| is_there(at) || stuck(at)), "what can move has moved");
     // `doctor` names the wait and a remedy.
     let findings = net.machine(1).doctor();

@@ -21,6 +21,7 @@ use super::ignored::IgnoredDatagrams;
 use super::local_node::LocalNode;
 use super::membership::{Ignored, Membership, RemoteMember};
 use super::notice::Notice;
+use super::rebalancing::Rebalancing;
 use super::register::{Register, quorum};
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
@@ -108,6 +109,7 @@ pub(super) struct Core {
     pub(super) joiners: BTreeMap<NodeId, Joiner>,
     /// When each changing partition entered its current step.
     pub(super) step_times: StepTimes,
+    pub(super) rebalancing: Rebalancing,
     /// The hashes of the founding vote and its ring, for founders that have not learnt the result
     /// yet.
     founded: (u64, u64),
@@ -158,6 +160,7 @@ impl Core {
             ignored: IgnoredDatagrams::default(),
             joiners: BTreeMap::new(),
             step_times: StepTimes::default(),
+            rebalancing: Rebalancing::default(),
             founded,
             first_ring_from: None,
             votes_from: Duration::ZERO,

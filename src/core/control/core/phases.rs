@@ -27,6 +27,7 @@ impl Core {
     pub(in crate::control) fn adopt(&mut self, ring: &Arc<Ring>) -> Option<Arc<Ring>> {
         self.joiners.retain(|id, _| ring.member_by_id(*id).is_none());
         self.step_times.on_ring_adopted(ring, self.me.now);
+        self.rebalancing.on_ring_adopted(ring, self.me.now);
         // The new ring may allow the next step at once, so do not wait for the timer.
         self.next_ring_check = self.me.now;
         let before = match &mut self.phase {
@@ -147,6 +148,7 @@ impl Core {
         self.votes_from = self.me.now + VOTE_DELAY_AFTER_START;
         let (moved, seed) = (&self.me.state.moved, self.random.random());
         self.step_times.on_ring_adopted(ring, self.me.now);
+        self.rebalancing.on_ring_adopted(ring, self.me.now);
         let members =
             Membership::new((**ring).clone(), moved, voice, seed, self.me.now, &mut self.effects);
         self.phase = Phase::Member(Box::new(members));

@@ -331,6 +331,11 @@ impl Problem {
         }
     }
 
+    /// Whether partitions cannot go on rebalancing until members are back, or are given up.
+    pub(in crate::control) fn blocks_rebalancing(&self) -> bool {
+        matches!(self, Problem::Partitions { stall, .. } if stall.severity() == Severity::Bad)
+    }
+
     /// Whether `members` adds a note, because a member's two-letter state does not show the
     /// problem.
     pub(super) fn is_noted(&self) -> bool {

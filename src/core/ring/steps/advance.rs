@@ -23,7 +23,8 @@ use super::{Progress, Stage, same_members};
 /// Limits on how much changes at once.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Partitions that one member copies at a time.
+    /// Partitions that one member copies at a time. The default exceeds a member's usual share, so
+    /// that a join needs few rings. Shards limit the bytes per second themselves.
     pub copies: usize,
     /// How many live members may be removed in one ring. It is lowered where too few would be left
     /// for a quorum.
@@ -32,7 +33,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Limits { copies: 4, departures: usize::MAX }
+        Limits { copies: 64, departures: usize::MAX }
     }
 }
 

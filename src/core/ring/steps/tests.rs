@@ -10,6 +10,9 @@ use crate::causality::Secret;
 use crate::histories::some_of;
 use crate::ring::{Change, ClusterId, Member, NodeId, Settings, enough, found};
 
+/// Limits that make partitions wait for their turn, as under load.
+const FEW_COPIES: Limits = Limits { copies: 4, departures: usize::MAX };
+
 fn newcomer(number: u16) -> Newcomer {
     Newcomer {
         id: NodeId(u128::from(number)),
@@ -86,7 +89,8 @@ fn drive(ring: &mut Ring, down: &[MemberNumber], rng: &mut ChaCha8Rng) -> usize 
         all.sample(rng, some).for_each(|report| progress.note(ring, *report));
         let up = |number| is_up.contains(&number);
         let next = plan_around(ring, |number| progress.misses(number), up);
-        let next = next.or_else(|| advance(ring, &progress, up, Limits::default()));
+        let limits = if rng.random_bool(0.8) { FEW_COPIES } else { Limits::default() };
+        let next = next.or_else(|| advance(ring, &progress, up, limits));
         idle += 1;
         if let Some(next) = next {
             legal(&next, ring);
@@ -180,7 +184,7 @@ fn changes_complete_despite_new_requests_and_failures() {
                 let all = reports(&ring, &numbers);
                 let some = rng.random_range(0..=all.len());
                 all.sample(&mut rng, some).for_each(|report| progress.note(&ring, *report));
-                if let Some(next) = advance(&ring, &progress, |_| true, Limits::default()) {
+                if let Some(next) = advance(&ring, &progress, |_| true, FEW_COPIES) {
                     legal(&next, &ring);
                     ring = next;
                 }
@@ -207,7 +211,7 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
     let is_up = [1, 2, 3, 4].map(MemberNumber);
     let mut progress = Progress::default();
     for _ in 0..2 {
-        ring = advance(&ring, &progress, |_| true, Limits::default()).expect("a step");
+        ring = advance(&ring, &progress, |_| true, FEW_COPIES).expect("a step");
         reports(&ring, &is_up).into_iter().for_each(|report| progress.note(&ring, report));
     }
     let settles = |ring: &Ring| ring.partitions.iter().filter(|p| p.settling().is_some()).count();
@@ -251,10 +255,14 @@ fn paused_partitions_begin_nothing_and_end_steps_they_cannot_stay_in() {
     assert!(ring.paused && ring.partitions.iter().any(|partition| partition.goal.is_some()));
     assert_eq!(advance(&ring, &Progress::default(), |_| true, Limits::default()), None);
     ring = apply_changes(&ring, &[RingChange::Resume], |_| true).expect("granted");
-    let next = advance(&ring, &Progress::default(), |_| true, Limits::default()).expect("a step");
-    legal(&next, &ring);
-    let copies = next.partitions.iter().filter(|p| p.incoming() == Some(MemberNumber(4))).count();
-    assert_eq!(copies, Limits::default().copies, "as many at once as are allowed");
+    let copied_at_once = |limits| {
+        let next = advance(&ring, &Progress::default(), |_| true, limits).expect("a step");
+        legal(&next, &ring);
+        next.partitions.iter().filter(|p| p.incoming() == Some(MemberNumber(4))).count()
+    };
+    assert_eq!(copied_at_once(FEW_COPIES), FEW_COPIES.copies, "as many as are allowed");
+    let share = ring.partitions.iter().filter(|partition| partition.goal.is_some()).count();
+    assert_eq!(copied_at_once(Limits::default()), share);
 }
 
 #[test]
@@ -374,7 +382,7 @@ fn a_newcomer_gets_all_partitions_that_can_move_though_two_of_five_are_down() {
             |at: &Partition| at.goal.iter().flatten().any(|replica| *replica == MemberNumber(6));
         let waiting = |ring: &Ring| ring.partitions.iter().filter(|at| comes(at)).count();
         let cannot = ring.partitions.iter().filter(|at| stuck(at) && comes(at)).count();
-        assert!(cannot >= Limits::default().copies && cannot < waiting(&ring), "{cannot}");
+        assert!(cannot >= FEW_COPIES.copies && cannot < waiting(&ring), "{cannot}");
         let (incoming, epoch) = (MemberNumber(6), ring.epoch);
         for at in ring.partitions.iter_mut().filter(|at| begun && stuck(at) && comes(at)) {
             let goes =

@@ -40,7 +40,7 @@ impl AntiEntropy {
         let request = core.ids.draw();
         let round = self.rounds.entry((peer, class)).or_default();
         round.is_repeat = round.request != 0;
-        round.request = request;
+        (round.request, round.awaited_since) = (request, None);
         // What the peer had in the last round should have arrived by now, if it was in flight.
         round.clocks_before = std::mem::take(&mut round.clocks_now);
         let fingerprints = partition_fingerprints(core, &view.ring, class, classes);
@@ -58,6 +58,7 @@ impl AntiEntropy {
         // The peer is normally silent about equal partitions. A recovering or joining replica needs
         // to hear of them, because equality shows that it has caught up.
         let recovering = core.is_recovering() || core.has_incoming();
+        round.awaited_since = recovering.then_some(core.now.elapsed);
         let summary = Summary { class, classes, partitions, recovering };
         core.send(peer, Head::slot(leading_slot(class), request), PeerMessage::Summary(summary));
     }
@@ -116,6 +117,7 @@ impl AntiEntropy {
         if !holds_class || round.request != head.request {
             return;
         }
+        round.awaited_since = None;
         round.peer_recovering = recovering.into_iter().collect();
         for first in equal.into_iter().filter(|_| head.epoch == view.ring.epoch) {
             if let Some(index) = core.shared_partition(from, &view, first) {
@@ -161,7 +163,7 @@ impl AntiEntropy {
         mut differ: Vec<Slot>,
     ) {
         let Some(round) = self.rounds.get_mut(&(from, class)) else { return };
-        differ.retain(|slot| !self.queue.contains_key(slot));
+        differ.retain(|slot| !self.queue.contains(*slot) && !core.is_copy_paused(*slot));
         if differ.is_empty() {
             return;
         }
@@ -170,6 +172,7 @@ impl AntiEntropy {
         let again = |slot: &Slot| round.clocks_before.contains_key(slot);
         differ.sort_by_cached_key(|slot| (!again(slot), Some(*slot) <= round.last_compared, *slot));
         round.deferred = differ.split_off(differ.len().min(core.config.clocks_max));
+        round.awaited_since = Some(core.now.elapsed);
         core.send(from, head, PeerMessage::ClocksWanted(ClocksWanted { slots: differ }));
     }
 
@@ -226,6 +229,7 @@ impl AntiEntropy {
         let class = head.slot.number();
         let round = self.rounds.get_mut(&(from, class));
         let Some(round) = round.filter(|round| round.request == head.request) else { return };
+        round.awaited_since = None;
         let (deferred, is_first) = (std::mem::take(&mut round.deferred), !round.is_repeat);
         let (compared, mut behind, mut missed) = (clocks.clocks.len(), Vec::new(), 0);
         for (slot, clock) in clocks.clocks {

@@ -20,6 +20,8 @@
 //! writes in flight cause no traffic. A node that has missed writes in many slots pulls all slots
 //! that differ, without further comparison.
 //!
+//! While a replica set change waits for peers, a round goes to those as well.
+//!
 //! Two nodes may have different numbers of shards. So a round covers one *class* of slots, which
 //! lies within one shard on both nodes.
 //!
@@ -34,6 +36,7 @@ mod delete_log;
 mod nearest;
 mod page;
 mod pull;
+mod queue;
 mod sizes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +58,7 @@ use bursts::BurstLimiter;
 use delete_log::PeerClocks;
 use nearest::Detours;
 use page::Exchange;
+use queue::PullQueue;
 
 pub(super) use page::{push_values, send_page};
 
@@ -93,8 +97,7 @@ pub(super) struct AntiEntropy {
     shared: BTreeMap<MemberNumber, Vec<usize>>,
     /// The last round with each peer, by class of slots.
     rounds: BTreeMap<(MemberNumber, u16), Round>,
-    /// The slots that wait to be pulled, and the peer for each.
-    queue: BTreeMap<Slot, MemberNumber>,
+    queue: PullQueue,
     /// The slots that are being pulled.
     in_flight: BTreeSet<Slot>,
     detours: Detours,
@@ -112,6 +115,8 @@ pub(super) struct AntiEntropy {
 #[derive(Debug, Default)]
 struct Round {
     request: u64,
+    /// When the peer was sent a message of this round that it must answer, and has not yet.
+    awaited_since: Option<Duration>,
     /// Whether there was a round with the peer before this one since the process began.
     is_repeat: bool,
     /// The peer's clocks in the previous round, with its epoch then, for the slots in which it had
@@ -147,13 +152,26 @@ impl AntiEntropy {
         !self.queue.is_empty() || !self.in_flight.is_empty()
     }
 
+    /// Whether this shard has recently served enough requests that copying must spare them.
+    pub(super) fn is_under_load(&self) -> bool {
+        self.recent_frames >= BURST_LIMIT_FRAMES
+    }
+
+    /// When a peer was last sent a message of a round that it has yet to answer.
+    pub(super) fn awaited_since(&self, peer: MemberNumber) -> Option<Duration> {
+        let rounds = self.rounds.range((peer, 0)..=(peer, u16::MAX));
+        rounds.filter_map(|(_, round)| round.awaited_since).max()
+    }
+
     /// In how many slots of a class this node knows that it missed writes.
     pub(super) fn slots_behind(&self, class: u16, classes: u16) -> u64 {
         // Right after a start, the first comparison with a peer counts. Later a slot counts only
         // once it is to be pulled, because the difference may be a write in flight.
         let fresh = self.rounds.values().filter(|round| !round.is_repeat);
         let fresh = fresh.flat_map(|round| round.clocks_now.keys());
-        let known = fresh.chain(self.queue.keys()).chain(&self.in_flight);
+        let known = fresh.chain(self.queue.slots()).chain(&self.in_flight);
+        // A node has missed nothing in a slot of which it is not a replica yet.
+        let known = known.filter(|slot| !self.queue.is_prepared(**slot));
         let slots: BTreeSet<&Slot> = known.filter(|slot| slot.shard(classes) == class).collect();
         slots.len() as u64
     }
@@ -173,7 +191,8 @@ impl AntiEntropy {
             }
         }
         // The new ring may have taken slots from this node or from its peers.
-        self.queue.retain(|slot, peer| view.takes(*slot) && view.share(*slot, *peer));
+        let keep = |slot, peer| view.takes(slot) && view.share(slot, peer);
+        self.queue.reorder(&view.ring.partitions, view.me, keep);
         self.rounds.retain(|(peer, _), _| self.shared.contains_key(peer));
         self.ring = Some(view.ring.clone());
     }

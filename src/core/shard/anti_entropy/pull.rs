@@ -4,8 +4,8 @@
 
 use rand::RngExt;
 
+use super::AntiEntropy;
 use super::page::Exchange;
-use super::{AntiEntropy, BURST_LIMIT_FRAMES};
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 use crate::shard::get::Gets;
@@ -72,7 +72,7 @@ impl AntiEntropy {
     /// Queues a slot to be pulled from a peer, unless it is queued or being pulled already.
     pub(in crate::shard) fn pull_from(&mut self, slot: Slot, peer: MemberNumber) {
         if !self.in_flight.contains(&slot) {
-            self.queue.entry(slot).or_insert(peer);
+            self.queue.push(slot, peer);
         }
     }
 
@@ -97,7 +97,15 @@ impl AntiEntropy {
             at_once = at_once.min(core.config.asks_max * BUSY_CONCURRENCY_FACTOR);
         }
         self.bursts.refill(core.now.elapsed);
-        while self.in_flight.len() < at_once && !self.queue.is_empty() {
+        while self.in_flight.len() < at_once
+            && let Some(next) = self.queue.first()
+        {
+            // A round after the pause finds the slot again.
+            if core.is_copy_paused(next) {
+                self.queue.pop();
+                self.detours.cancel(next);
+                continue;
+            }
             // Pages are charged when they arrive, so those in flight are estimated.
             let bytes_in_flight =
                 self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0);
@@ -105,13 +113,11 @@ impl AntiEntropy {
                 return;
             }
             let page = self.average_page_bytes.unwrap_or(core.config.page_bytes);
-            let is_for_step = self.queue.keys().next().is_some_and(|slot| core.is_incoming(*slot));
             // Bursts only protect clients. A node with few requests pulls without them.
-            if self.recent_frames >= BURST_LIMIT_FRAMES && !self.bursts.try_take(page, is_for_step)
-            {
+            if self.is_under_load() && !self.bursts.try_take(page, core.is_incoming(next)) {
                 return;
             }
-            let Some((slot, peer)) = self.queue.pop_first() else { return };
+            let Some((slot, peer)) = self.queue.pop() else { return };
             let up = core.view.as_ref().is_some_and(|view| view.is_up(peer));
             // The slot leaves the queue. A later round finds the difference again.
             if !up || !core.can_accept_pages() {

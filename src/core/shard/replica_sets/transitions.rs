@@ -52,8 +52,20 @@ impl<D: Disk> Core<D> {
         self.transitions.incoming.contains_key(&slot)
     }
 
-    /// The members from which this node must still copy to complete a step.
-    pub(in crate::shard) fn pending_sources(&self, view: &View) -> BTreeSet<MemberNumber> {
+    /// Whether a slot is not copied for now, because rebalancing is paused and this node is not its
+    /// replica yet.
+    pub(in crate::shard) fn is_copy_paused(&self, slot: Slot) -> bool {
+        self.view.as_ref().is_some_and(|view| {
+            view.ring.paused && view.ring.partition(slot).incoming() == Some(view.me)
+        }) && self.is_incoming(slot)
+    }
+
+    /// The members from which this node must still copy to complete the steps of some partitions.
+    pub(in crate::shard) fn pending_sources(
+        &self,
+        view: &View,
+        of: impl Fn(&Partition) -> bool,
+    ) -> BTreeSet<MemberNumber> {
         let (mut peers, mut last) = (BTreeSet::new(), None);
         for (slot, incoming) in
             self.transitions.incoming.iter().filter(|(_, incoming)| !incoming.done)
@@ -66,6 +78,9 @@ impl<D: Disk> Core<D> {
                 continue;
             }
             let partition = &view.ring.partitions[index];
+            if !of(partition) || self.is_copy_paused(*slot) {
+                continue;
+            }
             let waits = |peer: &&MemberNumber| !incoming.copied_from.contains(peer);
             match &partition.change {
                 Some(Change::Settle { before, .. }) => {
@@ -133,7 +148,7 @@ impl<D: Disk> Core<D> {
         if incoming.done || !fenced {
             return;
         }
-        let Some(view) = self.view.clone() else { return };
+        let Some(view) = &self.view else { return };
         incoming.copied_from.insert(from);
         if incoming.suffices(&view.ring, slot, view.me) {
             incoming.done = true;
@@ -144,7 +159,7 @@ impl<D: Disk> Core<D> {
             let next = self.transitions.incoming.range(after).next();
             let next = next.filter(|(next, _)| view.ring.partition_index(**next) == index);
             if next.is_none_or(|(_, next)| next.done) {
-                self.report_transition(&view, index);
+                self.report_transition(&view.clone(), index);
             }
         }
     }

@@ -12,6 +12,7 @@ mod differential;
 mod disks;
 mod failures;
 mod fast_path;
+mod join;
 mod keys;
 mod limits;
 mod script;

@@ -16,7 +16,7 @@ use super::differential::{ClusterModel, Input, Shutdown, TransitionModel};
 use super::trace;
 use crate::causality::{Actor, Dot, DotSet, Entry, Value};
 use crate::key::Key;
-use crate::ring::steps::Verdict;
+use crate::ring::steps::{Report, Verdict};
 use crate::ring::{
     Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings, Slot, Token, View,
 };
@@ -109,6 +109,8 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) doubling: bool,
     net: VecDeque<(u16, u16, Frame<Payload>)>,
     pub(in crate::shard) replies: Vec<(Origin, Effect)>,
+    /// The steps of replica set changes that shards have reported.
+    pub(in crate::shard) reports: Vec<Report>,
     /// Each shard's last vote on each actor that is proposed for retirement.
     verdicts: BTreeMap<(u16, u16, Actor), Verdict>,
     pub(in crate::shard) trace: Vec<String>,
@@ -158,6 +160,7 @@ impl Cluster {
             doubling: false,
             net: VecDeque::new(),
             replies: Vec::new(),
+            reports: Vec::new(),
             verdicts: BTreeMap::new(),
             trace: Vec::new(),
             anti_entropy_bytes: 0,
@@ -351,7 +354,10 @@ impl Cluster {
                     self.trace.push(trace::effect(node, &effect));
                     self.replies.push((origin, effect));
                 }
-                Effect::Report(_) => self.trace.push(trace::effect(node, &effect)),
+                Effect::Report(report) => {
+                    self.trace.push(trace::effect(node, &effect));
+                    self.reports.push(report);
+                }
                 Effect::Seen(_) => {}
                 Effect::Retired(old, new) => self.tell_retired((node, index), (old, new)),
                 Effect::Refused(verdicts) => {

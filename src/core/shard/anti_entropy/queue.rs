@@ -1,0 +1,120 @@
+//! The slots that wait to be pulled, most urgent first.
+//!
+//! A joining node may have hours of copying queued. A replica that already serves requests, or that
+//! a quorum waits for, must not wait behind that.
+//!
+//! Invariant: a slot is queued at most once. Slots of equal urgency leave in ascending order, so
+//! that partitions are completed one after the other. Not here: when a slot is pulled (`pull`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ring::{Change, MemberNumber, Partition, Slot};
+
+/// How soon a slot is needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    /// The replica set has changed, and tolerates fewer failures until this node has pulled.
+    Settle,
+    /// This node is a replica, and has missed writes.
+    Repair,
+    /// This node is not a replica yet, so no request depends on its copy.
+    Prepare,
+}
+
+impl Urgency {
+    fn of(partition: &Partition, me: MemberNumber) -> Self {
+        match &partition.change {
+            Some(Change::Prepare { incoming, .. }) if *incoming == me => Urgency::Prepare,
+            Some(Change::Settle { incoming, .. }) if *incoming == me => Urgency::Settle,
+            Some(Change::Cover { .. }) => Urgency::Settle,
+            Some(Change::Prepare { .. } | Change::Settle { .. }) | None => Urgency::Repair,
+        }
+    }
+}
+
+/// The slots that wait to be pulled, and the peer for each.
+#[derive(Debug, Default)]
+pub(super) struct PullQueue {
+    /// The urgency of each partition, by its first slot.
+    urgencies: BTreeMap<Slot, Urgency>,
+    peers: BTreeMap<Slot, MemberNumber>,
+    order: BTreeSet<(Urgency, Slot)>,
+}
+
+impl PullQueue {
+    /// Keeps the slots for which `keep` is true, and orders them for the partitions of a new ring.
+    pub(super) fn reorder(
+        &mut self,
+        partitions: &[Partition],
+        me: MemberNumber,
+        keep: impl Fn(Slot, MemberNumber) -> bool,
+    ) {
+        self.urgencies = partitions.iter().map(|at| (at.first, Urgency::of(at, me))).collect();
+        self.peers.retain(|slot, peer| keep(*slot, *peer));
+        self.order = self.peers.keys().map(|slot| (self.urgency(*slot), *slot)).collect();
+    }
+
+    fn urgency(&self, slot: Slot) -> Urgency {
+        self.urgencies.range(..=slot).next_back().map_or(Urgency::Repair, |(_, urgency)| *urgency)
+    }
+
+    /// Whether this node copies a slot in order to become its replica.
+    pub(super) fn is_prepared(&self, slot: Slot) -> bool {
+        self.urgency(slot) == Urgency::Prepare
+    }
+
+    /// Queues a slot, unless it is queued already.
+    pub(super) fn push(&mut self, slot: Slot, peer: MemberNumber) {
+        self.peers.entry(slot).or_insert(peer);
+        self.order.insert((self.urgency(slot), slot));
+    }
+
+    /// The slot that [`PullQueue::pop`] would return.
+    pub(super) fn first(&self) -> Option<Slot> {
+        self.order.first().map(|(_, slot)| *slot)
+    }
+
+    /// Removes the most urgent slot, and returns it with its peer.
+    pub(super) fn pop(&mut self) -> Option<(Slot, MemberNumber)> {
+        let (_, slot) = self.order.pop_first()?;
+        self.peers.remove_entry(&slot)
+    }
+
+    pub(super) fn contains(&self, slot: Slot) -> bool {
+        self.peers.contains_key(&slot)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    pub(super) fn slots(&self) -> impl Iterator<Item = &Slot> {
+        self.peers.keys()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settling_slots_go_first_and_those_of_a_future_replica_last() {
+        let (me, peer) = (MemberNumber(4), MemberNumber(1));
+        let slot = |number| Slot::new(number).expect("a slot");
+        let partition =
+            |first, change| Partition { change, ..Partition::settled(slot(first), vec![peer]) };
+        let prepare = || Some(Change::Prepare { incoming: me, outgoing: None });
+        let mut partitions =
+            [partition(0, prepare()), partition(10, None), partition(20, prepare())];
+        let mut queue = PullQueue::default();
+        queue.reorder(&partitions, me, |_, _| true);
+        [21, 2, 11, 1, 20, 3, 11].into_iter().for_each(|number| queue.push(slot(number), peer));
+        assert_eq!(queue.first(), Some(slot(11)));
+
+        partitions[2].change = Some(Change::Settle { incoming: me, before: vec![vec![peer]] });
+        queue.reorder(&partitions, me, |kept, _| kept != slot(3));
+        let order = Vec::from_iter(std::iter::from_fn(|| queue.pop()).map(|(at, _)| at.number()));
+        assert_eq!(order, [20, 21, 11, 1, 2]);
+        assert!(queue.is_empty());
+    }
+}

@@ -1,0 +1,172 @@
+//! The duration of a join, in rings and simulated time: real shards take the steps that
+//! [`advance`] decides, at the leader's pace.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::cluster::{Cluster, Plan};
+use crate::key::Key;
+use crate::ring::steps::{Limits, Newcomer, Progress, RingChange, advance, apply_changes};
+use crate::ring::{Epoch, Member, Ring, Slot, Token};
+use crate::rings::{member, ring_of};
+use crate::shard::{Metrics, ShardConfig};
+use crate::wire::{Basis, Frame, Level, Put, Request};
+
+/// The leader decides at most one ring in this time.
+const RING_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A cluster, and the node with the highest number, which joins it.
+struct Join {
+    cluster: Cluster,
+    newcomer: u16,
+    progress: Progress,
+    rings: u32,
+}
+
+fn key(number: u64) -> Key {
+    Key::new("default", format!("k{number}").as_bytes()).expect("a key")
+}
+
+impl Join {
+    /// Founds a cluster, writes `keys` values of 1,000 bytes, and admits one more node.
+    fn begin(founders: u16, keys: u64, config: ShardConfig) -> Self {
+        let newcomer = founders + 1;
+        let cluster = Cluster::new(Plan { nodes: newcomer, config, ..Plan::default() });
+        let mut join = Join { cluster, newcomer, progress: Progress::default(), rings: 0 };
+        join.decide(ring_of((1..=founders).map(member)).with_all_features());
+        (1..=keys).for_each(|number| join.write(number));
+        join.rings = 0;
+        let Member { id, name, addr, zone, weight, .. } = member(newcomer);
+        join.change(RingChange::Admit(Newcomer { id, name, addr, zone, weight }));
+        join
+    }
+
+    fn write(&mut self, request: u64) {
+        let token = Token::of(&key(request));
+        let message = Request::from(Put {
+            key: key(request),
+            value: Some(vec![b'.'; 1_000].into()),
+            basis: Basis::Blind,
+            level: Level::All,
+            strict: false,
+            operation: request.into(),
+            again: false,
+            writer: "ann".into(),
+            timeout_ms: 1_000,
+            forwarded: false,
+        });
+        let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
+        self.cluster.client(1, frame);
+        self.cluster.settle();
+    }
+
+    fn change(&mut self, change: RingChange) {
+        self.decide(apply_changes(&self.cluster.ring, &[change], |_| true).expect("granted"));
+    }
+
+    fn decide(&mut self, ring: Ring) {
+        self.rings += 1;
+        self.cluster.ring = Arc::new(ring);
+        self.cluster.all_learn();
+        self.cluster.settle();
+    }
+
+    /// Runs until the old copies are gone too, or for `limit`. Returns the time that has passed.
+    fn run(&mut self, limit: Duration) -> Duration {
+        let began = self.cluster.now;
+        while !self.is_done() && self.cluster.now - began < limit {
+            let ring = Arc::clone(&self.cluster.ring);
+            self.cluster.reports.drain(..).for_each(|report| self.progress.note(&ring, report));
+            if let Some(next) = advance(&ring, &self.progress, |_| true, Limits::default()) {
+                self.decide(next);
+            }
+            self.cluster.wait(RING_INTERVAL);
+        }
+        self.cluster.now - began
+    }
+
+    fn is_done(&self) -> bool {
+        let mut partitions = self.cluster.ring.partitions.iter();
+        partitions.all(|at| at.change.is_none() && at.goal.is_none() && at.former.is_empty())
+    }
+
+    fn metrics(&self) -> Metrics {
+        self.cluster.shard(self.newcomer, Slot::FIRST).metrics()
+    }
+
+    /// Checks that each key is on its replicas, and nowhere else.
+    fn assert_placed(&self, keys: u64) {
+        for key in (1..=keys).map(key) {
+            let slot = Token::of(&key).slot();
+            for node in self.cluster.nodes() {
+                let has = self.cluster.shard(node, slot).store().entry(slot, &key).is_some();
+                let is_replica = self.cluster.ring.replica_set(slot).contains(&member(node).number);
+                assert_eq!(has, is_replica, "{key} at n{node}");
+            }
+        }
+    }
+}
+
+/// Settings with which a node copies exactly this many bytes per second.
+fn copying_at(rate: u64) -> ShardConfig {
+    ShardConfig { copy_rate_min: rate, copy_rate_max: rate, ..ShardConfig::default() }
+}
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[test]
+fn an_empty_join_takes_a_few_rings_at_any_size() {
+    for founders in [3, 24] {
+        let mut join = Join::begin(founders, 0, ShardConfig::default());
+        let took = join.run(MINUTE);
+        println!("{founders} founders: {} rings, {took:?}", join.rings);
+        assert!(join.rings <= 10, "{founders} founders: {} rings", join.rings);
+        assert!(took <= Duration::from_secs(2), "{founders} founders: {took:?}");
+    }
+}
+
+#[test]
+fn a_join_with_data_takes_as_long_as_its_bytes_at_the_permitted_rate() {
+    const RATE: u64 = 50_000;
+    for (founders, keys) in [(3, 200), (8, 600)] {
+        let mut join = Join::begin(founders, keys, copying_at(RATE));
+        let took = join.run(MINUTE).as_secs_f64();
+        let copied = join.metrics().bytes_copied;
+        let paced = copied as f64 / RATE as f64;
+        println!("{founders} founders, {keys} keys: {took:.1} s, {paced:.1} s of them for bytes");
+        assert!(paced - 0.5 < took && took < paced + 3.0, "{took} s for {copied} bytes");
+        let share = keys * 3 / u64::from(founders + 1) * 1_000;
+        assert!(copied < share * 3 / 2, "{copied} bytes were copied for a share of {share}");
+        join.assert_placed(keys);
+    }
+}
+
+#[test]
+fn a_pause_stops_the_copying() {
+    let mut join = Join::begin(3, 300, copying_at(20_000));
+    join.run(Duration::from_secs(3));
+    join.change(RingChange::Pause);
+    join.run(Duration::from_secs(2));
+    let copied = join.metrics().bytes_copied;
+    join.run(Duration::from_secs(10));
+    assert!((1..100_000).contains(&copied), "{copied} bytes");
+    assert_eq!(join.metrics().bytes_copied, copied);
+    join.change(RingChange::Resume);
+    join.run(MINUTE);
+    join.assert_placed(300);
+}
+
+#[test]
+fn peers_that_have_not_answered_are_asked_only_in_turn() {
+    let mut join = Join::begin(24, 0, ShardConfig::default());
+    join.cluster.held_kind = Some("SlotHashes".to_owned());
+    join.run(RING_INTERVAL * 2);
+    let first = join.metrics().sync_rounds;
+    join.run(RING_INTERVAL * 3);
+    let further = join.metrics().sync_rounds - first;
+    assert!(first > 12 && further <= 6, "{first} rounds at first, and {further} after them");
+    join.cluster.held_kind = None;
+    join.cluster.settle();
+    join.run(Duration::from_secs(2));
+    assert!(join.is_done());
+}
