@@ -187,6 +187,8 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     for line in ["RD.SET r v AVAILABLE", "RD.GET r LEVEL all AVAILABLE", "RD.DEL r AVAILABLE"] {
         assert_eq!(redis.ask(line).field("short"), &Reply::Number(1), "{line}");
     }
+    let released = ["read", "quorum", "write", "quorum", "strict", "no"].map(Reply::bulk);
+    assert_eq!(redis.ask("RD.LEVEL"), Reply::Array(released.into()));
     assert_eq!(redis.ask("RD.LEVEL AVAILABLE yes").field("available").text(), "yes");
     assert_eq!([redis.ask("SET r w").text(), redis.ask("GET r").text()], ["OK", "w"]);
 

@@ -181,13 +181,18 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let policy = settings.policy();
     let applies = read.is_none() || write.level.is_none();
     let shown = |on: bool| Reply::text(if on { "yes" } else { "no" });
-    Ok(Step::Done(Reply::map([
+    let levels = [
         ("read", Reply::text(read.unwrap_or(policy.read_level).to_string())),
         ("write", Reply::text(write.level.unwrap_or(policy.write_level).to_string())),
         ("strict", shown(write.strict || write.level.is_none() && policy.strict)),
-        ("local", shown(write.local || applies && policy.local)),
-        ("available", shown(write.available || applies && policy.available)),
-    ])))
+    ];
+    let options = [
+        ("local", write.local || applies && policy.local),
+        ("available", write.available || applies && policy.available),
+    ];
+    // Options that are off are left out, so that the released reply keeps its length.
+    let options = options.into_iter().filter(|(_, on)| *on).map(|(name, on)| (name, shown(on)));
+    Ok(Step::Done(marked(levels.into_iter().chain(options), false)))
 }
 
 /// `RD.BUCKET [name]`: chooses the bucket of this connection's keys, and returns it.
