@@ -10,6 +10,7 @@ mod bench;
 mod bucket;
 mod changes;
 mod descriptors;
+mod failover;
 mod files;
 mod interrupts;
 mod keys;

@@ -1,6 +1,7 @@
 //! The Redis front of real nodes, as Redis clients use it.
 
 mod differential;
+mod discovery;
 mod pipelines;
 mod renewals;
 

@@ -32,6 +32,8 @@ pub(super) struct LocalNode {
     pub locked_out: BTreeSet<SocketAddr>,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
+    /// Whether this node's Redis front is turned off.
+    pub redis_off: bool,
     /// The [`ControlState::protocol`] that is fsynced.
     pub committed: u16,
 }

@@ -67,6 +67,7 @@ mod recent_nodes;
 pub mod register;
 mod ring_driver;
 mod roll_call;
+mod roster;
 mod routing;
 mod secrecy;
 mod seeds;

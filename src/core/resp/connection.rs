@@ -15,11 +15,15 @@ pub(super) const COMPATIBLE: &str = "7.2.0";
 const CLIENT_NAME_BYTES: usize = 128;
 
 /// `PING [message]`
-pub fn ping(_: &mut Settings, arguments: &Arguments) -> StepResult {
+pub fn ping(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if arguments.len() > 2 {
         return Err(wrong_arity("ping"));
     }
     let said = arguments.get(1).cloned().map(Reply::Bulk);
+    if settings.discovery.subscriptions.restrict(settings.version) {
+        let said = said.unwrap_or_else(|| Reply::text(""));
+        return Ok(Step::Done(Reply::Array(vec![Reply::text("pong"), said])));
+    }
     Ok(Step::Done(said.unwrap_or(Reply::Simple("PONG"))))
 }
 
@@ -36,7 +40,10 @@ pub fn quit(_: &mut Settings, _: &Arguments) -> StepResult {
 /// `RESET`
 pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     let (login, now_ms) = (settings.login.clone(), settings.now_ms);
-    *settings = Settings { login, now_ms, ..Settings::new(settings.id, settings.operation) };
+    let mut discovery = std::mem::take(&mut settings.discovery);
+    discovery.subscriptions = Default::default();
+    *settings =
+        Settings { login, now_ms, discovery, ..Settings::new(settings.id, settings.operation) };
     Ok(Step::Done(Reply::Simple("RESET")))
 }
 

@@ -4,6 +4,7 @@
 //! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `table`
 //! finds its handler in `keys`, `expiry`, `scan`, `extensions`, `connection` or `info`. `running`
 //! sends the handler's requests and collects the answers, and `reply` encodes the result.
+//! `failover` has the commands by which clients find another node, which `discovery` chooses.
 //!
 //! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
 //! rely on. A key with siblings reads as its newest value. The other values are kept until a write
@@ -14,8 +15,10 @@
 //! same requests that other clients send. Not here: sockets (`server`).
 
 mod connection;
+mod discovery;
 mod expiry;
 mod extensions;
+mod failover;
 mod glob;
 mod info;
 mod keys;
@@ -33,6 +36,7 @@ mod table;
 mod times;
 mod unsupported;
 
+pub use discovery::{Switches, Topology};
 pub use login::{Change, Login};
 pub use node_stats::NodeStats;
 pub use parse::{Arguments, COMMAND_BYTES_MAX, Parsed, Parser, ProtocolError};

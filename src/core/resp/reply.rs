@@ -34,6 +34,8 @@ pub enum Reply {
     Array(Vec<Reply>),
     /// Names and values. RESP2 has no maps, and gets an array in which they alternate.
     Map(Vec<(Reply, Reply)>),
+    /// Any number of messages for a subscriber. RESP2 has no type for them, and gets arrays.
+    Pushes(Vec<Vec<Reply>>),
 }
 
 impl Reply {
@@ -74,6 +76,12 @@ impl Reply {
             Reply::Array(replies) => {
                 length(out, b'*', replies.len());
                 replies.iter().for_each(|reply| reply.encode(version, out));
+            }
+            Reply::Pushes(messages) => {
+                for parts in messages {
+                    length(out, if version == Version::Three { b'>' } else { b'*' }, parts.len());
+                    parts.iter().for_each(|part| part.encode(version, out));
+                }
             }
             Reply::Map(fields) => {
                 match version {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::discovery::Topology;
 use super::keys::supersedes;
 use super::locks::Locks;
 use super::login::Login;
@@ -145,6 +146,32 @@ impl Session {
             let switched = view.filter(|view| view.ring.has(Feature::Renewals));
             *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
         }
+    }
+
+    /// Records when the client's token expires, in milliseconds since 1970.
+    pub fn set_token_expiry(&mut self, expiry_ms: Option<u64>) {
+        self.settings.discovery.token_expiry_ms = expiry_ms;
+    }
+
+    /// Sets the nodes that the Sentinel and Cluster commands name.
+    pub fn set_topology(&mut self, topology: Option<Arc<Topology>>) {
+        self.settings.discovery.topology = topology;
+    }
+
+    /// Whether the client waits for Sentinel events.
+    pub fn is_subscribed(&self) -> bool {
+        !self.closing && !self.settings.discovery.subscriptions.is_empty()
+    }
+
+    /// Appends `+switch-master` events to `out`, which always ends with a whole reply. Returns
+    /// `false` instead if the client has lost the right to get them.
+    pub fn publish_switches(&self, messages: &[String], now_ms: u64, out: &mut Vec<u8>) -> bool {
+        let Settings { login, discovery, version, .. } = &self.settings;
+        if !login.is_in() || discovery.is_expired(now_ms) {
+            return false;
+        }
+        messages.iter().for_each(|it| discovery.subscriptions.switch(it).encode(*version, out));
+        true
     }
 
     /// Sets the statistics for the next `INFO`.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::discovery::Discovery;
 use super::login::Login;
 use super::node_stats::NodeStats;
 use super::parse::Arguments;
@@ -65,6 +66,8 @@ pub struct Settings {
     pub figures: NodeStats,
     /// Whether the client must log in.
     pub login: Login,
+    /// The state of the Sentinel and Cluster commands.
+    pub discovery: Discovery,
     /// The operation ID of the last write: random bits, then a counter.
     pub operation: u128,
 }
@@ -86,6 +89,7 @@ impl Settings {
             switched_ring: None,
             figures: NodeStats::default(),
             login: Login::default(),
+            discovery: Discovery::default(),
             operation,
         }
     }

@@ -1,5 +1,6 @@
 //! The table of commands: each one's name, arity, key positions and handler.
 
+use super::failover::{cluster, sentinel, subscribe};
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::running::REQUESTS_MAX;
@@ -80,7 +81,7 @@ const ONE: (i64, i64, i64) = (1, 1, 1);
 const ALL: (i64, i64, i64) = (1, -1, 1);
 
 /// All commands. The most frequent come first, because look-ups search linearly.
-pub const COMMANDS: [Command; 45] = [
+pub const COMMANDS: [Command; 55] = [
     Command::new("GET", 2, ONE, Kind::Reads, step::get),
     Command::new("SET", -3, ONE, Kind::Writes, keys::set),
     Command::new("MGET", -2, ALL, Kind::Reads, keys::mget),
@@ -126,6 +127,16 @@ pub const COMMANDS: [Command; 45] = [
     Command::new("TIME", 1, NONE, Kind::Other, connection::time),
     Command::new("RESET", 1, NONE, Kind::Connection, connection::reset),
     Command::new("QUIT", -1, NONE, Kind::Other, connection::quit),
+    Command::new("SENTINEL", -2, NONE, Kind::Other, sentinel::sentinel),
+    Command::new("ROLE", 1, NONE, Kind::Other, sentinel::role),
+    Command::new("CLUSTER", -2, NONE, Kind::Other, cluster::cluster),
+    Command::new("READONLY", 1, NONE, Kind::Other, cluster::allow),
+    Command::new("READWRITE", 1, NONE, Kind::Other, cluster::allow),
+    Command::new("ASKING", 1, NONE, Kind::Other, cluster::allow),
+    Command::new("SUBSCRIBE", -2, NONE, Kind::Connection, subscribe::subscribe),
+    Command::new("PSUBSCRIBE", -2, NONE, Kind::Connection, subscribe::subscribe),
+    Command::new("UNSUBSCRIBE", -1, NONE, Kind::Connection, subscribe::unsubscribe),
+    Command::new("PUNSUBSCRIBE", -1, NONE, Kind::Connection, subscribe::unsubscribe),
 ];
 
 /// `COMMAND [COUNT | DOCS | INFO | LIST]`
@@ -171,6 +182,7 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if !fits {
         return Err(wrong_arity(command.name));
     }
+    settings.discovery.subscriptions.check(command.name, settings.version)?;
     (command.begin)(settings, arguments)
 }
 

@@ -25,13 +25,14 @@ const SORTED_SETS: &str = "ZADD ZREM ZRANGE ZRANGESTORE ZREVRANGE ZRANGEBYSCORE 
     GEOSEARCHSTORE";
 const STREAMS: &str = "XADD XREAD XREADGROUP XRANGE XREVRANGE XLEN XDEL XTRIM XACK XPENDING XCLAIM XAUTOCLAIM XGROUP \
     XINFO XSETID";
-const MESSAGES: &str =
-    "SUBSCRIBE PSUBSCRIBE SSUBSCRIBE PUBLISH SPUBLISH UNSUBSCRIBE PUNSUBSCRIBE SUNSUBSCRIBE PUBSUB";
+const MESSAGES: &str = "SSUBSCRIBE PUBLISH SPUBLISH SUNSUBSCRIBE PUBSUB";
 const WAITS: &str = "WAIT WAITAOF";
 const CLEARS: &str = "FLUSHDB FLUSHALL";
-const SERVER: &str = "ACL BGREWRITEAOF BGSAVE CLUSTER DEBUG FAILOVER LASTSAVE LATENCY MEMORY MODULE MONITOR REPLICAOF ROLE \
+const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY MEMORY MODULE MONITOR REPLICAOF \
     SAVE SHUTDOWN SLAVEOF SLOWLOG";
 
+const NO_MESSAGES: &str =
+    "messages have no replicas to wait on; use a message broker beside this store";
 const PLAIN_BYTES: &str = "values are plain bytes; store a document such as JSON, and merge concurrent versions with RD.GET and RD.SET";
 
 /// The reason why each group of commands is refused, and the alternative.
@@ -58,7 +59,7 @@ const REASONS: [(&[&str], &str); 10] = [
         "a script would run on one node while others take writes; do its work in the client, with RD.GET and RD.SET",
     ),
     (&[HASHES, LISTS, SETS, SORTED_SETS, STREAMS], PLAIN_BYTES),
-    (&[MESSAGES], "messages have no replicas to wait on; use a message broker beside this store"),
+    (&[MESSAGES], NO_MESSAGES),
     (
         &[WAITS],
         "a write is acknowledged when enough nodes have it on their disks; choose how many with RD.LEVEL WRITE",
@@ -75,4 +76,9 @@ pub fn reason(name: &str) -> Option<Reply> {
     let has = |names: &&str| names.split(' ').any(|other| other == name);
     let (_, why) = REASONS.iter().find(|(groups, _)| groups.iter().any(has))?;
     Some(Reply::error(format!("{name} is not supported: {why}")))
+}
+
+/// The reply to a subscription that asks for other messages than the events of Sentinel.
+pub fn no_messages(name: &str) -> Reply {
+    Reply::error(format!("{name} is not supported: {NO_MESSAGES}"))
 }

@@ -23,6 +23,7 @@ pub mod planner;
 mod policy;
 pub mod preview;
 mod protocol;
+mod roster;
 mod serving;
 pub mod steps;
 mod table;
@@ -37,6 +38,7 @@ pub use member::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, is_name};
 pub use partition::{Change, Partition, enough};
 pub use policy::{BadPattern, BucketPattern, BucketPolicy, POLICIES_MAX, Policies};
 pub use protocol::{Feature, PROTOCOL_UNSWITCHED};
+pub use roster::{Roster, RosterEntry};
 pub use serving::Unserved;
 #[cfg(test)]
 pub use table::tests::alone;

@@ -39,6 +39,9 @@ pub const PROTOCOL_OPERATIONS: u16 = 7;
 pub const PROTOCOL_TTL_FIELD: u16 = 7;
 /// The first protocol in which a failure names its [`FailureReason`](super::FailureReason).
 pub const PROTOCOL_FAILURE_REASONS: u16 = 7;
+/// The first protocol whose nodes answer the Sentinel and Cluster commands of Redis, and say in
+/// their heartbeats if their Redis front is off.
+pub const PROTOCOL_REDIS_DISCOVERY: u16 = 7;
 /// The longest name of a client or node, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 

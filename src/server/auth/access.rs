@@ -39,6 +39,14 @@ impl Access {
         }
     }
 
+    /// When the caller's token expires, in milliseconds since 1970.
+    pub(in crate::server) fn expiry_ms(&self) -> Option<u64> {
+        match self {
+            Access::Granted(grant, _) => grant.until.map(|minutes| u64::from(minutes) * 60_000),
+            Access::Unrestricted | Access::Unauthenticated => None,
+        }
+    }
+
     /// The secret that the caller's token was made from.
     pub(in crate::server) fn secret(&self) -> Option<SecretId> {
         match self {

@@ -20,7 +20,8 @@ use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
 use super::secret_probes::SecretProbes;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
-use crate::ring::{MemberNumber, View};
+use crate::resp::Topology;
+use crate::ring::{MemberNumber, Roster, View};
 use crate::rt;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::data_directory::DataDirectory;
@@ -72,6 +73,8 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) secret_probes: SecretProbes,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
+    /// The roster from which the drivers have their topology.
+    pub(in crate::server) roster: Option<Roster>,
 }
 
 /// The clients that wait for the outcome of a ring change, by the request number that the machine
@@ -162,8 +165,23 @@ impl ControlLoop {
                 if self.control.next_deadline() <= self.clock.now().elapsed {
                     self.step(Event::Tick).await;
                 }
+                self.publish_topology();
             }
         });
+    }
+
+    /// Tells the drivers which nodes to name to Redis clients, if that may have changed.
+    fn publish_topology(&mut self) {
+        let current = self.control.roster();
+        if current.as_ref().map(|(_, roster)| roster) == self.roster.as_ref() {
+            return;
+        }
+        let topology = current.as_ref().and_then(|(ring, roster)| Topology::of(ring, roster));
+        let topology = topology.map(Arc::new);
+        self.roster = current.map(|(_, roster)| roster);
+        for driver in self.context.drivers.iter() {
+            driver.complete(Completion::Topology(topology.clone()));
+        }
     }
 
     /// Switches to the current secrets if they have changed.
@@ -331,6 +349,8 @@ impl ControlLoop {
                 rt::spawn(resolve).detach();
             }
             Effect::Publish(view) => {
+                // A client that finds the node serving must also get a primary from it.
+                self.publish_topology();
                 self.context.set_ring(Arc::clone(&view.ring));
                 self.context.set_view(view.clone());
                 if self.control.kept_revocations(&view.ring) {

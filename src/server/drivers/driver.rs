@@ -29,7 +29,7 @@ use mio::{Events, Poll, Token, Waker};
 use super::connection::{BUFFER_BYTES, Connection};
 use super::log_appender::LogAppender;
 use super::sockets::Sockets;
-use crate::resp::Request;
+use crate::resp::{Request, Switches, Topology};
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
@@ -77,6 +77,10 @@ pub(in crate::server) struct Driver<D: Disk> {
     /// Requests of the Redis front, with the IDs of their connections. They are dispatched as soon
     /// as the shard has finished its step.
     pub(in crate::server) redis_requests: VecDeque<(u64, Request)>,
+    /// The nodes that are named to Redis clients; `None` while this node is not a member.
+    pub(in crate::server) topology: Option<Arc<Topology>>,
+    /// The primaries that were announced to Redis clients.
+    pub(in crate::server) switches: Switches,
     /// Replies to in-process requests, sent at the end of the round.
     pub(in crate::server) local_replies: Vec<(u64, Response)>,
     /// When the lanes that were opened under a removed secret are closed.
@@ -116,6 +120,8 @@ impl<D: Disk> Driver<D> {
             effects: Vec::new(),
             outbox: Vec::new(),
             redis_requests: VecDeque::new(),
+            topology: None,
+            switches: Switches::default(),
             local_replies: Vec::new(),
             lanes_expire: None,
             end: None,
@@ -286,6 +292,7 @@ impl<D: Disk> Driver<D> {
                 self.add_if_authorised(Connection::client(client, protocol));
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
+            Completion::Topology(topology) => self.on_topology(topology),
             Completion::SecretsChanged => self.close_unauthorised(),
             Completion::Lane(lane) => self.on_new_lane(lane),
             #[cfg(feature = "http")]

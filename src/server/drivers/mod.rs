@@ -5,6 +5,7 @@
 //! - `frames` parses input, which then goes to `fast_path`, `clients`, `members` or
 //!   `load_shedding`.
 //! - `redis` runs Redis commands, and `gather` answers questions to all shards.
+//! - `redis_discovery` tells Redis clients which nodes to use.
 //! - `revocation` closes connections whose credentials are no longer valid.
 
 pub(super) mod clients;
@@ -19,6 +20,7 @@ pub(super) mod log_appender;
 pub(super) mod members;
 pub(super) mod redis;
 mod redis_client;
+mod redis_discovery;
 pub(super) mod revocation;
 pub(super) mod slab;
 pub(super) mod sockets;

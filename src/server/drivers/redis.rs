@@ -51,7 +51,11 @@ impl<D: Disk> Driver<D> {
         let must = client.access.is_unauthenticated();
         let login = if must { Login::Needed } else { Login::NotNeeded };
         let settings = Settings { login, ..Settings::new(id, rand::random()) };
-        if let Some(at) = self.add_if_authorised(Connection::redis(client, settings))
+        let mut connection = Connection::redis(client, settings);
+        if let Some((redis, _)) = connection.as_redis() {
+            redis.session.set_topology(self.topology.clone());
+        }
+        if let Some(at) = self.add_if_authorised(connection)
             && must
         {
             self.sockets.expect_login(at, self.now.elapsed);
@@ -76,9 +80,11 @@ impl<D: Disk> Driver<D> {
         // After a wrong token the client also loses the rights that it had before.
         let refused = |why: TokenError| (Access::Unauthenticated, Login::Refused(why.to_string()));
         let (access, login) = granted.unwrap_or_else(refused);
+        let expiry_ms = access.expiry_ms();
         connection.access = access;
         if let Some((redis, _)) = connection.as_redis() {
             redis.session.set_login(login);
+            redis.session.set_token_expiry(expiry_ms);
         }
     }
 

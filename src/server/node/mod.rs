@@ -159,6 +159,7 @@ impl Node {
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
+        control.set_redis_off(!config.fronts.redis);
         let ends = log_ends(&prepared);
         let parameters =
             StartParameters { id, member: was_member, pages_named: config.pages.is_some() };
@@ -218,6 +219,7 @@ impl Node {
             waiting: WaitingClients::default(),
             secret_probes: SecretProbes::default(),
             growth: LogGrowth::default(),
+            roster: None,
         };
         let watch = ThreadGuard::of("the control thread".to_owned(), failing);
         let control = std::thread::Builder::new().name("control".to_owned()).spawn(move || {

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crossbeam_channel::{Receiver, Sender};
 
 use crate::causality::Actor;
+use crate::resp::Topology;
 use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::security::{DetachedStream, Stream};
 use crate::server::auth::access::Access;
@@ -60,6 +61,8 @@ pub(in crate::server) enum Completion {
     Client(NewClient, u16),
     /// A Redis client has connected. The number is its client ID.
     Redis(NewClient, u64),
+    /// The nodes to name to Redis clients have changed.
+    Topology(Option<Arc<Topology>>),
     /// The active secrets have changed.
     SecretsChanged,
     /// A member has completed the handshake for one of this shard's lanes.

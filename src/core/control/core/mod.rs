@@ -143,6 +143,7 @@ impl Core {
                 now: Duration::ZERO,
                 past: None,
                 holds_protocol: false,
+                redis_off: false,
                 locked_out: BTreeSet::new(),
             },
             random,

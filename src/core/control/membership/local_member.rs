@@ -48,6 +48,8 @@ pub(in crate::control) struct LocalMember {
     pub secret: u64,
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
+    /// Whether its Redis front is turned off.
+    pub redis_off: bool,
     /// Whether this process is shutting down cleanly.
     pub left: bool,
     /// Whether this node has been unable to get a ring decided for some time.
@@ -165,6 +167,7 @@ impl Membership {
             rolled_back: false,
             secret: self.local.secret,
             plain: self.local.plain,
+            redis_off: self.local.redis_off,
             protocols: self.local.protocols,
             time_ms: 0,
             notices: self.local.notices.clone(),

@@ -97,7 +97,7 @@ pub(super) struct Membership {
     /// All members except this node.
     pub others: BTreeMap<MemberNumber, RemoteMember>,
     /// All members, the oldest first.
-    by_age: Vec<MemberNumber>,
+    pub by_age: Vec<MemberNumber>,
     /// The last member that named a later ring than this node's.
     ahead: Option<MemberNumber>,
     /// Members whose ring must be reported to the register, because they named another ring or came

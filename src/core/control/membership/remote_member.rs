@@ -73,6 +73,8 @@ pub(in crate::control) struct RemoteMember {
     pub secret: u64,
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
+    /// Whether it says that its Redis front is turned off.
+    pub redis_off: bool,
     /// Whether it says that it can get no ring decided.
     pub cannot_lead: bool,
     /// Whether a second process has its ID.
@@ -120,6 +122,7 @@ impl RemoteMember {
             rolled_back: false,
             secret: 0,
             plain: false,
+            redis_off: false,
             cannot_lead: false,
             duplicated: false,
             next_correction: now,
@@ -220,6 +223,7 @@ impl RemoteMember {
     pub fn on_heartbeat(&mut self, beat: &Heartbeat, now: Now) {
         self.last_heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
+        self.redis_off = beat.redis_off;
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {

@@ -1,0 +1,36 @@
+//! What Redis clients are told about the nodes that they can use.
+//!
+//! `topology` chooses the nodes to name. `switches` decides when to announce another primary, and
+//! `subscriptions` records which events a client waits for.
+//!
+//! Invariant: a *primary* is only advice to clients. Every node takes every key, so nodes that name
+//! different primaries cause no harm. Not here: the commands (`failover`).
+
+pub(super) mod subscriptions;
+mod switches;
+pub(super) mod topology;
+
+use std::sync::Arc;
+
+use subscriptions::Subscriptions;
+pub use switches::Switches;
+pub use topology::Topology;
+
+/// What one connection knows for the Sentinel and Cluster commands.
+#[derive(Debug, Default)]
+pub struct Discovery {
+    /// The nodes to name; `None` while this node is not a member.
+    pub(super) topology: Option<Arc<Topology>>,
+    /// When the client's token expires, in milliseconds since 1970. These commands send no request,
+    /// so the server's access check does not see them.
+    pub(super) token_expiry_ms: Option<u64>,
+    /// The Sentinel events that the client waits for.
+    pub(super) subscriptions: Subscriptions,
+}
+
+impl Discovery {
+    /// Whether the client's token has expired at this time.
+    pub(super) fn is_expired(&self, now_ms: u64) -> bool {
+        self.token_expiry_ms.is_some_and(|expiry| now_ms >= expiry)
+    }
+}

@@ -1,0 +1,101 @@
+//! The nodes that real nodes name to Sentinel and Cluster clients, as members come and go.
+
+use std::net::SocketAddr;
+
+use ringdove::server::{Fronts, Node, NodeConfig};
+
+use super::{Redis, Reply};
+use crate::{Cluster, eventually, free_addr};
+
+/// The primary and its replicas, from `CLUSTER SLOTS`.
+fn named(at: SocketAddr) -> Result<Vec<SocketAddr>, String> {
+    let addr = |node: &Reply| match node.items() {
+        [ip, Reply::Number(port), ..] => SocketAddr::new(ip.text().parse().unwrap(), *port as u16),
+        other => panic!("no node: {other:?}"),
+    };
+    match Redis::to(at).ask("CLUSTER SLOTS") {
+        Reply::Error(why) => Err(why),
+        ranges => Ok(ranges.items()[0].items()[2..].iter().map(addr).collect()),
+    }
+}
+
+fn wait_until_named(at: SocketAddr, expected: &[SocketAddr]) {
+    eventually("the live nodes are named", || match named(at)? {
+        named if named == expected => Ok(()),
+        named => Err(format!("{at} names {named:?}, not {expected:?}")),
+    });
+}
+
+/// The indices of the nodes in the order in which all of them name them.
+fn order(cluster: &Cluster) -> [usize; 3] {
+    let all = eventually("three nodes are named", || {
+        named(cluster.addrs[0]).and_then(|all| all.try_into().map_err(|all| format!("{all:?}")))
+    });
+    let all: [SocketAddr; 3] = all;
+    cluster.addrs.iter().for_each(|at| wait_until_named(*at, &all));
+    all.map(|addr| cluster.addrs.iter().position(|it| *it == addr).unwrap())
+}
+
+/// Reads events until the service `ringdove` has switched to this node.
+fn wait_for_switch(subscriber: &mut Redis, to: SocketAddr) {
+    let is_it = |reply: Reply| {
+        let [kind, channel, message] = reply.items() else { panic!("no message: {reply:?}") };
+        assert_eq!((kind, channel), (&Reply::bulk("message"), &Reply::bulk("+switch-master")));
+        let message = message.text();
+        message.starts_with("ringdove ") && message.ends_with(&format!(" 127.0.0.1 {}", to.port()))
+    };
+    assert!((0..1_000).any(|_| is_it(subscriber.reply())));
+}
+
+#[test]
+fn subscribers_on_all_shards_follow_a_failure_a_return_and_a_cut() {
+    let mut cluster = Cluster::start(&[2, 2, 2]);
+    let [first, second, third] = order(&cluster);
+    let [a, b, c] = [first, second, third].map(|node| cluster.addrs[node]);
+    // Consecutive clients of a node are served by different shards.
+    let mut subscribers = [b, b, c].map(|at| {
+        let mut subscriber = Redis::to(at);
+        assert_eq!(subscriber.ask("SUBSCRIBE +switch-master").items()[2], Reply::Number(1));
+        subscriber
+    });
+    let mut connected = Redis::to(c);
+    assert_eq!(connected.ask("SET k v"), Reply::Simple("OK".to_owned()), "a replica takes writes");
+
+    cluster.nodes[first].take().unwrap().kill();
+    subscribers.iter_mut().for_each(|it| wait_for_switch(it, b));
+    wait_until_named(c, &[b, c]);
+    let primary = connected.ask("SENTINEL MASTER ringdove");
+    assert_eq!(primary.field("port").text(), b.port().to_string());
+
+    cluster.start_node(first);
+    subscribers.iter_mut().for_each(|it| wait_for_switch(it, a));
+
+    cluster.links.split(&[&[a], &[b, c]]);
+    subscribers.iter_mut().for_each(|it| wait_for_switch(it, b));
+    eventually("the node that is cut off names none", || match named(a) {
+        Err(why) if why.starts_with("CLUSTERDOWN ") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+}
+
+#[test]
+fn nodes_are_named_at_their_current_address_unless_their_redis_front_is_off() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    let [first, second, third] = order(&cluster);
+    let [a, b, c] = [first, second, third].map(|node| cluster.addrs[node]);
+
+    cluster.nodes[first].take().unwrap().stop();
+    wait_until_named(c, &[b, c]);
+    let fronts = Fronts { redis: false, ..Fronts::default() };
+    cluster.nodes[first] =
+        Some(Node::start(NodeConfig { fronts, ..cluster.config(first) }).unwrap());
+    cluster.wait_until_whole();
+    assert_eq!(named(c), Ok(vec![b, c]));
+
+    cluster.nodes[first].take().unwrap().stop();
+    let moved = free_addr();
+    assert_ne!(moved, a);
+    let config = NodeConfig { listen: moved, ..cluster.config(first) };
+    cluster.nodes[first] = Some(Node::start(config).unwrap());
+    wait_until_named(c, &[moved, b, c]);
+}
