@@ -89,6 +89,9 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::DeleteFirst, "a_quorum_read_fails_if_it_cannot_delete_what_it_hides"),
     (Rule::ListHidden, "a_list_has_a_key_that_one_replica_hides"),
     (Rule::ReplaceRenewals, "the_longest_of_concurrent_renewals_counts"),
+    (Rule::ShortStays, "an_overwrite_stays_short_after_a_short_first_round"),
+    (Rule::ShortIsDurable, "a_short_write_is_on_a_synced_disk"),
+    (Rule::AbsenceIsKnown, "an_empty_replica_that_catches_up_never_says_not_found"),
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
@@ -137,6 +140,15 @@ pub const RENEWALS: &[Rule] = &[
     Rule::HiddenIsUnseen,
 ];
 
+/// Rules of local and available requests. They are tested with the profile that has zones.
+const ZONES: &[Rule] = &[
+    Rule::OwnZoneCounts,
+    Rule::ShortIsSaid,
+    Rule::ShortStays,
+    Rule::ShortIsDurable,
+    Rule::AbsenceIsKnown,
+];
+
 /// Rules that random histories hardly ever need. They get only a third of the runs.
 const RARELY_NEEDED: &[Rule] = &[
     Rule::Attempts,
@@ -150,6 +162,9 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::SalvageSeen,
     Rule::TellAgain,
     Rule::AskAgain,
+    Rule::ShortStays,
+    Rule::ShortIsDurable,
+    Rule::AbsenceIsKnown,
 ];
 
 /// Histories of the ring register are short, so its rules get this many times as many runs.
@@ -185,6 +200,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
             _ if ACTOR_GC.contains(&rule) => Profile::Closings,
             _ if MOVES.contains(&rule) => Profile::Ring,
             _ if RENEWALS.contains(&rule) => Profile::Renewals,
+            _ if ZONES.contains(&rule) => Profile::Zones,
             0 => Profile::Still,
             // Half of the runs have disks that go back in time.
             _ => Profile::Restores,

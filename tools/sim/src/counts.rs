@@ -45,6 +45,12 @@ counts! {
     sibling_reads "reads showing siblings",
     /// Pairs of an acknowledged write and a later read whose quorums meet.
     regular_pairs "write-read pairs held to regularity",
+    /// Those of these pairs in which both requests were local, in one zone.
+    local_pairs "of these within a zone",
+    /// Available reads that were answered below their level.
+    short_reads "short reads",
+    /// Available writes that were acknowledged below their level.
+    short_writes "short writes",
     /// Pairs of an acknowledged overwrite and a write that a quorum of replicas had before it
     /// began.
     overwritten "overwrites held to what was there before",
@@ -215,12 +221,16 @@ impl Counts {
         "nodes that left and came back new",
     ];
 
+    /// Exercised only where clients use the options of requests.
+    const ZONES: [&str; 3] = ["of these within a zone", "short reads", "short writes"];
+
     /// The labels of the counters that are 0 although a batch of mixed runs must reach them. Cases
     /// that hardly occur outside their own profile, or that scrubbing quickly prevents, are exempt.
     pub fn missing(&self) -> Vec<&'static str> {
         let rare = ["slots reset", "actors retired", "values said to be unreadable"];
         let asked = self.named().into_iter().filter(|(name, _)| !rare.contains(name));
-        let asked = asked.filter(|(name, _)| !Self::LED.contains(name));
+        let asked =
+            asked.filter(|(name, _)| !Self::LED.contains(name) && !Self::ZONES.contains(name));
         asked.filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()
     }
 }

@@ -61,6 +61,16 @@ fn histories_with_renewed_ttls_keep_every_promise() {
 }
 
 #[test]
+fn histories_with_local_and_available_requests_keep_every_promise() {
+    let counts = clean(9_000_000..9_000_300, profile(Profile::Zones)).counts;
+    let done = [counts.local_pairs, counts.short_reads, counts.short_writes];
+    assert!(
+        !count::all() || done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} local pairs, short reads, short writes"
+    );
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

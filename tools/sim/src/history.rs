@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ringdove::causality::Dot;
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
-use ringdove::wire::{Level, Source};
+use ringdove::wire::{Level, Options, Source};
 
 /// The ID of an operation, which is its index in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -103,6 +103,11 @@ pub(crate) struct Op {
     pub(crate) seen: Vec<OpId>,
     /// The level asked for.
     pub(crate) level: Level,
+    /// Whether the operation is local or available.
+    pub(crate) options: Options,
+    /// For a local operation that was answered, the zone of its node and how many replicas of the
+    /// key that zone has. `None` if replica sets change in the run.
+    pub(crate) zone: Option<(&'static str, usize)>,
     /// The node asked.
     pub(crate) node: usize,
     /// When the operation was invoked.
@@ -167,6 +172,8 @@ impl Op {
             basis: Basis::Blind,
             seen: Vec::new(),
             level,
+            options: Options::NONE,
+            zone: None,
             node,
             invoked,
             returned: None,
@@ -194,10 +201,11 @@ impl Op {
         matches!(self.kind, Kind::Put(_) | Kind::Delete)
     }
 
-    /// Whether the operation asked for level `quorum` or `all`, and that many replicas answered.
+    /// Whether the operation asked for level `quorum` or `all` of the whole replica set, and that
+    /// many replicas answered.
     pub(crate) fn is_quorum(&self) -> bool {
         let quorum = matches!(self.level, Level::Quorum | Level::All);
-        quorum && self.needed > 0 && self.replicas >= self.needed
+        quorum && !self.options.local && self.needed > 0 && self.replicas >= self.needed
     }
 
     /// Whether the operation is a put.
@@ -260,7 +268,7 @@ impl History {
         };
         let dots: Vec<String> = op.dots.iter().map(Dot::to_string).collect();
         format!(
-            "{id} {kind} {} via n{} {} level {} invoked {:?} {:?} replicas {} dots [{}] seen {}",
+            "{id} {kind} {} via n{} {} level {}{}{} invoked {:?} {:?} replicas {} dots [{}] seen {}",
             self.keys[op.key].name,
             op.node + 1,
             if op.session == usize::MAX {
@@ -269,6 +277,8 @@ impl History {
                 format!("session {}", op.session)
             },
             op.level,
+            if op.options.local { " local" } else { "" },
+            if op.options.available { " available" } else { "" },
             op.invoked,
             op.outcome,
             op.replicas,

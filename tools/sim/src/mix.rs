@@ -35,6 +35,8 @@ pub enum Profile {
     Splits,
     /// Like `splits`, while clients write values that expire, and keep changing their TTLs.
     Renewals,
+    /// Like `mixed`, but the nodes are in zones, and requests may be local or available.
+    Zones,
     /// Crashes and power failures; the network works.
     Crashes,
     /// Disks wiped or restored from old copies, among other crashes.
@@ -222,6 +224,10 @@ pub(crate) struct Workload {
     pub(crate) ttls: f64,
     /// How likely an operation changes a key's TTL instead.
     pub(crate) renewals: f64,
+    /// How likely an operation is local.
+    pub(crate) local: f64,
+    /// How likely an operation is available.
+    pub(crate) available: f64,
     /// The longest value.
     pub(crate) value_len: usize,
     /// The least and greatest request timeout, in milliseconds.
@@ -248,6 +254,8 @@ pub(crate) struct Disks {
 pub(crate) struct Mix {
     /// Shards of each node.
     pub(crate) shards: Vec<u16>,
+    /// The zone of each node.
+    pub(crate) zones: Vec<&'static str>,
     /// Replicas per key.
     pub(crate) copies: u8,
     /// The clients.
@@ -291,6 +299,7 @@ impl Mix {
         let shard_count = |rng: &mut SimRng| if odd_shards { rng.pick(&[1, 2, 4]) } else { 2 };
         let mut mix = Mix {
             shards: (0..nodes).map(|_| shard_count(rng)).collect(),
+            zones: vec![""; nodes],
             copies: COPIES as u8,
             workload: Workload {
                 ttls: SimRng::new(seed, "lifetimes mix").pick(&[0.0, 0.0, 0.0, 0.5]),
@@ -314,11 +323,23 @@ impl Mix {
         }
         mix.takes_new_id = mix.led || mix.moves.is_some() && mix.restores();
         mix.workload.add_renewals(&mut SimRng::new(seed, "renewals mix"), profile);
+        if profile == Profile::Zones {
+            mix.add_zones(&mut SimRng::new(seed, "zones mix"));
+        }
         let lopsided = &mut SimRng::new(seed, "lopsided");
         if profile == Profile::Ring && lopsided.chance(0.5) {
             mix.favour_divergence(lopsided);
         }
         mix
+    }
+
+    /// Spreads the nodes over one to four zones, of which one has no name, and lets clients use the
+    /// options. With four zones, each key has a zone without a replica.
+    fn add_zones(&mut self, rng: &mut SimRng) {
+        let names = &["a", "b", "", "c"][..rng.pick(&[1, 2, 2, 2, 3, 4])];
+        self.zones.iter_mut().zip(names.iter().cycle()).for_each(|(zone, name)| *zone = name);
+        let shares = [(0.0, 0.7), (0.7, 0.0), (0.5, 0.5), (0.5, 0.5), (1.0, 1.0)];
+        (self.workload.local, self.workload.available) = rng.pick(&shares);
     }
 
     /// Whether whole disks are rolled back.
@@ -374,7 +395,7 @@ fn draw_faults(rng: &mut SimRng, more: &mut SimRng, profile: Profile) -> [f64; F
         let older = place <= Fault::FIRST_STREAM;
         let rng = if older { &mut *rng } else { &mut *more };
         let allowed = match profile {
-            Profile::Mixed | Profile::Still | Profile::Lanes => older || some_more,
+            Profile::Mixed | Profile::Still | Profile::Lanes | Profile::Zones => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),
             Profile::Crashes => !fault.of_network() && !fault.of_disks(),
@@ -409,7 +430,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
-        Profile::Crashes | Profile::Ring | Profile::Led => 0.3,
+        Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Restores => 0.7,
         Profile::Closings => 1.0,
     };
@@ -425,6 +446,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
     let moves = match profile {
         Profile::Ring | Profile::Led => true,
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
+        Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
@@ -475,6 +497,7 @@ impl Conditions {
         let rough = match profile {
             Profile::Mixed
             | Profile::Still
+            | Profile::Zones
             | Profile::Restores
             | Profile::Closings
             | Profile::Ring
@@ -537,6 +560,8 @@ impl Workload {
             floors: floors.pick(&[0.0, 0.0, 0.4, 1.0]),
             ttls: 0.0,
             renewals: 0.0,
+            local: 0.0,
+            available: 0.0,
             value_len: rng.pick(&[0, 60, 400]),
             timeout_ms: match (profile, rng.pick(&[(200, 800), (1_000, 3_000), (5_000, 5_000)])) {
                 (Profile::Calm, _) => (10_000, 10_000),

@@ -63,13 +63,19 @@ pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<RunKey> {
 }
 
 /// The ring's entry for the node with this index.
-pub(crate) fn member(place: usize, number: MemberNumber, weight: u32, since: Epoch) -> Member {
+pub(crate) fn member(
+    mix: &Mix,
+    place: usize,
+    number: MemberNumber,
+    weight: u32,
+    since: Epoch,
+) -> Member {
     Member {
         number,
         id: NodeId(u128::from(number.0) << 96),
         name: format!("n{}", place + 1),
         addr: ([127, 0, 0, 1], 7401 + place as u16).into(),
-        zone: String::new(),
+        zone: mix.zones[place].to_owned(),
         weight,
         since,
         leaving: false,
@@ -78,7 +84,7 @@ pub(crate) fn member(place: usize, number: MemberNumber, weight: u32, since: Epo
 
 /// The founding ring, with every feature on, as nodes of this release found it.
 pub(crate) fn ring(mix: &Mix) -> Ring {
-    let founder = |place| member(place, MemberNumber(place as u16 + 1), 1, Epoch(1));
+    let founder = |place| member(mix, place, MemberNumber(place as u16 + 1), 1, Epoch(1));
     let members = (0..mix.shards.len()).map(founder).collect();
     found(
         ClusterId(1),

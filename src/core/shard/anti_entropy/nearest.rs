@@ -1,8 +1,8 @@
 //! Copies from the own zone first. Before a slot is pulled from another zone, it is pulled from a
 //! replica in this one, so that only what the whole zone lacks crosses the link.
 //!
-//! Invariant: the pull from the other zone always follows, and only that one shows that the slot has
-//! caught up. So a neighbour that is behind or recovering costs time, but no data.
+//! Invariant: the pull from the other zone always follows, and only that one shows that the slot
+//! has caught up. So a neighbour that is behind or recovering costs time, but no data.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,8 @@
 //! Checks each key as a regular register with siblings. The check covers every pair of a write that
 //! `w` replicas acknowledged and a later read that `r` replicas answered, if `w + r` exceeds the
 //! size of the replica set. While replica sets change, it covers every pair of quorums. Fallbacks
-//! do not count.
+//! do not count. Two local requests in one zone need only exceed the replicas of that zone. A short
+//! answer is held to the replicas that it names, so it promises no more and no less than those.
 //!
 //! A delete leaves nothing to show. A write is therefore excused if it was seen by a delete that
 //! may have taken place before the read returned, or by a value that may have expired. A write is
@@ -48,6 +49,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
                 continue;
             }
             counts.regular_pairs += 1;
+            counts.local_pairs += u64::from(read.zone.is_some() && read.zone == write.zone);
             if !known.contains(write.id) {
                 let (read_line, write) = (history.describe(read.id), history.describe(write.id));
                 let what = format!("{read_line} shows {} and not {write}", list(&read.shown));
@@ -59,9 +61,11 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 }
 
 /// Whether a write and a read must have a replica in common: together they counted more replicas
-/// than the replica set has or, if replica sets change, each reached a quorum of its own set.
+/// than the replica set has, or their common zone if both are local. If replica sets change, each
+/// must have reached a quorum of its own set.
 fn overlap(write: &Op, read: &Op, replica_set: Option<usize>) -> bool {
-    match replica_set {
+    let in_zone = read.zone.filter(|zone| write.zone == Some(*zone)).map(|(_, replicas)| replicas);
+    match in_zone.or(replica_set) {
         Some(replica_set) => usize::from(write.replicas) + usize::from(read.replicas) > replica_set,
         None => write.is_quorum() && read.is_quorum(),
     }
@@ -83,6 +87,19 @@ mod tests {
         assert_eq!(case.violations(&[b]), [""; 0]);
         case.push(read(&[a]));
         assert_eq!(case.violations(&[b]), ["stale quorum read"]);
+    }
+
+    #[test]
+    fn local_quorums_of_one_zone_see_each_other() {
+        let local = |zone, replicas, op| Op { zone: Some((zone, 1)), replicas, needed: 1, ..op };
+        let mut case = TestHistory::new();
+        let a = case.push(local("a", 1, put(&[])));
+        case.push(local("b", 1, read(&[])));
+        // This answer is short.
+        case.push(local("a", 0, read(&[])));
+        assert_eq!(case.violations(&[a]), [""; 0]);
+        case.push(local("a", 1, read(&[])));
+        assert_eq!(case.violations(&[a]), ["stale quorum read"]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //!
 //! Not here: how requests and responses travel, and how responses are checked (`requests`).
 
+mod levels;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,9 @@ use bytes::Bytes;
 use ringdove::causality::{DotSet, open_context};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, Ring};
-use ringdove::wire::{self, Action, Frame, Get, Level, Operation, Put, Renew, Request, Ttl, Write};
+use ringdove::wire::{
+    self, Action, Frame, Get, Level, Operation, Options, Put, Renew, Request, Ttl, Write,
+};
 
 use crate::history::{Basis, History, Kind, Op, OpId, Outcome};
 use crate::mix::Workload;
@@ -69,6 +72,7 @@ pub(crate) struct Clients {
     pub(crate) rng: SimRng,
     floor_rng: SimRng,
     ttl_rng: SimRng,
+    options_rng: SimRng,
     workload: Workload,
     /// The clients.
     pub(crate) sessions: Vec<Session>,
@@ -103,6 +107,7 @@ impl Clients {
             rng,
             floor_rng,
             ttl_rng: SimRng::new(seed, "lifetimes"),
+            options_rng: SimRng::new(seed, "options"),
             workload: workload.clone(),
             sessions,
             waiting: BTreeMap::new(),
@@ -222,11 +227,16 @@ impl Clients {
         let level = self.rng.pick(&self.workload.levels);
         let kind = self.rng.weighted(&self.workload.kinds);
         let saved = self.choose_context(session, key);
-        let op = Op::read(history.next_id(), session, key, node, level, now);
+        let options = Options::NONE
+            .with_local(self.options_rng.chance(self.workload.local))
+            .with_available(self.options_rng.chance(self.workload.available));
+        // A strict local write is refused.
+        let may_be_strict = !options.local;
+        let op = Op { options, ..Op::read(history.next_id(), session, key, node, level, now) };
         if self.workload.renewals > 0.0 && self.ttl_rng.chance(self.workload.renewals) {
             let persists = self.ttl_rng.chance(PERSISTS);
             let deadline = nodes[node].now(now).wall_ms + self.ttl_rng.range(TTL_MS.0, TTL_MS.1);
-            let strict = self.ttl_rng.chance(self.workload.strict);
+            let strict = self.ttl_rng.chance(self.workload.strict) && may_be_strict;
             return Some(Op { kind: Kind::Renew((!persists).then_some(deadline)), strict, ..op });
         }
         let (basis, sent, seen) = match (kind, saved) {
@@ -247,7 +257,7 @@ impl Clients {
         };
         let expires = !matches!(kind, Kind::Delete) && self.ttl_rng.chance(self.workload.ttls);
         let ttl_ms = expires.then(|| self.ttl_rng.range(TTL_MS.0, TTL_MS.1));
-        let strict = self.rng.chance(self.workload.strict);
+        let strict = self.rng.chance(self.workload.strict) && may_be_strict;
         self.sent.insert(op.id, Sent { basis: sent, strict, tries: 0 });
         Some(Op { kind, basis, seen, strict, ttl_ms, ..op })
     }
@@ -308,6 +318,7 @@ impl Clients {
                 forwarded: false,
             }),
         };
+        let message = message.with_options(op.options);
         let (start, pauses) = (node.starts, node.pauses);
         let waiting =
             Waiting { op: id, node: op.node, start, pauses, replica: true, wall_ms: 0, skew_ms: 0 };

@@ -14,6 +14,7 @@ use ringdove::storage::{DiskCall, MemoryDisk};
 use ringdove::wire;
 use ringdove::wire::{Frame, GetReply, Level, PutReply, Response, Source};
 
+use super::levels;
 use crate::checkers::origin_of;
 use crate::clients::{Clients, SavedContext, Waiting};
 use crate::cluster::Cluster;
@@ -137,6 +138,7 @@ impl Clients {
         frame: Frame<Response>,
     ) {
         let Some(waiting) = self.waiting.remove(&request) else { return };
+        cluster.history.op_mut(op).zone = levels::zone_of(cluster, cluster.history.op(op));
         match frame.message {
             Response::PutReply(reply) if !cluster.history.op(op).is_write() => {
                 self.on_renew_reply(cluster, op, &reply)
@@ -144,10 +146,12 @@ impl Clients {
             Response::PutReply(reply) => self.on_put_reply(cluster, op, &reply),
             Response::GetReply(reply) => {
                 unexpired(cluster, &waiting, &reply);
+                levels::check_read(cluster, op, &reply);
                 self.on_get_reply(cluster, op, &reply);
             }
             Response::Failure(failure) => {
                 use ringdove::wire::FailureCode::*;
+                levels::check_refusal(cluster, op, &failure);
                 match failure.code() {
                     DiskFull => cluster.counts.full_refusals += 1,
                     Damaged if may_have_corrupt_value(cluster) => cluster.counts.unreadable += 1,
@@ -180,17 +184,7 @@ impl Clients {
         }
         match reply.outcome {
             wire::Outcome::Ok => {
-                let strict = self.strict(id) == Some(true);
-                let (replica_set, needed) = asked_of(cluster, id, slot, reply.needed);
-                let fallbacks = if strict { 0 } else { usize::from(reply.fallbacks) };
-                let replicas = usize::from(reply.owners);
-                if reply.dot.is_none()
-                    || replicas + fallbacks < needed
-                    || replicas + fallbacks > replica_set
-                {
-                    let line = cluster.history.describe(id);
-                    cluster.violate("level", format!("{line} is ok with {reply:?}"));
-                }
+                levels::check_write(cluster, id, reply);
                 cluster.history.op_mut(id).replicas = reply.owners;
                 cluster.history.op_mut(id).needed = reply.needed;
                 self.ended(cluster, id, Outcome::Ok);
@@ -310,8 +304,9 @@ fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
     let node = &cluster.nodes[node];
     let ran = node.runs(start) && node.answers() && node.pauses == pauses;
     // Reads from hints wait for the disk as long as it takes, if the disk delays reads at all.
-    let one = cluster.history.op(op).level == wire::Level::One;
-    let hints = cluster.mix.disks.later > 0.0 && !replica && one;
+    let read = cluster.history.op(op);
+    let may_use_hints = read.level == wire::Level::One || read.options.available;
+    let hints = cluster.mix.disks.later > 0.0 && !replica && may_use_hints;
     if ran && !hints && cluster.history.op(op).kind == Kind::Get {
         let line = cluster.history.describe(op);
         cluster.violate("bounded reads", format!("{line} was not answered"));
@@ -322,14 +317,4 @@ fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
 fn may_have_corrupt_value(cluster: &Cluster) -> bool {
     let failed = |disk: &MemoryDisk| disk.failed_calls(DiskCall::Read) > 0;
     cluster.counts.flips > 0 || cluster.nodes.iter().any(|node| node.disks.iter().any(failed))
-}
-
-/// The size of the key's replica set, and the acknowledgements that the write needed. While replica
-/// sets change only the coordinator knows these, so an upper bound and its own figure are used.
-fn asked_of(cluster: &Cluster, id: OpId, slot: ringdove::ring::Slot, needed: u8) -> (usize, usize) {
-    if cluster.mix.moves.is_some() {
-        return (usize::from(cluster.mix.copies) + 1, usize::from(needed).max(1));
-    }
-    let replica_set = cluster.ring.replica_set(slot).len();
-    (replica_set, cluster.history.op(id).level.needed(replica_set))
 }

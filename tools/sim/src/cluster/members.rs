@@ -66,7 +66,7 @@ impl Cluster {
         for member in next.members.iter_mut().filter(was) {
             (member.leaving, weight) = (true, member.weight);
         }
-        next.members.push(member(node, number, weight, epoch));
+        next.members.push(member(&self.mix, node, number, weight, epoch));
         next.members.sort_by_key(|member| member.number);
         next.highest = next.highest.max(number.0);
         next.away.retain(|away| self.nodes.index_of(away.number) != node);

@@ -82,6 +82,8 @@ impl World {
             "seen": ids(&op.seen),
             "level": op.level.to_string(),
             "strict": self.clients.strict(op.id),
+            "local": op.options.local,
+            "available": op.options.available,
             "node": self.cluster.number(op.node).0,
             "invoked": micros(&op.invoked),
             "returned": op.returned.as_ref().map(micros),
