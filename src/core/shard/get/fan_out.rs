@@ -94,3 +94,13 @@ pub(super) fn poll_for_floor<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     zones::nearest_first(view, &core.slow_peers, get.untried.make_contiguous());
     read_local(core, get);
 }
+
+/// Whether the read is worth keeping: a replica that answered is still settling, and the read will
+/// have enough answers once that replica counts.
+pub(super) fn awaits_settling_replica<D: Disk>(core: &Core<D>, get: &GetRequest) -> bool {
+    let Some(view) = core.view.as_ref().filter(|_| get.reply_to.is_some()) else { return false };
+    let settling = view.ring.partition(get.slot()).settling();
+    settling.is_some_and(|(member, _)| get.recovering.contains(&member))
+        && get.counted() + 1 >= get.needed
+        && core.now.elapsed < get.deadline
+}

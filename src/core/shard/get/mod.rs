@@ -50,9 +50,10 @@ use crate::wire::{FailureReason, Fetched, Level, Options, Read, Source};
 use answer::{Readiness, fail_get, readiness, reply_get};
 use expired::{ExpiryState, ExpiryVerdict};
 use fan_out::{
-    fetch_from, fetch_from_next, poll_for_floor, read_local, readers_in_scope, values_to_read_ahead,
+    awaits_settling_replica, fetch_from, fetch_from_next, poll_for_floor, read_local,
+    readers_in_scope, values_to_read_ahead,
 };
-use reconfiguration::{awaits_settling_replica, retry_replicas};
+use reconfiguration::retry_replicas;
 use short::Patience;
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};

@@ -17,8 +17,7 @@
 use std::time::Duration;
 
 use super::GetRequest;
-use super::fan_out::fetch_from_next;
-use super::reconfiguration::awaits_settling_replica;
+use super::fan_out::{awaits_settling_replica, fetch_from_next};
 use crate::causality::Seen;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::rules::{Rule, holds};
