@@ -16,6 +16,22 @@ pub const ALWAYS_WELL_FORMED: [&str; 3] = [
     "EXEC",
 ];
 
+/// The commands by which clients find a live node. A standalone Redis refuses them or means
+/// something else by them, so they are not compared. `discovery.rs` and the tests of
+/// `resp::failover` cover them.
+pub const FAILOVER_COMMANDS: [&str; 10] = [
+    "SENTINEL",
+    "ROLE",
+    "CLUSTER",
+    "READONLY",
+    "READWRITE",
+    "ASKING",
+    "SUBSCRIBE",
+    "PSUBSCRIBE",
+    "UNSUBSCRIBE",
+    "PUNSUBSCRIBE",
+];
+
 /// A command, and the two servers' replies to it, neither of which is an error.
 struct Case<'a> {
     command: &'a Command,
