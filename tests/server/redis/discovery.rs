@@ -99,3 +99,17 @@ fn nodes_are_named_at_their_current_address_unless_their_redis_front_is_off() {
     cluster.nodes[first] = Some(Node::start(config).unwrap());
     wait_until_named(c, &[moved, b, c]);
 }
+
+#[test]
+fn modes_of_cluster_clients_are_accepted_and_a_pattern_can_be_left() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let ok = Reply::Simple("OK".to_owned());
+    assert_eq!(redis.ask("PSUBSCRIBE +switch-*").items()[2], Reply::Number(1));
+    assert!(matches!(redis.ask("SET k v"), Reply::Error(_)), "a subscriber sends no writes");
+    assert_eq!(redis.ask("PUNSUBSCRIBE +switch-*").items()[2], Reply::Number(0));
+    for mode in ["READONLY", "READWRITE", "ASKING"] {
+        assert_eq!(redis.ask(mode), ok);
+        assert_eq!(redis.ask("SET k v"), ok, "every node takes writes after {mode}");
+    }
+}
