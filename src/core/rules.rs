@@ -175,6 +175,31 @@ pub enum Rule {
     /// A new replica pulls from enough replicas of every set since the last settled one, not only
     /// of the first.
     EverySet,
+    /// A replica set that got smaller does not change again before a majority of it has pulled what
+    /// the removed replica may have had.
+    Cover,
+    /// A new replica counts for local quorums only after it has pulled from enough old replicas of
+    /// its zone.
+    ZonePull,
+    /// A new replica counts for cluster-wide quorums only after it has pulled from enough of the
+    /// whole old set, however many of its zone it has pulled from.
+    ClusterPull,
+    /// A new replica does not wait for other zones before it counts for local quorums.
+    ZonesApart,
+    /// A zone's first replica counts for local quorums only when it counts for cluster-wide ones.
+    FirstInZone,
+    /// When a zone loses one of its replicas, a majority of its other replicas covers for it.
+    ZoneCover,
+    /// A zone is covered for also when its replica moves to another zone, and the set keeps its
+    /// size.
+    MovedCover,
+    /// When a zone loses its last replica, a majority of the whole set pulls from that replica.
+    LastInZone,
+    /// No old copy is dropped while its partition settles or is covered for.
+    KeepCopy,
+    /// Once copies are counted by zone, a member changes its zone only while no quorum can include
+    /// it.
+    DrainFirst,
     /// An old copy is dropped only when all replicas have its data durably.
     DropCovered,
     /// A read with a floor is answered only by a replica that has seen all that the floor covers.
@@ -277,7 +302,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 114] = [
+    pub const ALL: [Rule; 124] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -347,6 +372,16 @@ impl Rule {
         Rule::AfterFence,
         Rule::Enough,
         Rule::EverySet,
+        Rule::Cover,
+        Rule::ZonePull,
+        Rule::ClusterPull,
+        Rule::ZonesApart,
+        Rule::FirstInZone,
+        Rule::ZoneCover,
+        Rule::MovedCover,
+        Rule::LastInZone,
+        Rule::KeepCopy,
+        Rule::DrainFirst,
         Rule::DropCovered,
         Rule::Floor,
         Rule::HiddenIsGone,

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Change, Feature, MemberNumber, Partition, Ring, is_name};
+use super::{Change, Copies, Feature, MemberNumber, Partition, Ring, is_name};
 
 /// Why a ring is invalid. Its sender is at fault; the ring in use stays.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -54,7 +54,30 @@ impl Ring {
         if !self.policies.is_empty() && !self.has(Feature::RequestOptions) {
             return refuse("it has bucket policies before the switch to their protocol");
         }
+        self.check_placement()?;
         if self.settings.copies == 0 { refuse("at least one copy is wanted") } else { Ok(()) }
+    }
+
+    fn check_placement(&self) -> Result<(), RingError> {
+        let refuse = |why: &str| Err(RingError(why.to_owned()));
+        if !self.placement.is_empty() && !self.has(Feature::Copies) {
+            return refuse("it changes its copies before the switch to that protocol");
+        }
+        let copies = self.copies();
+        if self.counts_by_zone()
+            && (copies.check().is_err() || copies.total() != usize::from(self.settings.copies))
+        {
+            return refuse("its copies by zone are invalid, or do not add up to its copies");
+        }
+        // A cluster may have been founded with more copies than a change allows.
+        let is_invalid = |it: &Copies| it.total() == 0 || it.is_by_zone() && it.check().is_err();
+        if self.placement.previous.as_ref().is_some_and(is_invalid) {
+            return refuse("its previous copies are invalid");
+        }
+        if !self.placement.next_zones.values().all(|zone| is_name(zone)) {
+            return refuse("a member's next zone has an invalid name");
+        }
+        Ok(())
     }
 
     /// Checks a partition's step, former replicas and goal.
@@ -80,7 +103,9 @@ impl Ring {
                 }
             }
             Some(Change::Settle { incoming, before }) => {
-                if !partition.row.contains(incoming) {
+                let is_taken_out = self.has(Feature::Copies)
+                    && before.last().is_some_and(|last| last.contains(incoming));
+                if !partition.row.contains(incoming) && !is_taken_out {
                     return refuse("a replica that is catching up must be in the replica set");
                 }
                 if before.is_empty() || !before.iter().all(|set| distinct(set)) {

@@ -42,6 +42,7 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
         lost: Vec::new(),
         away: Vec::new(),
         policies: Default::default(),
+        placement: Default::default(),
         secret,
         dead,
         highest,

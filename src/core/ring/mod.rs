@@ -14,8 +14,10 @@
 //! the [`View`] holds.
 
 mod check;
+mod copies;
 mod epoch;
 mod founding;
+mod handover;
 mod level;
 mod member;
 mod partition;
@@ -31,8 +33,10 @@ mod token;
 mod view;
 
 pub use check::RingError;
+pub use copies::{BadCopies, COPIES_MAX, Copies, Placement};
 pub use epoch::Epoch;
 pub use founding::{PARTITIONS_PER_MEMBER, found};
+pub use handover::{Cover, Duty, Scope};
 pub use level::Level;
 pub use member::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, is_name};
 pub use partition::{Change, Partition, enough};

@@ -83,8 +83,12 @@ impl Partition {
     /// The replica that may still be settling, and the earlier replica sets that it must pull from.
     pub fn settling(&self) -> Option<(MemberNumber, &[Vec<MemberNumber>])> {
         match &self.change {
-            Some(Change::Settle { incoming, before }) => Some((*incoming, before)),
-            Some(Change::Prepare { .. } | Change::Cover { .. }) | None => None,
+            Some(Change::Settle { incoming, before }) if self.row.contains(incoming) => {
+                Some((*incoming, before))
+            }
+            Some(Change::Prepare { .. } | Change::Settle { .. } | Change::Cover { .. }) | None => {
+                None
+            }
         }
     }
 
@@ -97,6 +101,16 @@ impl Partition {
         }
     }
 
+    /// The earlier sets of a settle step. Those of a cover step add no member to `former`.
+    fn settles_from(&self) -> &[Vec<MemberNumber>] {
+        if matches!(self.change, Some(Change::Settle { .. })) { self.before() } else { &[] }
+    }
+
+    /// Whether a quorum may include a member, now or under a replica set that is not settled yet.
+    pub fn relies_on(&self, member: MemberNumber) -> bool {
+        self.row.contains(&member) || self.before().iter().any(|set| set.contains(&member))
+    }
+
     /// Whether writes are sent to a member, because it is a replica or an incoming one.
     pub fn is_sent(&self, member: MemberNumber) -> bool {
         self.row.contains(&member) || self.incoming() == Some(member)
@@ -105,7 +119,7 @@ impl Partition {
     /// Whether a member has a copy, or part of one: whether it is one of the
     /// [`Partition::parties`].
     pub fn is_party(&self, member: MemberNumber) -> bool {
-        let before = self.settling().map_or(&[][..], |(_, before)| before);
+        let before = self.settles_from();
         self.is_sent(member)
             || self.former.contains(&member)
             || before.iter().any(|set| set.contains(&member))
@@ -113,7 +127,7 @@ impl Partition {
 
     /// All members with a copy, or part of one, each once: present, new and former replicas.
     pub fn parties(&self) -> Vec<MemberNumber> {
-        let before = self.settling().map_or(&[][..], |(_, before)| before);
+        let before = self.settles_from();
         let mut parties = self.row.clone();
         let others = self.incoming().into_iter().chain(before.iter().flatten().copied());
         for other in others.chain(self.former.iter().copied()) {
@@ -144,7 +158,11 @@ pub enum Change {
         outgoing: Option<MemberNumber>,
     },
     /// `incoming` is a replica, but does not count before it has pulled from enough fenced replicas
-    /// of each set in `before`.
+    /// of each set in `before`. If it came from another zone than the replica that it replaces, the
+    /// old zone must be covered for, too.
+    ///
+    /// If `incoming` is not in the replica set, it was taken out again before it had settled. The
+    /// rest then covers for every set in `before`.
     Settle {
         /// The new replica.
         incoming: MemberNumber,

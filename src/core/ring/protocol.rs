@@ -20,11 +20,13 @@ pub enum Feature {
     Renewals,
     /// Requests may be local or available, and buckets may have policies.
     RequestOptions,
+    /// The number of copies can change, and can be counted by zone.
+    Copies,
 }
 
 impl Feature {
     /// Every feature, by ascending protocol.
-    pub const ALL: &[Feature] = &[Feature::Renewals, Feature::RequestOptions];
+    pub const ALL: &[Feature] = &[Feature::Renewals, Feature::RequestOptions, Feature::Copies];
 
     /// The protocol of the newest feature.
     pub const NEWEST_PROTOCOL: u16 = Self::ALL[Self::ALL.len() - 1].protocol();
@@ -32,7 +34,7 @@ impl Feature {
     /// The first protocol that has it.
     pub const fn protocol(self) -> u16 {
         match self {
-            Feature::Renewals | Feature::RequestOptions => 7,
+            Feature::Renewals | Feature::RequestOptions | Feature::Copies => 7,
         }
     }
 
@@ -43,6 +45,7 @@ impl Feature {
                 "Until the switch, EXPIRE rewrites the value, so it can race with DEL and SET and undo them."
             }
             Feature::RequestOptions => "Bucket policies, --local and --available are refused.",
+            Feature::Copies => "The number of copies cannot be changed.",
         }
     }
 }

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 use super::{
-    ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Policies, SLOTS, Slot, Token, enough,
+    ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Placement, Policies, SLOTS, Slot,
+    Token,
 };
 use crate::causality::{RetiredActors, Secret};
 use crate::pack::{is_zero, pack};
@@ -18,7 +19,7 @@ use crate::pack::{is_zero, pack};
 /// Settings on which all members agree.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Settings {
-    /// The replication factor.
+    /// The replication factor, in all zones together.
     pub copies: u8,
     /// Whether rebalancing waits for an operator when a node joins. Not serialized while false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -84,6 +85,10 @@ pub struct Ring {
     /// The bucket policies. Not serialized while empty, as they are before the switch.
     #[serde(default, skip_serializing_if = "Policies::is_empty")]
     pub policies: Policies,
+    /// The copies in each zone, and changes of copies and zones. Not serialized while empty, as it
+    /// is before the switch.
+    #[serde(default, skip_serializing_if = "Placement::is_empty")]
+    pub placement: Placement,
 }
 
 /// A member that left while it did not answer. Only its disk may hold some writes, so its actors
@@ -143,21 +148,6 @@ impl Ring {
         others
     }
 
-    /// How many of a replica set a new replica must pull from: [`enough`] of them, or all that are
-    /// not lost if those are fewer.
-    pub fn needed(&self, replicas: &[MemberNumber]) -> usize {
-        let left = replicas.iter().filter(|replica| !self.lost.contains(replica)).count();
-        enough(replicas.len()).min(left)
-    }
-
-    /// How many of a replica set this new replica must pull from. It may have been in that set
-    /// before, and does not pull from itself.
-    pub fn needed_by(&self, newcomer: MemberNumber, replicas: &[MemberNumber]) -> usize {
-        let others =
-            replicas.iter().filter(|replica| **replica != newcomer && !self.lost.contains(replica));
-        self.needed(replicas).min(others.count())
-    }
-
     /// Whether a member has rejoined with a new node ID: a later one has its name and address.
     pub fn is_reborn(&self, member: &Member) -> bool {
         self.members.iter().any(|other| member.became(other))
@@ -173,13 +163,6 @@ impl Ring {
             .filter(|member| goes(member) && !nothing(member))
             .map(Away::of)
             .collect()
-    }
-
-    /// The wanted size of a replica set: the number of copies, or of members that stay if that is
-    /// less.
-    pub fn wanted(&self) -> usize {
-        let staying = self.members.iter().filter(|member| !member.leaving).count();
-        usize::from(self.settings.copies).min(staying)
     }
 
     /// The member of this number.

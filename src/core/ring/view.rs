@@ -84,7 +84,7 @@ impl View {
 
     /// The zone of a member, if the ring knows the member.
     pub fn zone_of(&self, member: MemberNumber) -> Option<&str> {
-        self.ring.member(member).map(|member| member.zone.as_str())
+        self.ring.zone_of(member)
     }
 
     /// Whether a member is in this node's zone. The members without a zone form one zone.

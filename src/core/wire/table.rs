@@ -196,6 +196,9 @@ impl Request {
             Request::Cluster(ClusterRequest::Change(
                 SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
             )) => Some(switch(Feature::RequestOptions, "store bucket policies")),
+            Request::Cluster(ClusterRequest::Change(SettingChange::Copies(_))) => {
+                Some(switch(Feature::Copies, "change the number of copies"))
+            }
             Request::Question(question) => match question {
                 Question::Keys { .. } => Some(protocol(PROTOCOL_KEYS, "list keys")),
                 Question::Explain { .. }

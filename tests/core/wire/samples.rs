@@ -209,6 +209,7 @@ fn vote() -> ControlMessage {
         lost: Vec::new(),
         away: Vec::new(),
         policies: Default::default(),
+        placement: Default::default(),
         protocol: 0,
     };
     let after = RingId { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };

@@ -35,6 +35,7 @@ pub(super) fn ring_of(ids: &[u128]) -> Ring {
         lost: Vec::new(),
         away: Vec::new(),
         policies: Default::default(),
+        placement: Default::default(),
         protocol: 0,
     }
 }

@@ -11,13 +11,15 @@
 //!   if enough replicas are up for the step after it.
 //! - Nothing else waits for down members. A partition with too few live replicas delays no other,
 //!   and a member can leave although its planned successor is missing.
+//! - If copies are counted by zone, a replica is replaced from its own zone, unless that zone is to
+//!   shrink.
 //! - While rebalancing is paused, a partition still finishes a step in which it cannot stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{Change, Epoch, Member, MemberNumber, Partition, Ring};
+use crate::ring::{Change, Epoch, Feature, Member, MemberNumber, Partition, Ring};
 
-use super::change::{successor, undo};
+use super::change::{finish_zone_changes, successor, undo};
 use super::{Progress, Stage, same_members};
 
 /// Limits on how much changes at once.
@@ -42,6 +44,7 @@ struct StepContext<'a, F> {
     ring: &'a Ring,
     epoch: Epoch,
     paused: bool,
+    /// The members that should hold no data: they leave the cluster, or their zone.
     leaving: Vec<MemberNumber>,
     progress: &'a Progress,
     is_up: F,
@@ -56,8 +59,13 @@ pub fn advance(
     is_up: impl Fn(MemberNumber) -> bool,
     limits: Limits,
 ) -> Option<Ring> {
+    // This needs a new plan, which may split partitions, so it gets a ring without steps.
+    if let Some(next) = finish_zone_changes(ring, &is_up) {
+        return Some(next);
+    }
     let mut next = successor(ring);
-    let leaving = ring.members.iter().filter(|member| member.leaving).map(|member| member.number);
+    let leaving =
+        ring.members.iter().filter(|member| !ring.may_hold(member)).map(|member| member.number);
     let mut known = StepContext {
         ring,
         epoch: next.epoch,
@@ -70,12 +78,21 @@ pub fn advance(
     };
     // A stuck copy does not count against its member's limit.
     for partition in &ring.partitions {
-        let incoming = partition.incoming().filter(|_| known.can_settle(&partition.row));
-        incoming.into_iter().for_each(|it| *known.copying.entry(it).or_default() += 1);
+        if let Some(Change::Prepare { incoming, outgoing }) = partition.change
+            && known.can_switch(partition, incoming, outgoing)
+        {
+            *known.copying.entry(incoming).or_default() += 1;
+        }
     }
     next.partitions.iter_mut().for_each(|partition| known.step(partition));
     known.remove_departed(&mut next);
-    let changed = next.partitions != ring.partitions || next.members != ring.members;
+    if next.partitions.iter().all(|at| at.change.is_none() && at.goal.is_none()) {
+        // The change of copies is complete, so an abort no longer reverses it.
+        next.placement.previous = None;
+    }
+    let changed = next.partitions != ring.partitions
+        || next.members != ring.members
+        || next.placement != ring.placement;
     changed.then(|| {
         next.check().expect("valid steps lead to a valid ring");
         next
@@ -92,39 +109,79 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             Some(Change::Prepare { incoming, outgoing }) => {
                 self.switch(partition, *incoming, *outgoing);
             }
-            Some(Change::Settle { incoming, before }) => self.settle(partition, *incoming, before),
-            Some(Change::Cover { before, .. }) => self.cover(partition, before),
+            Some(Change::Settle { .. } | Change::Cover { .. }) => {
+                let has_reported = |by, stage| self.progress.has(&now, by, stage);
+                if self.ring.is_step_done(&now, has_reported) {
+                    (partition.change, partition.since) = (None, self.epoch);
+                } else if let Some((incoming, _)) = now.settling() {
+                    self.replace_if_gone(partition, incoming);
+                } else {
+                    self.add_if_too_few(partition);
+                }
+            }
         }
     }
 
-    /// Whether enough replicas are up for a new one to settle.
-    fn can_settle(&self, replica_set: &[MemberNumber]) -> bool {
-        self.count_up(replica_set) >= self.ring.needed(replica_set)
+    /// Whether enough members are up for the step that a partition would be in.
+    fn can_finish(&self, partition: &Partition) -> bool {
+        self.ring.blockers(partition, &self.is_up).is_empty()
     }
 
-    fn count_up(&self, replica_set: &[MemberNumber]) -> usize {
-        replica_set.iter().filter(|replica| (self.is_up)(**replica)).count()
+    /// Whether enough others are up for a member to settle in place of `outgoing`, or in addition.
+    fn can_switch(
+        &self,
+        partition: &Partition,
+        incoming: MemberNumber,
+        outgoing: Option<MemberNumber>,
+    ) -> bool {
+        let switched = self.switched(partition, incoming, outgoing);
+        self.ring.blockers(&switched, |it| it == incoming || (self.is_up)(it)).is_empty()
     }
 
-    /// Whether a member could settle after these replica sets.
-    fn could_settle(&self, incoming: MemberNumber, sets: &[Vec<MemberNumber>]) -> bool {
-        sets.iter().all(|set| {
-            let others =
-                set.iter().filter(|replica| **replica != incoming && (self.is_up)(**replica));
-            others.count() >= self.ring.needed_by(incoming, set)
-        })
+    /// A partition in which a member settles in place of `outgoing`, or in addition.
+    fn switched(
+        &self,
+        partition: &Partition,
+        incoming: MemberNumber,
+        outgoing: Option<MemberNumber>,
+    ) -> Partition {
+        let mut next = partition.clone();
+        match outgoing {
+            Some(outgoing) => {
+                next.row.iter_mut().filter(|it| **it == outgoing).for_each(|it| *it = incoming);
+                // The outgoing replica keeps its copy until the new set has everything in it.
+                next.former.push(outgoing);
+            }
+            None => next.row.push(incoming),
+        }
+        next.former.retain(|former| *former != incoming);
+        next.change = Some(Change::Settle { incoming, before: all_sets(partition) });
+        // The new epoch is the fence: replicas that know it refuse requests for the old set.
+        next.since = self.epoch;
+        next
     }
 
-    /// A planned new replica that is up, is below its limit of copies, and could settle after these
-    /// replica sets.
-    fn newcomer(&self, partition: &Partition, sets: &[Vec<MemberNumber>]) -> Option<MemberNumber> {
-        let mut goal = partition.goal.iter().flatten().copied();
-        goal.find(|member| {
+    /// A partition without one of its replicas. A write may then be on less than a majority of the
+    /// rest, so they must pull before the set changes again.
+    fn without(&self, partition: &Partition, outgoing: MemberNumber) -> Partition {
+        let mut next = partition.clone();
+        next.row.retain(|replica| *replica != outgoing);
+        next.former.push(outgoing);
+        next.change = Some(match partition.settling() {
+            Some(_) => Change::Settle { incoming: outgoing, before: all_sets(partition) },
+            None => Change::Cover { lost: outgoing, before: partition.row.clone() },
+        });
+        next.since = self.epoch;
+        next
+    }
+
+    /// The planned new replicas that are up, and are below their limit of copies.
+    fn newcomers(&self, partition: &Partition) -> impl Iterator<Item = MemberNumber> {
+        partition.goal.iter().flatten().copied().filter(|member| {
             !partition.row.contains(member)
                 && (self.is_up)(*member)
                 && !self.leaving.contains(member)
                 && self.has_room(*member)
-                && self.could_settle(*member, sets)
         })
     }
 
@@ -142,14 +199,18 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         partition.row.iter().any(|replica| self.leaving.contains(replica))
     }
 
-    /// The member with the fewest partitions that could take this one and settle after these sets.
-    /// Members that wait for an operator to give them data come last.
-    fn stand_in(&self, partition: &Partition, sets: &[Vec<MemberNumber>]) -> Option<MemberNumber> {
+    /// The member with the fewest partitions that `fits`, and could take this one. Members that
+    /// wait for an operator to give them data come last.
+    fn stand_in(
+        &self,
+        partition: &Partition,
+        fits: impl Fn(MemberNumber) -> bool,
+    ) -> Option<MemberNumber> {
         let could = |number: &MemberNumber| {
             (self.is_up)(*number)
                 && !partition.row.contains(number)
                 && !self.leaving.contains(number)
-                && self.could_settle(*number, sets)
+                && fits(*number)
         };
         let replica_sets = |number: &MemberNumber| {
             let replica_sets =
@@ -158,6 +219,11 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             (self.ring.settings.manual && replica_sets == 0, replica_sets)
         };
         self.ring.members.iter().map(|member| member.number).filter(could).min_by_key(replica_sets)
+    }
+
+    /// Whether one member may stand in for another without changing a zone's number of copies.
+    fn is_same_group(&self, one: MemberNumber, other: MemberNumber) -> bool {
+        self.ring.group_of(one) == self.ring.group_of(other)
     }
 
     /// Begins the next replica change towards the goal. Moves and additions go before removals.
@@ -172,48 +238,71 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         if self.paused {
             return;
         }
-        let replica_set = partition.row.clone();
-        let lacks = goal.iter().any(|member| !replica_set.contains(member));
+        let lacks = goal.iter().any(|member| !partition.row.contains(member));
         // A leaving member does not wait for missing successors. Another member stands in until
         // they are back, and if there is none, the replica set shrinks until then.
         let stuck = lacks && self.is_stuck(partition);
-        let incoming =
-            if stuck { self.stand_in(partition, &[]) } else { self.newcomer(partition, &[]) };
         let goes = |replica: &MemberNumber| {
             !goal.contains(replica) && (!stuck || self.leaving.contains(replica))
         };
         // Down replicas go first: the set already counts them as failures.
-        let outgoing =
-            replica_set.iter().copied().filter(goes).min_by_key(|replica| (self.is_up)(*replica));
-        if lacks && (!stuck || incoming.is_some()) {
+        let mut going = Vec::from_iter(partition.row.iter().copied().filter(goes));
+        going.sort_by_key(|replica| (self.is_up)(*replica));
+        let replaced_by = |member| going.iter().copied().find(|it| self.is_same_group(*it, member));
+        let moves: Vec<(MemberNumber, Option<MemberNumber>)> = if stuck {
+            let stand_in = self.stand_in(partition, |member| replaced_by(member).is_some());
+            Vec::from_iter(stand_in.map(|member| (member, replaced_by(member))))
+        } else {
+            let pair = |member| (member, self.outgoing_for(partition, &goal, &going, member));
+            self.newcomers(partition).map(pair).collect()
+        };
+        if lacks && (!stuck || !moves.is_empty()) {
             // Do not start a copy that could not settle.
-            let incoming =
-                incoming.filter(|it| self.has_room(*it) && self.can_settle(&replica_set));
-            let Some(incoming) = incoming else {
+            let is_possible = |(incoming, outgoing): &(MemberNumber, Option<MemberNumber>)| {
+                self.has_room(*incoming) && self.can_switch(partition, *incoming, *outgoing)
+            };
+            let Some((incoming, outgoing)) = moves.into_iter().find(is_possible) else {
                 return;
             };
-            // A set below its planned size grows first, without losing a replica.
-            let gains = !stuck && replica_set.len() < goal.len();
-            let outgoing = if gains { None } else { outgoing };
             partition.former.retain(|former| *former != incoming);
             partition.change = Some(Change::Prepare { incoming, outgoing });
             partition.since = self.epoch;
             *self.copying.entry(incoming).or_default() += 1;
-        } else if let Some(lost) = outgoing {
-            let rest: Vec<MemberNumber> =
-                replica_set.iter().copied().filter(|replica| *replica != lost).collect();
-            // A copy that no other member can take is not given up if too few would be left. The
-            // cover step also needs a live majority of the smaller set.
-            let few = stuck && rest.len() < self.ring.wanted() / 2 + 1;
-            if self.count_up(&rest) < rest.len() / 2 + 1 || few && !self.ring.lost.contains(&lost) {
-                return;
-            }
-            partition.row = rest;
-            partition.former.push(lost);
-            // A write may now be on less than a majority of the rest, so they must pull before the
-            // set changes again.
-            partition.change = Some(Change::Cover { lost, before: replica_set });
-            partition.since = self.epoch;
+            return;
+        }
+        // A copy that no other member can take is not given up if too few would be left.
+        let may_go = |replica: &MemberNumber| {
+            let group = self.ring.group_of(*replica);
+            let (left, wanted) =
+                (self.ring.count_in(&partition.row, group) - 1, self.ring.wanted_in(group));
+            !stuck || wanted == 0 || left > wanted / 2 || self.ring.lost.contains(replica)
+        };
+        let mut smaller = going.into_iter().filter(may_go).map(|it| self.without(partition, it));
+        if let Some(next) = smaller.find(|next| !next.row.is_empty() && self.can_finish(next)) {
+            *partition = next;
+        }
+    }
+
+    /// Which of the replicas that are `going` a planned new one replaces, if any.
+    fn outgoing_for(
+        &self,
+        partition: &Partition,
+        goal: &[MemberNumber],
+        going: &[MemberNumber],
+        incoming: MemberNumber,
+    ) -> Option<MemberNumber> {
+        let surplus = |member: MemberNumber| {
+            let count = |set| self.ring.count_in(set, self.ring.group_of(member));
+            count(&partition.row).cmp(&count(goal))
+        };
+        let mut going = going.iter().copied();
+        if surplus(incoming).is_ge() {
+            going.find(|replica| self.is_same_group(*replica, incoming))
+        } else if partition.row.len() < goal.len() {
+            // A set below its planned size grows first, without losing a replica.
+            None
+        } else {
+            going.find(|replica| surplus(*replica).is_gt())
         }
     }
 
@@ -225,7 +314,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         outgoing: Option<MemberNumber>,
     ) {
         // A member that is merely down resumes later, unless others can go on without it.
-        let others = || self.loses_one(partition) || self.newcomer(partition, &[]).is_some();
+        let others = || self.loses_one(partition) || self.newcomers(partition).next().is_some();
         if self.leaving.contains(&incoming) || self.progress.misses(incoming) && others() {
             undo(partition, self.epoch);
             return;
@@ -233,88 +322,70 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         // After the switch the outgoing replica no longer counts, and the incoming one does not
         // count until it has settled. So switch only if settling can finish soon.
         let copied = self.progress.has(partition, incoming, Stage::Copied);
-        let settles = self.can_settle(&partition.row);
-        if self.paused || !copied || !settles || !(self.is_up)(incoming) {
+        if self.paused || !copied {
             return;
         }
-        // The incoming replica must still pull what the old set acknowledged up to its fence.
-        let before = vec![partition.row.clone()];
-        match outgoing {
-            Some(outgoing) => {
-                replace(&mut partition.row, outgoing, incoming);
-                // The outgoing replica keeps its copy until the new set has everything in it.
-                partition.former.push(outgoing);
-            }
-            None => partition.row.push(incoming),
+        let next = self.switched(partition, incoming, outgoing);
+        if self.can_finish(&next) {
+            *partition = next;
         }
-        partition.change = Some(Change::Settle { incoming, before });
-        // The new epoch is the fence: replicas that know it refuse requests for the old set.
-        partition.since = self.epoch;
     }
 
-    /// Ends a settle step, or gives the position of a replica that cannot settle to another member.
-    fn settle(
-        &mut self,
-        partition: &mut Partition,
-        incoming: MemberNumber,
-        before: &[Vec<MemberNumber>],
-    ) {
-        if self.progress.has(partition, incoming, Stage::Settled) {
-            (partition.change, partition.since) = (None, self.epoch);
-            return;
-        }
+    /// Gives the position of a replica that cannot settle to another member, or removes it.
+    fn replace_if_gone(&mut self, partition: &mut Partition, incoming: MemberNumber) {
         // Wait for a member that is merely down, because the others have a quorum. Do not wait for
-        // a leaving member, nor for a missing one that keeps another from leaving.
+        // a leaving member, nor for a missing one that keeps another from leaving or is no longer
+        // needed.
+        let group = self.ring.group_of(incoming);
+        let is_spare = self.ring.count_in(&partition.row, group) > self.ring.wanted_in(group);
+        let may_shrink = self.ring.has(Feature::Copies);
         let parties = partition.parties();
-        let in_the_way =
-            || self.progress.misses(incoming) && parties.iter().any(|it| self.leaving.contains(it));
+        let in_the_way = || {
+            self.progress.misses(incoming)
+                && (may_shrink && is_spare || parties.iter().any(|it| self.leaving.contains(it)))
+        };
         let gone = !(self.is_up)(incoming) && (self.leaving.contains(&incoming) || in_the_way());
         if !gone {
             return;
         }
-        // The current set may have acknowledged writes, too, so the next replica pulls from every
-        // set since the last settled one.
-        let mut before = before.to_vec();
-        before.push(partition.row.clone());
-        // A former replica still has a copy, so it can take over again until the next plan.
-        let mut had = partition.former.iter().copied();
-        let had = had.find(|it| (self.is_up)(*it) && self.could_settle(*it, &before));
-        let other = self.newcomer(partition, &before).or(had);
-        if let Some(other) = other.or_else(|| self.stand_in(partition, &before)) {
-            replace(&mut partition.row, incoming, other);
-            partition.former.retain(|former| *former != other);
-            partition.former.push(incoming);
-            partition.change = Some(Change::Settle { incoming: other, before });
-            partition.since = self.epoch;
+        let smaller = Some(self.without(partition, incoming))
+            .filter(|next| may_shrink && is_spare && !next.row.is_empty() && self.can_finish(next));
+        let next = smaller.or_else(|| {
+            let fits = |other: &MemberNumber| self.can_switch(partition, *other, Some(incoming));
+            let planned = self.newcomers(partition).filter(fits);
+            let planned = planned.min_by_key(|other| !self.is_same_group(*other, incoming));
+            // A former replica still has a copy, so it can take over again until the next plan.
+            let had = || partition.former.iter().copied().find(|it| (self.is_up)(*it) && fits(it));
+            let stand_in =
+                || self.stand_in(partition, |it| self.is_same_group(it, incoming) && fits(&it));
+            let other = planned.or_else(had).or_else(stand_in)?;
+            Some(self.switched(partition, other, Some(incoming)))
+        });
+        if let Some(next) = next {
+            *partition = next;
         }
     }
 
-    /// Ends a cover step once a majority has pulled, or adds a replica if too few are left for
-    /// that.
-    fn cover(&mut self, partition: &mut Partition, before: &[MemberNumber]) {
-        let covered =
-            |replica: &&MemberNumber| self.progress.has(partition, **replica, Stage::Covered);
-        let majority = partition.row.len() / 2 + 1;
-        if partition.row.iter().filter(covered).count() >= majority {
-            (partition.change, partition.since) = (None, self.epoch);
-            return;
-        }
-        // A replica is gone, and too few are left to cover: a new one is added in its place.
+    /// Adds a replica to a set that got smaller, if too few are left to cover for it.
+    fn add_if_too_few(&mut self, partition: &mut Partition) {
         let gone = |it: MemberNumber| self.leaving.contains(&it) || self.progress.misses(it);
         let stays = |replica: &&MemberNumber| (self.is_up)(**replica) || !gone(**replica);
-        let few = partition.row.iter().filter(stays).count() < majority;
-        let before = vec![before.to_vec(), partition.row.clone()];
-        if let Some(incoming) = self.newcomer(partition, &before).filter(|_| few) {
-            partition.row.push(incoming);
-            partition.former.retain(|former| *former != incoming);
-            partition.change = Some(Change::Settle { incoming, before });
-            partition.since = self.epoch;
+        let covers = self.ring.covers(partition);
+        if covers.iter().all(|cover| cover.by.iter().filter(stays).count() >= cover.needed) {
+            return;
+        }
+        let fits = |incoming: &MemberNumber| self.can_switch(partition, *incoming, None);
+        let incoming = self.newcomers(partition).find(fits);
+        if let Some(incoming) = incoming {
+            *partition = self.switched(partition, incoming, None);
         }
     }
 }
 
-fn replace(replica_set: &mut [MemberNumber], old: MemberNumber, new: MemberNumber) {
-    replica_set.iter_mut().filter(|replica| **replica == old).for_each(|replica| *replica = new);
+/// The sets from which the next replica must pull. The current one may have acknowledged writes,
+/// too, so they are all sets since the last settled one.
+fn all_sets(partition: &Partition) -> Vec<Vec<MemberNumber>> {
+    partition.before().iter().chain([&partition.row]).cloned().collect()
 }
 
 impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
@@ -361,6 +432,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         let away = next.left_behind(|member| gone.contains(&member.number) && keeps(member.number));
         next.away.extend(away);
         next.members.retain(|member| !gone.contains(&member.number));
+        next.placement.next_zones.retain(|number, _| !gone.contains(number));
         for partition in &mut next.partitions {
             partition.former.retain(|former| !gone.contains(former));
         }

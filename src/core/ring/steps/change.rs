@@ -9,6 +9,7 @@ use crate::ring::planner::plan;
 use crate::ring::{
     Change, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Partition, REVOKED_MAX, Ring, is_name,
 };
+use crate::rules::{Rule, holds};
 
 use super::refusal::{Refused, refused};
 use super::same_members;
@@ -52,7 +53,8 @@ pub enum RingChange {
     },
     /// A member gets another weight.
     Weight(MemberNumber, u32),
-    /// A member gets another zone.
+    /// A member gets another zone. If copies are counted by zone, it hands over its partitions
+    /// first.
     Zone(MemberNumber, String),
     /// A member is lost for good, with all data that only it had. It leaves, and no step waits for
     /// it.
@@ -76,7 +78,7 @@ pub enum RingChange {
     Resume,
     /// Pending changes are cancelled: prepared replicas are undone, goals are dropped, and leaving
     /// members stay, unless they are lost or have rejoined with a new node ID. Completed replica
-    /// changes stay.
+    /// changes stay, except that an unfinished change of copies is reversed.
     Abort,
 }
 
@@ -94,9 +96,22 @@ pub fn apply_changes(
     if next.members.iter().all(|member| member.leaving) {
         return refused("no member would be left", "keep one member, or stop the cluster");
     }
+    change_zones(ring, &mut next, ring_changes)?;
+    if next.wanted() == 0 && ring.wanted() > 0 {
+        return refused(
+            format!("no member would be left in the zones with copies ({})", next.copies()),
+            "give another zone copies first, with `ringdove apply copies`",
+        );
+    }
+    // A copy to a member that should hold no data would only have to move again.
+    let unfit = next.members.iter().filter(|member| !next.may_hold(member));
+    for number in Vec::from_iter(unfit.map(|member| member.number)) {
+        undo_for(&mut next, number);
+    }
     // A request that repeats an earlier one leaves the members and settings as they are, and needs
     // no new plan. Only a rebalance or an abort plans again regardless.
-    let same = (&next.members, &next.settings) == (&ring.members, &ring.settings);
+    let same = (&next.members, &next.settings, &next.placement)
+        == (&ring.members, &ring.settings, &ring.placement);
     let asked =
         |ring_change: &RingChange| matches!(ring_change, RingChange::Rebalance | RingChange::Abort);
     let anew = !same || ring_changes.iter().any(asked);
@@ -116,6 +131,28 @@ pub fn apply_changes(
     }
 }
 
+/// Puts the members whose zone was changed into their next zones, unless they must hand over their
+/// partitions first.
+fn change_zones(ring: &Ring, next: &mut Ring, ring_changes: &[RingChange]) -> Result<(), Refused> {
+    let by_zone = ring.counts_by_zone() && next.counts_by_zone() && holds(Rule::DrainFirst);
+    for (number, zone) in next.placement.next_zones.clone() {
+        let is_named =
+            |change: &RingChange| matches!(change, RingChange::Zone(it, _) if *it == number);
+        // A replica may be part of a local quorum of its old zone, and lacks the writes of the new.
+        let counts = || ring.partitions.iter().any(|partition| partition.relies_on(number));
+        if by_zone && (!ring_changes.iter().any(is_named) || counts()) {
+            continue;
+        }
+        if next.counts_by_zone() {
+            // These steps were chosen for a member of the old zone.
+            undo_for(next, number);
+        }
+        next.placement.next_zones.remove(&number);
+        member(next, number)?.zone = zone;
+    }
+    Ok(())
+}
+
 /// Whether a change needs a new plan.
 fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
     match ring_change {
@@ -124,8 +161,11 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
         RingChange::Setting(
             SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
         ) => false,
-        // An abort leaves no goals, except for members that leave anyway.
-        RingChange::Abort => next.members.iter().any(|member| member.leaving),
+        // An abort leaves no goals, except for members that leave anyway, and for replica sets that
+        // must return to their size.
+        RingChange::Abort => {
+            next.members.iter().any(|member| member.leaving) || !next.placement.is_empty()
+        }
         RingChange::Admit(_) | RingChange::Manual(_) => !next.settings.manual,
         RingChange::Leave(_)
         | RingChange::Succeed { .. }
@@ -133,6 +173,7 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
         | RingChange::Weight(..)
         | RingChange::Zone(..)
         | RingChange::Lost(_)
+        | RingChange::Setting(SettingChange::Copies(_))
         | RingChange::Rebalance => true,
     }
 }
@@ -173,6 +214,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         RingChange::Succeed { old, new } => succeed(next, *old, new),
         RingChange::Leave(number) => {
             member(next, *number)?.leaving = true;
+            next.placement.next_zones.remove(number);
             // A copy to a leaving member would only have to move again.
             undo_for(next, *number);
             Ok(())
@@ -197,7 +239,11 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         }
         RingChange::Zone(_, zone) if !is_name(zone) => invalid_name(zone),
         RingChange::Zone(number, zone) => {
-            member(next, *number)?.zone.clone_from(zone);
+            if member(next, *number)?.zone == *zone {
+                next.placement.next_zones.remove(number);
+            } else {
+                next.placement.next_zones.insert(*number, zone.clone());
+            }
             Ok(())
         }
         RingChange::Lost(number) => {
@@ -235,6 +281,10 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             };
             let go: Vec<_> = next.members.iter().map(goes).collect();
             next.members.iter_mut().zip(go).for_each(|(member, goes)| member.leaving = goes);
+            next.placement.next_zones.clear();
+            if let Some(previous) = next.placement.previous.clone() {
+                next.set_copies(&previous);
+            }
             let epoch = next.epoch;
             for partition in &mut next.partitions {
                 partition.goal = None;
@@ -243,6 +293,23 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             Ok(())
         }
     }
+}
+
+/// The next ring, in which the members that have handed over their partitions are in their next
+/// zones. `None` if there is no such member.
+pub(super) fn finish_zone_changes(
+    ring: &Ring,
+    is_up: impl Fn(MemberNumber) -> bool,
+) -> Option<Ring> {
+    let is_free = |number: MemberNumber| !ring.partitions.iter().any(|at| at.relies_on(number));
+    let is_ready = |number: MemberNumber| ring.member(number).is_some() && is_free(number);
+    let ready = ring.placement.next_zones.iter().filter(|(number, _)| is_ready(**number));
+    let changes =
+        Vec::from_iter(ready.map(|(number, zone)| RingChange::Zone(*number, zone.clone())));
+    if changes.is_empty() || ring.paused {
+        return None;
+    }
+    apply_changes(ring, &changes, is_up).ok()
 }
 
 /// Refuses an invalid name. Names are limited because they are shown to people and sent with every
@@ -309,32 +376,30 @@ fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Keeps only the new goals that partitions need because of members that leave anyway, or have
-/// left. Other goals would bring back the cancelled changes. A leaving member is replaced by the
-/// member as which it rejoined, or else by the planned one.
+/// Keeps only the new goals that partitions need because of members that leave anyway or have left,
+/// or to return to their size. Other goals would bring back the cancelled changes. A leaving member
+/// is replaced by the member as which it rejoined, or else by the planned one.
 fn give_up_other_goals(next: &mut Ring, may_own: impl Fn(MemberNumber) -> bool) {
-    let (members, wanted) = (next.members.clone(), next.wanted());
-    let leaver = |number: &MemberNumber| {
-        members.iter().find(|member| member.number == *number && member.leaving)
-    };
+    let ring = next.clone();
+    let leaver = |number: &MemberNumber| ring.member(*number).filter(|it| !ring.may_hold(it));
     let heir = |of: &Member| {
-        let is_it = |it: &&Member| of.became(it) && !it.leaving;
-        members.iter().rfind(is_it).map(|it| it.number).filter(|number| may_own(*number))
+        let is_it = |it: &&Member| of.became(it) && ring.may_hold(it);
+        ring.members.iter().rfind(is_it).map(|it| it.number).filter(|number| may_own(*number))
     };
     for at in &mut next.partitions {
         let Some(planned) = at.goal.take() else { continue };
-        let leavers: Vec<&Member> = at.row.iter().filter_map(leaver).collect();
-        if leavers.is_empty() && at.row.len() >= wanted {
-            continue;
-        }
-        let stay = at.row.iter().copied().filter(|replica| leaver(replica).is_none());
-        let mut goal: Vec<MemberNumber> = stay.collect();
-        for other in leavers.into_iter().filter_map(heir).chain(planned) {
-            if goal.len() < wanted && !goal.contains(&other) {
+        let mut stay = Vec::from_iter(at.row.iter().copied().filter(|it| leaver(it).is_none()));
+        // Of a set that is too large, the replicas that the planner would keep come first.
+        stay.sort_by_key(|replica| !planned.contains(replica));
+        let heirs = at.row.iter().filter_map(leaver).filter_map(heir);
+        let mut goal = Vec::new();
+        for other in stay.into_iter().chain(heirs).chain(planned) {
+            let group = ring.group_of(other);
+            if !goal.contains(&other) && ring.count_in(&goal, group) < ring.wanted_in(group) {
                 goal.push(other);
             }
         }
-        at.goal = Some(goal);
+        at.goal = Some(goal).filter(|goal| !same_members(goal, &at.row));
     }
 }
 

@@ -3,7 +3,8 @@
 //! Invariant: code that passes this check, and waits for the reports that each step needs, follows
 //! the model in `tests/core/moves`. The register checks members and epochs.
 
-use crate::ring::{Change, Partition, Ring, RingError};
+use crate::ring::{Change, Member, Partition, Ring, RingError};
+use crate::rules::{Rule, holds};
 
 use super::same_members;
 
@@ -12,6 +13,16 @@ pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
     let refuse = |why: &str, at: &Partition| {
         Err(RingError(format!("the partition at slot {}: {why}", at.first)))
     };
+    // Local quorums of the old and the new zone would both change without a step.
+    let changes_zone = |member: &&Member| {
+        ring.counts_by_zone() && next.group_of(member.number).is_some_and(|it| it != member.zone)
+    };
+    for member in ring.members.iter().filter(changes_zone).filter(|_| holds(Rule::DrainFirst)) {
+        let counts = |at: &&Partition| at.relies_on(member.number);
+        if let Some(at) = ring.partitions.iter().find(counts) {
+            return refuse("one of its replicas changed its zone", at);
+        }
+    }
     for old in &ring.partitions {
         if next.partition(old.first).first != old.first {
             return refuse("partitions are split, never merged", old);
@@ -69,9 +80,13 @@ fn is_step(old: &Partition, new: &Partition) -> bool {
             Some(Change::Settle { incoming: settles, before }),
         ) => {
             let sets = earlier.iter().chain([&old.row]);
-            !old.row.contains(settles)
+            // Only the unsettled position may change again: to another member, or to none.
+            let rest = without(*incoming);
+            let is_taken_out = settles == incoming && old.row.contains(incoming);
+            let row = if is_taken_out { rest } else { with(rest, *settles) };
+            (is_taken_out || !old.row.contains(settles))
                 && before.iter().eq(sets)
-                && same_members(&with(without(*incoming), *settles), &new.row)
+                && same_members(&row, &new.row)
         }
         (
             Some(Change::Cover { before: longer, .. }),

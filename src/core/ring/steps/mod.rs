@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
+use super::{Cover, Epoch, MemberNumber, Partition, Ring, Slot};
 
 pub use advance::{Limits, advance};
 pub use change::{Newcomer, RingChange, apply_changes, plan_around, retire_actors, set_goals};
@@ -67,9 +67,7 @@ impl Report {
         let awaited = match self.stage {
             Stage::Copied => at.incoming() == Some(self.by),
             Stage::Settled => at.settling().is_some_and(|(incoming, _)| incoming == self.by),
-            Stage::Covered => {
-                matches!(at.change, Some(Change::Cover { .. })) && at.row.contains(&self.by)
-            }
+            Stage::Covered => ring.covers(at).iter().any(|cover| cover.by.contains(&self.by)),
             Stage::Dropped => at.former.contains(&self.by),
             Stage::Delivered => ring.member(self.by).is_some_and(|member| member.leaving),
         };
@@ -127,6 +125,27 @@ impl Progress {
     /// Whether a member has reported a stage of this step.
     pub fn has(&self, partition: &Partition, by: MemberNumber, stage: Stage) -> bool {
         self.reports.contains(&Report { first: partition.first, since: partition.since, by, stage })
+    }
+}
+
+impl Ring {
+    /// Whether the members have reported all that a partition's settle or cover step requires.
+    pub fn is_step_done(
+        &self,
+        partition: &Partition,
+        has_reported: impl Fn(MemberNumber, Stage) -> bool,
+    ) -> bool {
+        let incoming = partition.settling().map(|(incoming, _)| incoming);
+        // The report of a settling replica stands for its whole duty, including any cover.
+        let is_done = |member: MemberNumber| {
+            has_reported(
+                member,
+                if Some(member) == incoming { Stage::Settled } else { Stage::Covered },
+            )
+        };
+        let is_covered =
+            |cover: &Cover<'_>| cover.by.iter().filter(|it| is_done(**it)).count() >= cover.needed;
+        incoming.is_none_or(is_done) && self.covers(partition).iter().all(is_covered)
     }
 }
 

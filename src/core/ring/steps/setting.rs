@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::refusal::{Refused, refused};
-use crate::ring::{BucketPattern, BucketPolicy, Level, POLICIES_MAX, Ring};
+use crate::ring::{BucketPattern, BucketPolicy, Copies, Level, Member, POLICIES_MAX, Ring};
 
 /// A requested change of a setting. Unlike the released
 /// [`ProposedChange`](crate::wire::ProposedChange), this type can get new variants.
@@ -24,6 +24,8 @@ pub enum SettingChange {
         /// The buckets of the policy.
         pattern: BucketPattern,
     },
+    /// Changes the replication factor. Replica sets then grow or shrink one replica at a time.
+    Copies(Copies),
 }
 
 pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refused> {
@@ -33,6 +35,15 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
             next.policies.set(pattern, Some(*policy));
         }
         SettingChange::UnsetPolicy { pattern } => next.policies.set(pattern, None),
+        SettingChange::Copies(copies) => {
+            check_copies(next, copies)?;
+            if *copies != next.copies() {
+                // If one change follows another, an abort returns to the last that was completed.
+                let present = next.copies();
+                next.placement.previous.get_or_insert(present);
+                next.set_copies(copies);
+            }
+        }
     }
     if next.policies.len() > POLICIES_MAX {
         return refused(
@@ -47,18 +58,64 @@ fn check_policy(ring: &Ring, policy: &BucketPolicy) -> Result<(), Refused> {
     if !policy.is_valid() {
         return refused("the policy has a level or a TTL of 0", "use at least 1");
     }
-    let copies = ring.settings.copies;
+    check_policy_under(&ring.copies(), policy)?;
+    // An abort must never be refused, and would bring the previous copies back.
+    let Some(previous) = &ring.placement.previous else { return Ok(()) };
+    check_policy_under(previous, policy).or_else(|_| {
+        refused(
+            format!(
+                "the policy would not work if the change of copies from {previous} were aborted"
+            ),
+            "try again when `ringdove status` shows that rebalancing has finished",
+        )
+    })
+}
+
+/// Refuses a policy whose requests could never succeed with these copies.
+fn check_policy_under(copies: &Copies, policy: &BucketPolicy) -> Result<(), Refused> {
+    let largest_zone = copies.zones().map(|(_, count)| usize::from(count)).max();
+    let (most, limit) = match largest_zone.filter(|_| policy.local) {
+        Some(most) => (most, "the most copies in one zone, which is"),
+        None => (copies.total(), "the replication factor of"),
+    };
     for level in [policy.read_level, policy.write_level] {
-        if matches!(level, Level::Count(count) if count > copies) {
-            let what = format!("level {level} is above the replication factor of {copies}");
+        if matches!(level, Level::Count(count) if usize::from(count) > most) {
+            let what = format!("level {level} is above {limit} {most}");
             return refused(what, "use a lower level, or `all`");
         }
     }
-    if policy.strict && policy.local {
+    if policy.strict && policy.local && !copies.is_by_zone() {
         return refused(
             "writes cannot be both strict and local unless copies are counted by zone",
-            "leave out --strict or --local",
+            "leave out --strict or --local, or count them first: `ringdove apply copies ZONE=NUMBER ...`",
         );
+    }
+    Ok(())
+}
+
+fn check_copies(ring: &Ring, copies: &Copies) -> Result<(), Refused> {
+    if let Err(why) = copies.check() {
+        return refused(why.to_string(), "run `ringdove apply copies --help`");
+    }
+    for (zone, _) in copies.zones() {
+        let is_there = |member: &Member| {
+            let next_zone = ring.placement.next_zones.get(&member.number);
+            !member.leaving && next_zone.unwrap_or(&member.zone) == zone
+        };
+        if !ring.members.iter().any(is_there) {
+            return refused(
+                format!("no member is in the zone {zone:?}"),
+                "start its nodes with --zone first; `ringdove members` shows each member's zone",
+            );
+        }
+    }
+    for (pattern, policy) in ring.policies.list() {
+        if let Err(Refused { what, .. }) = check_policy_under(copies, &policy) {
+            return refused(
+                format!("the policy for {:?} would not work: {what}", pattern.as_str()),
+                "change it first with `ringdove bucket set`",
+            );
+        }
     }
     Ok(())
 }

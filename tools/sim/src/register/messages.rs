@@ -71,6 +71,7 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         lost: Vec::new(),
         away: Vec::new(),
         policies: Default::default(),
+        placement: Default::default(),
         protocol: 0,
     }
 }

@@ -134,6 +134,7 @@ impl Cluster {
             partitions: (0..plan.partitions).map(partition).collect(),
             settings: Settings { copies: plan.replica_set.len() as u8, ..Settings::default() },
             policies: plan.policies.clone(),
+            placement: Default::default(),
             ..ring_of((1..=plan.nodes).map(member))
         };
         if plan.is_switched {
