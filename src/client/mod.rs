@@ -83,6 +83,7 @@ mod renew;
 mod request;
 mod response;
 mod retry_policy;
+mod ring_changes;
 mod spares;
 mod stable;
 mod staggered;
@@ -112,13 +113,14 @@ pub use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 pub use crate::key::Key;
 #[doc(inline)]
 pub use crate::ring::{
-    BadPattern, BucketPattern, BucketPolicy, ClusterId, MemberNumber, NodeId, Token,
+    BadCopies, BadPattern, BucketPattern, BucketPolicy, ClusterId, Copies, MemberNumber, NodeId,
+    Token,
 };
 #[doc(no_inline)]
 pub use crate::security::Credentials;
 #[doc(inline)]
 pub use crate::wire::{
-    Answer, BadWriter, Basis, ChangeOutcome, Denial, Explanation, Failure, FailureCode,
+    Answer, BadWriter, Basis, ChangeOutcome, ChangeSet, Denial, Explanation, Failure, FailureCode,
     FailureReason, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo,
     Message, OtherFailure, Outcome, PartitionInfo, PlanInfo, PlannedLink, PlannedMember,
     ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo, RingMember,

@@ -143,7 +143,7 @@ pub(crate) fn plan(body: &[u8]) -> Result<(Question, Vec<ProposedChange>), Probl
 /// Parses the body of an apply request into the question that makes the change.
 pub(crate) fn apply(body: &[u8]) -> Result<Question, Problem> {
     let (plan, changes) = read(body)?;
-    let basis = basis_of(&plan, &changes).map(str::to_owned).ok_or_else(|| {
+    let basis = basis_of(&plan, &changes.clone().into()).map(str::to_owned).ok_or_else(|| {
         let message = format!("plan {plan} is for other changes; nothing was done");
         Problem::new(StatusCode::CONFLICT, "other_plan", message, "send the changes of the plan")
     })?;
@@ -173,7 +173,7 @@ mod tests {
         let (Question::Plan { .. }, changes) = plan(body).unwrap() else { panic!("a plan") };
         let leave = ProposedChange::Leave { member: "n3".to_owned(), lost: false };
         assert_eq!(changes, [leave, ProposedChange::Rebalance]);
-        let id = plan_id("3f9a", &changes);
+        let id = plan_id("3f9a", &changes.into());
         let applied =
             |changes: &str| apply(format!(r#"{{"plan":"{id}","changes":[{changes}]}}"#).as_bytes());
         let same = applied(r#"{"change":"rebalance"},{"change":"leave","member":"n3"}"#).unwrap();

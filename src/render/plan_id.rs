@@ -7,16 +7,16 @@ use std::hash::Hasher;
 use siphasher::sip::SipHasher24;
 
 use crate::pack::pack;
-use crate::wire::ProposedChange;
+use crate::wire::ChangeSet;
 
 /// The ID of a plan: `basis`, which identifies the ring that it was made from, and a hash of its
 /// changes.
-pub(crate) fn plan_id(basis: &str, changes: &[ProposedChange]) -> String {
+pub(crate) fn plan_id(basis: &str, changes: &ChangeSet) -> String {
     format!("{basis}-{}", changes_hash(changes))
 }
 
 /// The part of a plan ID that identifies the ring; `None` if the plan is for other changes.
-pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Option<&'a str> {
+pub(crate) fn basis_of<'a>(id: &'a str, changes: &ChangeSet) -> Option<&'a str> {
     match id.split_once('-') {
         Some((basis, planned)) => (planned == changes_hash(changes)).then_some(basis),
         None => Some(id),
@@ -24,8 +24,9 @@ pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Option<&'
 }
 
 /// A short hash of the changes, whatever their order.
-fn changes_hash(changes: &[ProposedChange]) -> String {
-    let mut changes: Vec<Vec<u8>> = changes.iter().map(pack).collect();
+fn changes_hash(set: &ChangeSet) -> String {
+    let mut changes =
+        Vec::from_iter(set.changes.iter().map(pack).chain(set.copies.iter().map(pack)));
     changes.sort_unstable();
     let mut hasher = SipHasher24::new();
     changes.iter().for_each(|change| hasher.write(change));

@@ -13,8 +13,8 @@ const BAR: usize = 30;
 /// The most members that get a bar. Those with the most slots to move are chosen.
 const MEMBERS: usize = 20;
 
-/// The outcome of a ring change, and the resulting state. `asked` is the change, or `None` if an
-/// epoch was forced.
+/// The outcome of a ring change, and the resulting state. `asked` is the change, or `None` for a
+/// forced epoch or a change of copies.
 pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutcome) -> String {
     let (done, was_so) = change_texts(asked);
     let so = if changed.changed {

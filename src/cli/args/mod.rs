@@ -40,8 +40,8 @@ pub(crate) use data::{
 pub(crate) use keys::{ExportArgs, ImportArgs, KeysArgs};
 pub(crate) use manual::ManualArgs;
 pub(crate) use plan::{
-    AbortArgs, ApplyArgs, ApplyChange, DoctorArgs, ForceArgs, Joins, LeaveArgs, PauseArgs,
-    PlanArgs, PlanChange, ResumeArgs, WeightArgs, ZoneArgs,
+    AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, DoctorArgs, ForceArgs, Joins, LeaveArgs,
+    PauseArgs, PlanArgs, PlanChange, ResumeArgs, WeightArgs, ZoneArgs,
 };
 
 pub(crate) use parse::parse;

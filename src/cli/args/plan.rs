@@ -128,6 +128,23 @@ pub(crate) struct ZoneArgs {
     pub zones: Vec<String>,
 }
 
+/// A replication factor.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct CopiesArgs {
+    /// Copies of each key: one number, or one for each zone that should hold data; at most 9 in all
+    #[arg(value_name = "N|ZONE=N", required = true)]
+    pub copies: Vec<String>,
+}
+
+const APPLY_COPIES_EXAMPLES: &str = "\
+Examples:
+  ringdove apply copies 5                 five copies, in as many zones as possible
+  ringdove apply copies east=3 west=3     three copies in each of two zones
+  ringdove apply copies east=3            members of other zones hand their data over
+
+Replicas are added or removed one at a time, while reads and writes continue. No repair is needed
+afterwards. Until the change is complete, `ringdove abort` returns to the previous copies.";
+
 const APPLY_EXAMPLES: &str = "\
 Examples:
   ringdove apply leave n3                     moves the data of n3 to other members, then removes it
@@ -136,6 +153,7 @@ Examples:
   ringdove apply replace n3 n6                n6, a member, replaces n3, which may be down
   ringdove apply leave --lost n3              the disk of n3 is lost: do not wait for its data
   ringdove apply weight n1=2 n2=3             both at once, so that data moves only once
+  ringdove apply copies east=3 west=3         three copies of each key in each of two zones
   ringdove apply joins manual                 new members get no data until `apply rebalance`
 
 A majority of the members decides on the whole change, or on nothing. Then data moves, one replica
@@ -191,6 +209,9 @@ pub(crate) enum ApplyChange {
         after_help = "Examples:\n  ringdove apply zone n1 attic\n  ringdove apply zone n1=attic n2=cellar"
     )]
     Zone(ZoneArgs),
+    /// Change the number of copies, in all or for each zone
+    #[command(after_help = APPLY_COPIES_EXAMPLES)]
+    Copies(CopiesArgs),
     /// Rebalance across current members
     #[command(after_help = "Example:\n  ringdove apply rebalance")]
     Rebalance,
@@ -246,7 +267,8 @@ const ABORT_EXAMPLES: &str = "\
 Examples:
   ringdove abort
 
-Data that has moved stays where it is; the rest does not move. Members that were leaving stay.";
+Data that has moved stays where it is; the rest does not move. Members that were leaving stay.
+An unfinished change of copies is reversed.";
 
 /// The arguments of `abort`.
 #[derive(Debug, Clone, Args)]

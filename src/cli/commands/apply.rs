@@ -5,9 +5,9 @@ use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::ring_change::parse::{basis_of, leaves, weights, zones};
+use crate::cli::ring_change::parse::{basis_of, copies, leaves, weights, zones};
 use crate::cli::ring_change::send::{ask, change, print};
-use crate::wire::{ProposedChange, Question};
+use crate::wire::{ChangeSet, ProposedChange, Question};
 
 /// Changes the ring.
 pub(crate) async fn apply(
@@ -22,7 +22,7 @@ pub(crate) async fn apply(
 
 /// Pauses rebalancing between two steps.
 pub(crate) async fn pause(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    change(common, String::new(), vec![ProposedChange::Pause], None, output).await
+    change(common, String::new(), ProposedChange::Pause.into(), None, output).await
 }
 
 /// Resumes rebalancing.
@@ -31,12 +31,12 @@ pub(crate) async fn resume(
     args: &ResumeArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    change(common, String::new(), vec![ProposedChange::Resume], args.wait, output).await
+    change(common, String::new(), ProposedChange::Resume.into(), args.wait, output).await
 }
 
 /// Cancels pending changes.
 pub(crate) async fn abort(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    change(common, String::new(), vec![ProposedChange::Abort], None, output).await
+    change(common, String::new(), ProposedChange::Abort.into(), None, output).await
 }
 
 /// `force-epoch`: forces a new ring when a majority of the members is gone for good.
@@ -57,8 +57,9 @@ pub(crate) async fn force(
     Ok(Exit::Ok)
 }
 
-fn requested_changes(change: &ApplyChange) -> Result<Vec<ProposedChange>, CliError> {
-    Ok(match change {
+fn requested_changes(change: &ApplyChange) -> Result<ChangeSet, CliError> {
+    Ok(ChangeSet::from(match change {
+        ApplyChange::Copies(args) => return copies(args),
         ApplyChange::Leave(args) => leaves(args),
         ApplyChange::Replace { member, with, lost } => vec![ProposedChange::Replace {
             member: member.clone(),
@@ -70,5 +71,5 @@ fn requested_changes(change: &ApplyChange) -> Result<Vec<ProposedChange>, CliErr
         ApplyChange::Zone(args) => zones(args)?,
         ApplyChange::Rebalance => vec![ProposedChange::Rebalance],
         ApplyChange::Joins { how } => vec![ProposedChange::Manual(*how == Joins::Manual)],
-    })
+    }))
 }

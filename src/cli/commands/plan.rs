@@ -21,7 +21,7 @@ pub(crate) async fn plan(
     let client = connect(common).await?;
     let question = Question::Plan { changes: changes.clone() };
     let Answer::Plan(plan) = client.ask(question).await? else { return Err(wrong_answer()) };
-    let id = render::plan_id(&plan.basis, &changes);
+    let id = render::plan_id(&plan.basis, &changes.into());
     let bytes = match args.data {
         Some(bytes) => Some(bytes),
         None => data_bytes(&client).await?,

@@ -67,7 +67,7 @@ pub(crate) async fn tokens(
             change(
                 common,
                 String::new(),
-                vec![ProposedChange::Revoke { tokens, only }],
+                ProposedChange::Revoke { tokens, only }.into(),
                 None,
                 output,
             )

@@ -3,10 +3,11 @@
 //! Invariant: the same arguments mean the same change in both. Not here: which arguments exist
 //! (`args`).
 
-use crate::cli::args::{LeaveArgs, WeightArgs, ZoneArgs};
+use crate::cli::args::{CopiesArgs, LeaveArgs, WeightArgs, ZoneArgs};
 use crate::cli::error::CliError;
 use crate::cli::render;
-use crate::wire::ProposedChange;
+use crate::ring::Copies;
+use crate::wire::{ChangeSet, ProposedChange};
 
 /// The changes that remove the named members.
 pub(crate) fn leaves(args: &LeaveArgs) -> Vec<ProposedChange> {
@@ -35,6 +36,12 @@ pub(crate) fn zones(args: &ZoneArgs) -> Result<Vec<ProposedChange>, CliError> {
     Ok(pairs.map(zone).map(|(member, zone)| ProposedChange::Zone { member, zone }).collect())
 }
 
+/// The change of the replication factor.
+pub(crate) fn copies(args: &CopiesArgs) -> Result<ChangeSet, CliError> {
+    let copies = Copies::from_words(&args.copies);
+    copies.map(ChangeSet::from).map_err(|why| CliError::usage(why.problem(), why.remedy()))
+}
+
 /// Parses `NODE VALUE` for one member, or `NODE=VALUE` for each of several.
 fn pairs<'a>(
     words: &'a [String],
@@ -56,11 +63,11 @@ fn pairs<'a>(
 }
 
 /// The part of a plan ID that identifies the ring. It is an error if the plan is for other changes.
-pub(crate) fn basis_of<'a>(id: &'a str, changes: &[ProposedChange]) -> Result<&'a str, CliError> {
+pub(crate) fn basis_of<'a>(id: &'a str, changes: &ChangeSet) -> Result<&'a str, CliError> {
     render::basis_of(id, changes).ok_or_else(|| {
         CliError::usage(
             format!("plan {id} is for another change"),
-            "name the same members as in the plan, or plan this change: `ringdove plan --help`",
+            "give the same arguments as in the plan, or plan this change: `ringdove plan --help`",
         )
     })
 }
@@ -105,11 +112,15 @@ mod tests {
 
     #[test]
     fn a_plan_is_for_its_change_alone() {
-        let leaves = |text| leaves(&LeaveArgs { members: words(text), lost: false });
+        let leaves = |text| leaves(&LeaveArgs { members: words(text), lost: false }).into();
         let id = plan_id("3f9ac201", &leaves("n3 n4"));
         assert_eq!(basis_of(&id, &leaves("n4 n3")), Ok("3f9ac201"));
         assert!(basis_of(&id, &leaves("n4")).is_err());
         assert_eq!(basis_of("3f9ac201", &leaves("n4")), Ok("3f9ac201"), "only the ring's part");
         assert_eq!(basis_of("", &leaves("n4")), Ok(""));
+        let copies = |text| copies(&CopiesArgs { copies: words(text) }).expect("valid");
+        let id = plan_id("3f9ac201", &copies("east=3 west=2"));
+        assert_eq!(basis_of(&id, &copies("west=2 east=3")), Ok("3f9ac201"));
+        assert!(basis_of(&id, &copies("east=2 west=3")).is_err());
     }
 }

@@ -14,7 +14,7 @@ use crate::cli::output::Output;
 use crate::cli::render::{self, RemainingWork};
 use crate::client::RequestError;
 use crate::rt;
-use crate::wire::{Answer, ChangeOutcome, ProposedChange, Question, RingInfo};
+use crate::wire::{Answer, ChangeOutcome, ChangeSet, ProposedChange, Question, RingInfo};
 
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -22,13 +22,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) async fn change(
     common: &Common,
     basis: String,
-    changes: Vec<ProposedChange>,
+    set: ChangeSet,
     wait: Option<Duration>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let client = connect(common).await?;
-    let first = changes.first().cloned();
-    let changed = ask(&client, Question::Change { basis, changes }).await?;
+    let first = set.changes.first().cloned();
+    let changed = client.apply_on(&basis, set).await?;
     print(first.as_ref(), &changed, output);
     match wait {
         Some(wait) => {
@@ -52,7 +52,7 @@ pub(crate) async fn ask(client: &Client, question: Question) -> Result<ChangeOut
 }
 
 /// Prints the outcome of a change; `asked` is the first of the changes, or `None` for a forced
-/// epoch.
+/// epoch or a change of copies.
 pub(crate) fn print(asked: Option<&ProposedChange>, changed: &ChangeOutcome, output: &mut Output) {
     output.advise(&match output.format {
         Format::Table => render::changed_text(asked, changed),

@@ -22,14 +22,12 @@ use super::core::{Core, Phase};
 use super::event::{Effect, Now, Outcome};
 use super::leadership::{Leadership, NoLeader};
 use super::membership::{Membership, RemoteMember};
-use super::planning::{basis, by_id, check_preconditions, ring_changes};
+use super::planning::{basis, by_id, check_features, check_preconditions, ring_changes};
 use super::register::Output;
 use crate::ring::steps::{RingChange, SettingChange, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
-use crate::wire::{
-    ChangeOutcome, ClusterRequest, FailureReason, ProposedChange, Request, Requirement, RingRequest,
-};
+use crate::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
 
 /// The longest that a client waits. It allows for a leader that has just died: the others must
 /// notice, the next leader waits for it to return, and the new ring must reach the members' disks.
@@ -99,6 +97,7 @@ impl ChangeRequests {
         let ring = core.register.ring().ok_or_else(|| {
             RingRequest::Change.refused("there is no ring yet", "run `ringdove status`")
         })?;
+        check_features(ring, &settings)?;
         // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
         // Refuse here what no leader could grant, so that the client gets a definite answer.
@@ -124,23 +123,6 @@ impl ChangeRequests {
         self.pending.insert(number, asked);
         self.tick(core, leadership);
         Ok(())
-    }
-
-    /// Like [`ChangeRequests::submit`] for a setting, once the cluster has switched its feature on.
-    pub(super) fn submit_setting(
-        &mut self,
-        core: &mut Core,
-        leadership: &Leadership,
-        waits: u64,
-        change: SettingChange,
-    ) -> Result<(), FailureReason> {
-        let request = Request::Cluster(ClusterRequest::Change(change.clone()));
-        if let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
-            && core.register.ring().is_some_and(|ring| !ring.has(feature))
-        {
-            return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
-        }
-        self.submit(core, leadership, waits, String::new(), Vec::new(), vec![change])
     }
 
     /// Resends pending requests to the leader, and tells clients that have timed out that the
@@ -451,7 +433,8 @@ fn grant(
 /// are compared.
 fn is_result_of(before: &Ring, granted: &Ring, ring: &Ring) -> bool {
     let planned = |it: &Ring| {
-        (it.members.clone(), it.settings.clone(), it.policies.clone(), it.paused, it.lost.clone())
+        let settings = (it.settings.clone(), it.policies.clone(), it.placement.clone());
+        (it.members.clone(), settings, it.paused, it.lost.clone())
     };
     let told = planned(granted) != planned(before) && planned(granted) == planned(ring);
     granted.hash() == ring.hash() || (told && granted.previous == ring.previous)

@@ -12,7 +12,7 @@ use crate::ring::steps::{Report, SettingChange, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
-use crate::wire::{ChangeOutcome, FailureReason, ProposedChange};
+use crate::wire::{ChangeOutcome, ChangeSet, FailureReason, ProposedChange};
 
 /// The secrets that protect a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -131,6 +131,13 @@ pub enum Ask {
     },
     /// Change a setting.
     Setting(SettingChange),
+    /// Like [`Ask::Change`], for changes that may include the copies.
+    Apply {
+        /// See [`PlanInfo::basis`](crate::wire::PlanInfo::basis).
+        basis: String,
+        /// The changes.
+        set: ChangeSet,
+    },
     /// Force a ring of these members alone.
     Force {
         /// Their names or IDs.

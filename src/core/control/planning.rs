@@ -12,10 +12,11 @@ use super::core::Core;
 use super::{Control, Phase};
 use crate::pack::pack;
 use crate::ring::preview::{Link, Share, preview};
-use crate::ring::steps::{Newcomer, RingChange, apply_changes};
+use crate::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
 use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::{
-    FailureReason, PlanInfo, PlannedLink, PlannedMember, ProposedChange, RingRequest,
+    ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember, ProposedChange, Request,
+    Requirement, RingRequest,
 };
 
 /// The most changes in one plan.
@@ -102,6 +103,19 @@ pub(super) fn by_id(
         }
     }
     Ok(changes)
+}
+
+/// Refuses settings whose feature the cluster has not switched on yet.
+pub(super) fn check_features(ring: &Ring, settings: &[SettingChange]) -> Result<(), FailureReason> {
+    for change in settings {
+        let request = Request::Cluster(ClusterRequest::Change(change.clone()));
+        if let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
+            && !ring.has(feature)
+        {
+            return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to declare a member lost while it answers, and to revoke access tokens while a secret is
@@ -232,8 +246,9 @@ pub(super) fn ring_changes(
     Ok(ring_changes)
 }
 
-/// A short hash of what a plan depends on: the members with their shares, and the replica sets that
-/// partitions will end up with. The steps of a rebalancing do not change it.
+/// A short hash of what a plan depends on: the members with their shares, the copies, and the
+/// replica sets that partitions will end up with. The steps of a rebalancing do not change it,
+/// except the step that completes a change of copies or of a member's zone.
 pub(super) fn basis(ring: &Ring) -> String {
     let members: Vec<_> =
         ring.members.iter().map(|m| (m.id, &m.zone, m.weight, m.leaving)).collect();
@@ -245,6 +260,10 @@ pub(super) fn basis(ring: &Ring) -> String {
     let replica_sets: Vec<_> = ring.partitions.iter().map(replica_set).collect();
     let mut hasher = SipHasher24::new();
     hasher.write(&pack(&(members, replica_sets, &ring.settings, ring.paused)));
+    // Without a placement the basis is the one that earlier releases compute.
+    if !ring.placement.is_empty() {
+        hasher.write(&pack(&ring.placement));
+    }
     format!("{:08x}", hasher.finish() as u32)
 }
 

@@ -167,7 +167,20 @@ impl Control {
                 self.requests.submit(core, leadership, waits, basis, changes, Vec::new())
             }
             (Phase::Member(_), Ask::Setting(change)) => {
-                self.requests.submit_setting(&mut self.core, &self.leadership, waits, change)
+                let (core, leadership) = (&mut self.core, &self.leadership);
+                self.requests.submit(
+                    core,
+                    leadership,
+                    waits,
+                    String::new(),
+                    Vec::new(),
+                    vec![change],
+                )
+            }
+            (Phase::Member(_), Ask::Apply { basis, set }) => {
+                let (core, leadership, settings) =
+                    (&mut self.core, &self.leadership, set.settings());
+                self.requests.submit(core, leadership, waits, basis, set.changes, settings)
             }
             (Phase::Member(_), Ask::Force { left }) => {
                 self.requests.force(&mut self.core, waits, &left)

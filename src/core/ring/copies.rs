@@ -26,10 +26,23 @@ pub enum Copies {
 
 /// Why words do not describe a valid replication factor.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error(
-    "{0}; give one number from 1 to {COPIES_MAX}, or a number for each zone, as in `east=3 west=3`"
-)]
+#[error("{}; {}", self.problem(), self.remedy())]
 pub struct BadCopies(String);
+
+impl BadCopies {
+    /// What is wrong with the words.
+    pub fn problem(&self) -> &str {
+        &self.0
+    }
+
+    /// The forms that are valid.
+    pub fn remedy(&self) -> String {
+        format!(
+            "give one number, or a number for each zone, as in `east=3 west=3`; from 1 to \
+             {COPIES_MAX} in all"
+        )
+    }
+}
 
 impl Copies {
     /// Parses `["5"]` or `["east=3", "west=3"]`. A zone with 0 copies is left out.

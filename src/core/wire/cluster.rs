@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::ChangeSet;
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
 
@@ -15,6 +16,13 @@ pub enum ClusterRequest {
     Policies,
     /// Changes a setting. The response is that of any other ring change.
     Change(SettingChange),
+    /// Like [`Question::Change`](super::Question::Change), for changes that include the copies.
+    Apply {
+        /// The basis of the plan that the operator has seen. Empty if any will do.
+        basis: String,
+        /// The changes.
+        set: ChangeSet,
+    },
 }
 
 /// The bucket policies in the ring of the node that answers.

@@ -15,6 +15,7 @@
 //! message.
 
 mod body;
+mod change_set;
 mod cluster;
 mod codec;
 pub mod control;
@@ -46,6 +47,7 @@ mod resolve;
 mod table;
 mod write;
 
+pub use change_set::ChangeSet;
 pub use cluster::{ClusterRequest, PolicyList};
 pub use codec::{Content, decode, encode, encode_for, split};
 pub use error::WireError;

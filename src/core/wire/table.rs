@@ -196,9 +196,9 @@ impl Request {
             Request::Cluster(ClusterRequest::Change(
                 SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
             )) => Some(switch(Feature::RequestOptions, "store bucket policies")),
-            Request::Cluster(ClusterRequest::Change(SettingChange::Copies(_))) => {
-                Some(switch(Feature::Copies, "change the number of copies"))
-            }
+            Request::Cluster(
+                ClusterRequest::Change(SettingChange::Copies(_)) | ClusterRequest::Apply { .. },
+            ) => Some(switch(Feature::Copies, "change the number of copies")),
             Request::Question(question) => match question {
                 Question::Keys { .. } => Some(protocol(PROTOCOL_KEYS, "list keys")),
                 Question::Explain { .. }
@@ -291,7 +291,9 @@ fn question_spec(question: &Question) -> RequestSpec<'_> {
 fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
     let (role, effect) = match request {
         ClusterRequest::Policies => (RequiredRole::Read, SideEffect::None),
-        ClusterRequest::Change(_) => (RequiredRole::Admin, SideEffect::Ring),
+        ClusterRequest::Change(_) | ClusterRequest::Apply { .. } => {
+            (RequiredRole::Admin, SideEffect::Ring)
+        }
     };
     RequestSpec {
         role,

@@ -137,6 +137,10 @@ pub(in crate::server) fn audit(
             | Question::Doctor => return,
         },
         Request::Cluster(ClusterRequest::Change(change)) => format!("[{change:?}]"),
+        Request::Cluster(ClusterRequest::Apply { set, .. }) => {
+            let copies = set.copies.iter().map(|copies| format!("Copies({:?})", copies.to_words()));
+            format!("[{}]", Vec::from_iter(set.changes.iter().map(change).chain(copies)).join(", "))
+        }
         Request::Put(_)
         | Request::Get(_)
         | Request::Operation(_)

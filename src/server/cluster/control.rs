@@ -435,6 +435,9 @@ impl ControlLoop {
     async fn on_cluster_request(&mut self, origin: Origin, request: ClusterRequest) {
         match request {
             ClusterRequest::Change(change) => self.change_ring(origin, Ask::Setting(change)).await,
+            ClusterRequest::Apply { basis, set } => {
+                self.change_ring(origin, Ask::Apply { basis, set }).await;
+            }
             ClusterRequest::Policies => {
                 let list = self
                     .context

@@ -262,7 +262,7 @@ async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Pro
         _ => return Err(Problem::wrong_answer()),
     };
     let volume = Volume { bytes, per_second: render::COPY_RATE };
-    Ok(json(render::plan_json(&plan, &render::plan_id(&plan.basis, &changes), volume)))
+    Ok(json(render::plan_json(&plan, &render::plan_id(&plan.basis, &changes.into()), volume)))
 }
 
 async fn apply(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
