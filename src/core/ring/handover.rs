@@ -23,6 +23,14 @@ pub enum Scope {
     Zone,
 }
 
+impl Scope {
+    /// The scope of a request that is local, or is not.
+    #[inline]
+    pub const fn of_local(is_local: bool) -> Self {
+        if is_local { Scope::Zone } else { Scope::Cluster }
+    }
+}
+
 /// One condition of a step: a member must have pulled from `needed` of `among`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Sources {

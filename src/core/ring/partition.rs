@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Epoch, MemberNumber, Slot};
+use crate::rules::{Rule, holds};
 
 /// A run of consecutive slots with one replica set. It ends where the next begins.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -104,6 +105,12 @@ impl Partition {
     /// The earlier sets of a settle step. Those of a cover step add no member to `former`.
     fn settles_from(&self) -> &[Vec<MemberNumber>] {
         if matches!(self.change, Some(Change::Settle { .. })) { self.before() } else { &[] }
+    }
+
+    /// Whether former replicas must keep their copies, because the step in progress pulls from
+    /// them. A pull from a copy that was dropped would count, and bring nothing.
+    pub fn keeps_old_copies(&self) -> bool {
+        self.settling().is_some() || !self.before().is_empty() && holds(Rule::KeepCopy)
     }
 
     /// Whether a quorum may include a member, now or under a replica set that is not settled yet.

@@ -194,7 +194,8 @@ impl<D: Disk> Shard<D> {
         }
         self.core.slow_peers.on_message(from);
         let newest = self.newest_ring_of(from, slot, epoch);
-        let (core, head) = (&mut self.core, Head { slot, token, request, epoch });
+        let scope = Options::from_flags(header.flags).scope();
+        let (core, head) = (&mut self.core, Head { slot, token, request, epoch, scope });
         match message {
             MessageRef::Put(_) | MessageRef::Get(_) => {
                 let options = Options::from_flags(header.flags);

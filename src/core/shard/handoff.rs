@@ -133,7 +133,7 @@ impl OutgoingSlots {
         let mut peers = core.pending_sources(view, |_| true);
         for (slot, outgoing) in &self.slots {
             let partition = view.ring.partition(*slot);
-            let waits = partition.former.contains(&view.me) && partition.settling().is_none();
+            let waits = partition.former.contains(&view.me) && !partition.keeps_old_copies();
             if waits && !core.store.clock(*slot).is_empty() {
                 peers.extend(
                     partition.row.iter().filter(|peer| !outgoing.confirmed_by.contains(peer)),
@@ -176,8 +176,8 @@ impl OutgoingSlots {
                 slot.shard(classes) == class
                     && !outgoing.confirmed_by.contains(&peer)
                     && view.ring.replica_set(**slot).contains(&peer)
-                    // A settling replica may still need this copy as a source.
-                    && view.ring.partition(**slot).settling().is_none()
+                    // The step in progress may still need this copy as a source.
+                    && !view.ring.partition(**slot).keeps_old_copies()
                     && !core.store.clock(**slot).is_empty()
             };
             // A request holds a limited number of slots, so each goes on where the last one ended.

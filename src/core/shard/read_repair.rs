@@ -92,7 +92,13 @@ fn send_repair<D: Disk>(
     if core.is_me(to) {
         return repair_local(core, token, key, delta);
     }
-    let store = Store { key: key.clone(), delta, reason: StoreReason::Repair, overwrites: false };
+    let store = Store {
+        key: key.clone(),
+        delta,
+        reason: StoreReason::Repair,
+        overwrites: false,
+        local: false,
+    };
     // Nothing waits under this ID. A lost repair is made up for by anti-entropy.
     let id = core.ids.draw();
     core.send(to, Head::key(token, id), PeerMessage::Store(store));

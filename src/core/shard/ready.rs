@@ -97,7 +97,7 @@ impl<D: Disk> Shard<D> {
             // Whether this replica counts is decided now, not when the write arrived. It has the
             // delta, but may lack writes that the old replicas acknowledged. Or it has no vote at
             // all here, but may have one in the coordinator's ring by the time the answer arrives.
-            AfterFsync::Voted(member, head) if core.has_no_vote(head.slot) => {
+            AfterFsync::Voted(member, head) if core.has_no_vote(head.slot, head.scope) => {
                 core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
             AfterFsync::Voted(member, head) => core.send_stored(member, head),

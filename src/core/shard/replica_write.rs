@@ -11,7 +11,7 @@ use super::put::check_uncovered;
 use super::replies::Head;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
-use crate::ring::MemberNumber;
+use crate::ring::{MemberNumber, Scope};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{Decline, PeerMessage, Store, StoreReason, StoreRef};
@@ -24,7 +24,8 @@ fn payload_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
 
 /// Applies a member's delta, and acknowledges it once it is durable.
 pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: Head, store: Store) {
-    let Store { key, delta, reason, overwrites } = store;
+    let Store { key, delta, reason, overwrites, local } = store;
+    let head = Head { scope: Scope::of_local(local), ..head };
     if let Some(decline) = reason_to_decline(core, head, &key, &delta, reason) {
         return core.send(from, head, PeerMessage::Declined(decline));
     }
@@ -39,7 +40,7 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     }
     let dot = delta.dots().next();
     let live = core.apply(head.slot, &key, delta);
-    if overwrites && core.is_still_copying(head.slot) {
+    if overwrites && core.is_still_copying(head.slot, head.scope) {
         // By the time this replica counts, it will have copied values that it cannot report now. So
         // the coordinator must ask again.
         let message = PeerMessage::Declined(Decline::Unsettled);

@@ -47,9 +47,9 @@ impl<D: Disk> Shard<D> {
     pub(super) fn drop_old_copies(&mut self, view: &View, covered: Vec<Slot>) {
         let dropped_before = self.core.metrics.slots_dropped;
         for slot in covered {
-            // A settling replica still copies from the old set, of which this node is a part.
+            // The replicas still copy from the old set, of which this node is a part.
             // Skipped slots are considered again in a later round.
-            if view.ring.partition(slot).settling().is_some() || self.is_slot_in_use(slot) {
+            if view.ring.partition(slot).keeps_old_copies() || self.is_slot_in_use(slot) {
                 continue;
             }
             log::debug!("slot {slot}: the old copy is deleted, because all replicas have its data");

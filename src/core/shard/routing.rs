@@ -218,7 +218,8 @@ impl<D: Disk> Shard<D> {
         self.update_transitions(&view);
         self.anti_entropy.on_view(&mut self.core, &self.outgoing);
         self.hints.redirect_to_replicas(&self.core, &view);
-        self.update_requests(&view);
+        let zone = view.zone_of(view.me);
+        self.update_requests(&view, before.as_ref().is_some_and(|it| it.zone_of(it.me) != zone));
         self.run_ready();
         let Some(before) = before else {
             self.look_for_actors_to_retire();
@@ -235,11 +236,11 @@ impl<D: Disk> Shard<D> {
 
     /// Lets reads and writes in flight continue with the current replica sets. Other requests do
     /// not depend on replica sets.
-    fn update_requests(&mut self, view: &View) {
+    fn update_requests(&mut self, view: &View, has_new_zone: bool) {
         for id in self.waiting() {
             let core = &mut self.core;
             if let Some(put) = self.puts.waiting.take(id) {
-                self.puts.on_view(core, view, id, put);
+                self.puts.on_view(core, view, id, put, has_new_zone);
             } else if let Some(get) = self.gets.waiting.take(id) {
                 self.gets.on_view(core, view, id, get);
             }

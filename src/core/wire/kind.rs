@@ -3,7 +3,7 @@
 //! Invariant: a released number keeps its meaning for ever, and is never given to another message.
 //! The golden vectors in `tests/vectors/wire` ensure that.
 
-use super::{Options, WireError};
+use super::{FLAG_LOCAL, Options, WireError};
 
 /// The flag of a request that a node has forwarded. Such a request is not forwarded again.
 pub const FLAG_FORWARDED: u8 = 1;
@@ -130,7 +130,7 @@ kinds! {
     Policies = 25, Reply, Answers, 0;
 
     /// Replicates a delta.
-    Store = 32, Lane, Brings, FLAG_OVERWRITES;
+    Store = 32, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
     /// Asks a fallback to keep a delta as a hint for an unreachable replica.
     KeepHint = 33, Lane, Brings, 0;
     /// The replica has made the delta durable.
@@ -138,7 +138,7 @@ kinds! {
     /// The member has declined a request.
     Declined = 35, Lane, Answers, 0;
     /// Asks a replica for its copy of a key.
-    Fetch = 36, Lane, Asks, 0;
+    Fetch = 36, Lane, Asks, FLAG_LOCAL;
     /// A replica's copy of a key.
     Fetched = 37, Lane, Answers, 0;
     /// The fallback has made the hint durable.

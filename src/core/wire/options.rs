@@ -5,6 +5,8 @@
 //! Invariant: a local or available request is sent only to nodes that speak the protocol of its
 //! [`Requirement`](super::Requirement). Not here: what the options do (`shard`).
 
+use crate::ring::Scope;
+
 /// The flag of [`Options::local`]. Since protocol 7.
 pub const FLAG_LOCAL: u8 = 4;
 /// The flag of [`Options::available`]. Since protocol 7.
@@ -68,6 +70,12 @@ impl Options {
         self.local || self.available
     }
 
+    /// The quorums that the request forms.
+    #[inline]
+    pub const fn scope(self) -> Scope {
+        Scope::of_local(self.local)
+    }
+
     /// The options among the flags of a request's header.
     #[inline]
     pub const fn from_flags(flags: u8) -> Self {
@@ -77,6 +85,12 @@ impl Options {
             by_policy: flags & FLAG_BY_POLICY != 0,
             no_default_ttl: flags & FLAG_NO_DEFAULT_TTL != 0,
         }
+    }
+
+    /// The flags for the frames that the request's coordinator sends to replicas.
+    #[inline]
+    pub const fn to_peer_flags(self) -> u8 {
+        if self.local { FLAG_LOCAL } else { 0 }
     }
 
     /// The flags for a request's header.

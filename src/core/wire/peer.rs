@@ -78,6 +78,9 @@ pub struct Store {
     /// Whether the write must replace all acknowledged values. The answer then names the live
     /// values that it did not cover.
     pub overwrites: bool,
+    /// Whether the answer is for a quorum of the receiver's zone. A replica that is catching up
+    /// may count for that and not for a cluster-wide one, or the reverse. Since protocol 7.
+    pub local: bool,
 }
 
 /// Why a delta is sent.
@@ -135,6 +138,8 @@ pub struct Fetch {
     pub have: Vec<Dot>,
     /// Whether the copy must be durable before it is sent.
     pub synced: bool,
+    /// Whether the answer is for a quorum of the receiver's zone, as in [`Store::local`].
+    pub local: bool,
 }
 
 /// A replica's copy of a key, with the slot's clock. A dot that the clock covers and the entry

@@ -239,8 +239,15 @@ fn proposed() -> impl Strategy<Value = ProposedChange> {
 fn about_a_key() -> impl Strategy<Value = PeerMessage> {
     let reason =
         select(vec![StoreReason::Write, StoreReason::Repair, StoreReason::Hint, StoreReason::Sync]);
-    let store = (key(), delta(value()), reason, any::<bool>())
-        .prop_map(|(key, delta, reason, overwrites)| Store { key, delta, reason, overwrites });
+    let store = (key(), delta(value()), reason, any::<bool>()).prop_map(
+        |(key, delta, reason, overwrites)| Store {
+            key,
+            delta,
+            reason,
+            overwrites,
+            local: !overwrites,
+        },
+    );
     let hint = (any::<u16>(), key(), delta(value())).prop_map(|(owed_to, key, delta)| KeepHint {
         owed_to: MemberNumber(owed_to),
         key,
@@ -268,8 +275,9 @@ fn about_a_key() -> impl Strategy<Value = PeerMessage> {
         set().prop_map(PeerMessage::StoredBeside),
         Just(PeerMessage::Kept),
         decline.prop_map(PeerMessage::Declined),
-        (key(), vec(dot(), 0..9), any::<bool>())
-            .prop_map(|(key, have, synced)| PeerMessage::Fetch(Fetch { key, have, synced })),
+        (key(), vec(dot(), 0..9), any::<bool>()).prop_map(
+            |(key, have, synced)| PeerMessage::Fetch(Fetch { key, have, synced, local: synced })
+        ),
         (any::<bool>(), set(), entry(option::of(value()))).prop_map(
             |(recovering, clock, entry)| PeerMessage::Fetched(Fetched { recovering, clock, entry })
         ),

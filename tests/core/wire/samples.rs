@@ -123,7 +123,8 @@ pub fn with_renewals() -> Vec<(&'static str, Sample)> {
         Renewal { value: dot(2, 4), began: 7, deadline: Some(900), context: set(&[dot(1, 1)]) };
     let renewals: Renewals = [(dot(1, 2), renewal)].into_iter().collect();
     let delta = Delta::renew(renewals.clone());
-    let store = Store { key: key(), delta, reason: StoreReason::Write, overwrites: false };
+    let store =
+        Store { key: key(), delta, reason: StoreReason::Write, overwrites: false, local: false };
     let keys = vec![(
         key(),
         Entry::from_parts(vec![(dot(2, 4), ())], DotSet::EMPTY).with_renewals(renewals),
@@ -413,6 +414,7 @@ fn lane_sample(kind: Kind) -> Sample {
                 delta: delta(),
                 reason: StoreReason::Repair,
                 overwrites: false,
+                local: false,
             })),
             &[("reason: repair", 1), ("key", KEY), ("delta", DELTA)],
         ),
@@ -438,6 +440,7 @@ fn lane_sample(kind: Kind) -> Sample {
                 key: key(),
                 have: vec![dot(1, 3), dot(2, 4)],
                 synced: true,
+                local: false,
             })),
             &[("key", KEY), ("how many dots", 1), ("dot", 16), ("dot", 16), ("synced", 1)],
         ),

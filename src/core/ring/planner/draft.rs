@@ -157,8 +157,9 @@ impl<'a> Draft<'a> {
         let part = &self.parts[at];
         let too_long = part.replicas().count() > self.quota.copies;
         let goes = |replica: MemberIndex| {
-            let repeats = self.in_zone(part, self.quota.zones[replica]);
-            self.quota.slots[replica] <= 0.0 || repeats > self.quota.zone_repeats
+            let zone = self.quota.zones[replica];
+            self.quota.slots[replica] <= 0.0
+                || self.in_zone(part, zone) > self.quota.zone_limits[zone]
         };
         let positions = || {
             (0..part.replica_set.len())
@@ -217,7 +218,7 @@ impl<'a> Draft<'a> {
         self.quota.slots[member] > 0.0
             && !part.has(member)
             && (!self.quota.absent[member] || part.base.contains(&member))
-            && self.in_zone(part, zone) < self.quota.zone_repeats + usize::from(given)
+            && self.in_zone(part, zone) < self.quota.zone_limits[zone] + usize::from(given)
     }
 
     /// How many slots a member already shares with the part's other replicas.

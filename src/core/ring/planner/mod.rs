@@ -19,7 +19,8 @@
 //!
 //! - Planning is pure and deterministic.
 //! - A replica set has `copies` distinct members that stay, or all of them if there are fewer. No
-//!   zone repeats more often than it must.
+//!   zone repeats more often than it must. If copies are counted by zone, the first holds for each
+//!   zone by itself.
 //! - A partition with a change in progress is not split, and is planned from the replica set that
 //!   it is changing to.
 //! - Nothing moves because a member is merely down. But a down member gets no new partitions, which
@@ -84,5 +85,6 @@ pub fn plan(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Target>
     draft.pass_on(most);
     draft.even_out(most);
     let partitions = draft.planned(ring);
-    Some(Target { partitions, zone_repeats: quota.zone_repeats, ideal: quota.slots })
+    let zone_repeats = quota.zone_limits.iter().copied().max().unwrap_or(1);
+    Some(Target { partitions, zone_repeats, ideal: quota.slots })
 }

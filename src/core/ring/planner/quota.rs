@@ -3,7 +3,7 @@
 //! Invariants: the quotas add up to all copies of all slots. No member's quota exceeds one copy of
 //! everything, and no zone's exceeds the replicas that a set may have there. The others share the
 //! excess by weight. A down member's quota is at most what it has. If the zones have no room for
-//! the rest, the quotas add up to less.
+//! the rest, the quotas add up to less. If copies are counted by zone, each zone shares out its own.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use crate::ring::{MemberNumber, Ring, SLOTS};
 /// The shares of a ring's members, by ascending number.
 #[derive(Debug)]
 pub(super) struct Quota {
-    /// The slots that each member should hold; 0 for a leaving member.
+    /// The slots that each member should hold; 0 for one that should hold no data.
     pub slots: Vec<f64>,
     /// The zone of each member. A member without a zone is in a zone of its own.
     pub zones: Vec<usize>,
     /// The size of a replica set.
     pub copies: usize,
-    /// How many replicas may share a zone.
-    pub zone_repeats: usize,
+    /// How many replicas of a set may be in each zone.
+    pub zone_limits: Vec<usize>,
     /// Members that get no new partitions: they are down, and there are enough others.
     pub absent: Vec<bool>,
 }
@@ -27,6 +27,37 @@ pub(super) struct Quota {
 impl Quota {
     /// `None` if no member stays.
     pub(super) fn of(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Quota> {
+        if ring.counts_by_zone() { Quota::by_zone(ring, is_up) } else { Quota::spread(ring, is_up) }
+    }
+
+    /// The quotas if each zone has its own number of copies. No zone makes up for another, even if
+    /// all its members are down.
+    fn by_zone(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Quota> {
+        let (zones, count) = (zones(ring), ring.members.len());
+        let mut holders: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for at in (0..count).filter(|at| ring.may_hold(&ring.members[*at])) {
+            holders.entry(zones[at]).or_default().push(at);
+        }
+        let is_up = |at: &&usize| is_up(ring.members[**at].number);
+        let (mut zone_limits, mut absent) = (vec![0; count], vec![false; count]);
+        for (zone, members) in &holders {
+            zone_limits[*zone] = ring.wanted_in(Some(&ring.members[*zone].zone));
+            if members.iter().filter(is_up).count() >= zone_limits[*zone] {
+                members.iter().for_each(|at| absent[*at] = !is_up(&at));
+            }
+        }
+        let (most, mut slots) = (most(ring, &absent), vec![0.0; count]);
+        let weight = |at: usize| f64::from(ring.members[at].weight.max(1));
+        for (zone, members) in &holders {
+            let total = zone_limits[*zone] as f64 * f64::from(SLOTS);
+            share_out(members, total, &most, weight, &mut slots);
+        }
+        let copies = zone_limits.iter().sum();
+        (copies > 0).then_some(Quota { slots, zones, copies, zone_limits, absent })
+    }
+
+    /// The quotas if the copies are spread over as many zones as possible.
+    fn spread(ring: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Option<Quota> {
         let zones = zones(ring);
         let weight = |at: usize| {
             let member = &ring.members[at];
@@ -61,7 +92,8 @@ impl Quota {
             left -= total;
             free.retain(|at| !members.contains(at));
         }
-        Some(Quota { slots, zones, copies, zone_repeats, absent })
+        let zone_limits = vec![zone_repeats; zones.len()];
+        Some(Quota { slots, zones, copies, zone_limits, absent })
     }
 }
 

@@ -296,7 +296,13 @@ pub(in crate::shard) fn push_values<D: Disk>(
     assert_eq!(token.slot(), slot, "a walk gives keys of its slot");
     for (dot, value) in values {
         let delta = as_written(dot, value);
-        let store = Store { key: key.clone(), delta, reason: StoreReason::Sync, overwrites: false };
+        let store = Store {
+            key: key.clone(),
+            delta,
+            reason: StoreReason::Sync,
+            overwrites: false,
+            local: false,
+        };
         let id = core.ids.draw();
         core.send(to, Head::key(token, id), PeerMessage::Store(store));
     }

@@ -25,9 +25,14 @@ impl Urgency {
     fn of(partition: &Partition, me: MemberNumber) -> Self {
         match &partition.change {
             Some(Change::Prepare { incoming, .. }) if *incoming == me => Urgency::Prepare,
-            Some(Change::Settle { incoming, .. }) if *incoming == me => Urgency::Settle,
-            Some(Change::Cover { .. }) => Urgency::Settle,
-            Some(Change::Prepare { .. } | Change::Settle { .. }) | None => Urgency::Repair,
+            Some(Change::Settle { .. } | Change::Cover { .. })
+                if partition.settling().is_none_or(|(incoming, _)| incoming == me) =>
+            {
+                Urgency::Settle
+            }
+            Some(Change::Prepare { .. } | Change::Settle { .. } | Change::Cover { .. }) | None => {
+                Urgency::Repair
+            }
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{MemberNumber, Partition, Slot, View, enough};
+use crate::ring::{MemberNumber, Partition, Scope, Slot, View, enough};
 
 /// The slots that have not caught up.
 #[derive(Debug, Default)]
@@ -49,8 +49,11 @@ impl Recovery {
             let mut hoped = copied_from.clone();
             for set in source_sets(view.ring.partition(*slot)) {
                 hoped.extend(set.iter().copied().filter(answers).map(|replica| (replica, true)));
-                if !suffices(&hoped, set, view) {
-                    missed.extend(others(set, view).filter(|replica| !hoped.contains_key(replica)));
+                let in_zone = view.ring.part(view.ring.group_of(view.me), set);
+                for set in [set, &in_zone] {
+                    if !suffices(&hoped, set, view) {
+                        missed.extend(others(set, view).filter(|it| !hoped.contains_key(it)));
+                    }
                 }
             }
         }
@@ -60,9 +63,7 @@ impl Recovery {
 
 /// The replica sets from each of which enough members must be copied. Earlier sets are among them,
 /// because a write that their quorum acknowledged may be on no other member of the current set yet.
-pub(in crate::shard) fn source_sets(
-    partition: &Partition,
-) -> impl Iterator<Item = &[MemberNumber]> {
+fn source_sets(partition: &Partition) -> impl Iterator<Item = &[MemberNumber]> {
     partition.before().iter().map(Vec::as_slice).chain([partition.row.as_slice()])
 }
 
@@ -73,16 +74,40 @@ fn others(set: &[MemberNumber], view: &View) -> impl Iterator<Item = MemberNumbe
     set.iter().copied().filter(there)
 }
 
-/// Whether the members that were copied from hold everything that a quorum of this set can have
-/// acknowledged.
-pub(in crate::shard) fn suffices(
-    copied_from: &CopiedFrom,
-    set: &[MemberNumber],
+/// Whether a slot has been copied from enough members to count for quorums of this scope again.
+pub(in crate::shard) fn may_count(
     view: &View,
+    slot: Slot,
+    copied_from: &CopiedFrom,
+    scope: Scope,
 ) -> bool {
-    let whole = others(set, view).filter(|replica| copied_from.get(replica) == Some(&true)).count();
-    // Every write quorum includes one of `enough` complete replicas. Failing that, once all others
-    // have been copied from there is no more to be had.
-    whole >= enough(set.len())
+    let sets = || source_sets(view.ring.partition(slot));
+    let in_cluster = || sets().all(|set| suffices(copied_from, set, view));
+    let zone = view.ring.group_of(view.me).filter(|_| scope == Scope::Zone);
+    if zone.is_none() {
+        return in_cluster();
+    }
+    // If the zone has too few complete copies, its writes may survive only in other zones.
+    sets().map(|set| view.ring.part(zone, set)).all(|set| {
+        overlaps_quorums(copied_from, &set, view)
+            || suffices(copied_from, &set, view) && in_cluster()
+    })
+}
+
+/// Whether a slot has been copied from enough members to count for all quorums again.
+pub(in crate::shard) fn has_caught_up(view: &View, slot: Slot, copied_from: &CopiedFrom) -> bool {
+    [Scope::Cluster, Scope::Zone].into_iter().all(|scope| may_count(view, slot, copied_from, scope))
+}
+
+/// Whether the members that were copied from hold everything that a quorum of this set can have
+/// acknowledged, or there is no more to be had from the set.
+fn suffices(copied_from: &CopiedFrom, set: &[MemberNumber], view: &View) -> bool {
+    overlaps_quorums(copied_from, set, view)
         || others(set, view).all(|replica| copied_from.contains_key(&replica))
+}
+
+/// Whether every write quorum of a set includes a complete replica that was copied from.
+fn overlaps_quorums(copied_from: &CopiedFrom, set: &[MemberNumber], view: &View) -> bool {
+    let whole = others(set, view).filter(|replica| copied_from.get(replica) == Some(&true)).count();
+    !set.is_empty() && whole >= enough(set.len())
 }

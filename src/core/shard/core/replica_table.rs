@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use crate::ring::{Epoch, Member, MemberNumber, Partition, Slot, View};
+use crate::ring::{COPIES_MAX, Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::wire::{Level, Options};
 
 /// The most other replicas that the table holds for a partition. A partition with more always takes
 /// the slow path.
-const OTHER_REPLICAS_MAX: usize = 6;
+const OTHER_REPLICAS_MAX: usize = COPIES_MAX as usize - 1;
 
 /// The other replicas of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

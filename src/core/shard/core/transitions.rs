@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::ring::steps::Report;
-use crate::ring::{Change, Epoch, MemberNumber, Ring, Slot};
-use crate::rules::{Rule, holds};
+use crate::ring::{Duty, Epoch, MemberNumber, Ring, Scope, Slot};
 
 /// The slots that this shard must copy for replica set changes, and the steps that it has reported.
 #[derive(Debug, Default)]
@@ -23,33 +22,21 @@ pub(in crate::shard) struct Transitions {
 pub(in crate::shard) struct IncomingSlot {
     /// The epoch of the replica set, which identifies the step.
     pub(in crate::shard) since: Epoch,
+    /// The pulls that the step requires, under the newest ring.
+    pub(in crate::shard) duty: Arc<Duty>,
     /// The members from which the slot was copied completely, after they had learned of the step.
     pub(in crate::shard) copied_from: BTreeSet<MemberNumber>,
     pub(in crate::shard) done: bool,
 }
 
 impl IncomingSlot {
-    /// Whether `me` has copied from enough members to complete the step.
-    pub(in crate::shard) fn suffices(&self, ring: &Ring, slot: Slot, me: MemberNumber) -> bool {
-        let copied =
-            |set: &[MemberNumber]| set.iter().filter(|o| self.copied_from.contains(o)).count();
-        let wanted =
-            |set: &[MemberNumber]| if holds(Rule::Enough) { ring.needed_by(me, set) } else { 1 };
-        let all_of = |set: &[MemberNumber]| copied(set) >= wanted(set);
-        let partition = ring.partition(slot);
-        match &partition.change {
-            Some(Change::Prepare { .. }) => all_of(&partition.row),
-            // The replica that left is enough by itself. Otherwise this node counts as one of the
-            // old replicas, because it was one.
-            Some(Change::Cover { lost, before }) => {
-                self.copied_from.contains(lost) || copied(before) + 1 >= ring.needed(before)
-            }
-            Some(Change::Settle { before, .. }) => {
-                // An acknowledged write may be on a quorum of any set since the last settled one.
-                let sets = if holds(Rule::EverySet) { before.len() } else { 1 };
-                before.iter().take(sets).all(|set| all_of(set))
-            }
-            None => false,
-        }
+    /// Whether this node has copied from enough members to complete the step.
+    pub(in crate::shard) fn suffices(&self) -> bool {
+        self.duty.is_done(|source| self.copied_from.contains(&source))
+    }
+
+    /// Whether this node, as a new replica, has copied enough to count for quorums of this scope.
+    pub(in crate::shard) fn counts(&self, scope: Scope) -> bool {
+        self.done || self.duty.may_count(scope, |source| self.copied_from.contains(&source))
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn fetch_from<D: Disk>(
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
     let have = have.into_iter().chain(get.local.renewals().dots()).collect();
     let synced = get.wants_synced();
-    let fetch = Fetch { key: get.key.clone(), have, synced };
+    let fetch = Fetch { key: get.key.clone(), have, synced, local: get.options.local };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
     // If the replica stays silent, later reads ask it last.
     core.slow_peers.on_request_sent(replica, core.now.elapsed);
@@ -59,8 +59,9 @@ pub(super) fn read_local<D: Disk>(core: &Core<D>, get: &mut GetRequest) {
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
     // The local replica is subject to the same rules as any other: it may not count yet.
-    let counts = core.counts_for_level(slot, me, get.level, get.needed);
-    get.set_recovering(me, core.is_catching_up(slot) || !counts);
+    let scope = get.options.scope();
+    let counts = core.counts_for_level(slot, me, (get.level, scope), get.needed);
+    get.set_recovering(me, core.is_catching_up(slot, scope) || !counts);
 }
 
 /// Returns the local values to load before the deadline, in case they become the answer.

@@ -161,7 +161,8 @@ impl Gets {
         let have = read.value.map(|(dot, _)| dot);
         let renewal = read.renewal.as_ref().map(|renewal| renewal.0);
         let (slot, epoch) = (token.slot(), others.replica_set_epoch);
-        let header = Header { slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
+        let flags = read.options.to_peer_flags();
+        let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
         let frame = core.send_buffer.write(header, |out| {
             FetchRef { key, have, renewal }.put(out);
             Some(())

@@ -5,7 +5,7 @@
 //! (`get`).
 
 use crate::causality::Dot;
-use crate::ring::{MemberNumber, View};
+use crate::ring::{MemberNumber, Scope, View};
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{AfterRead, PendingFetch};
@@ -50,8 +50,9 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
             wanted.push((*dot, *pointer));
         }
     }
-    let recovering = core.is_catching_up(head.slot);
-    let Fetch { key, synced, have: _ } = fetch;
+    let Fetch { key, synced, local, have: _ } = fetch;
+    let head = Head { scope: Scope::of_local(local), ..head };
+    let recovering = core.is_catching_up(head.slot, head.scope);
     let fetching = PendingFetch { to: from, head, key, recovering, synced, clock, entry };
     core.load(wanted, AfterRead::Fetched(fetching));
 }
@@ -64,7 +65,7 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
     head: Head,
     fetch: &FetchRef<'_>,
 ) -> bool {
-    let Head { slot, token, request, epoch } = head;
+    let Head { slot, token, request, epoch, .. } = head;
     // A fast answer cannot say that it does not count, so this replica must count under the
     // coordinator's epoch.
     let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
@@ -100,7 +101,7 @@ pub(in crate::shard) fn send_fetched<D: Disk>(
     let PendingFetch { to, head, key, recovering, synced, clock, entry } = fetching;
     let message = if whole {
         // The replica may have caught up during the disk read, but this answer holds older data.
-        let recovering = recovering || core.is_catching_up(head.slot);
+        let recovering = recovering || core.is_catching_up(head.slot, head.scope);
         let entry = entry.map(|dot, _| values.remove(&dot));
         PeerMessage::Fetched(Fetched { recovering, clock, entry })
     } else {

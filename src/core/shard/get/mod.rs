@@ -221,7 +221,7 @@ impl Gets {
             Err(failure) => return core.refuse(reply_to, token, failure),
         };
         let up = zones::replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
-        let counting = up - usize::from(core.is_catching_up(slot));
+        let counting = up - usize::from(core.is_catching_up(slot, options.scope()));
         // A replica that is settling will count in a moment, so that is worth waiting for.
         let soon_enough = needed <= up && view.settles(slot);
         // A read that cannot meet its level is refused at once. Level one always goes ahead,
@@ -312,8 +312,13 @@ impl Gets {
         if clock.has_gap_in(core.store.clock(get.slot())) {
             core.slow_peers.mark_lagging(from, core.now.elapsed);
         }
-        let recovering =
-            recovering || !core.counts_for_level(get.slot(), from, get.level, get.needed);
+        let recovering = recovering
+            || !core.counts_for_level(
+                get.slot(),
+                from,
+                (get.level, get.options.scope()),
+                get.needed,
+            );
         let mut seen = Seen::of(&entry.clone().map(|_, _| ()), &clock);
         // The replica leaves out the renewals that this node has. Its clock tells which of them it
         // has seen, so that read repair does not send those.

@@ -414,7 +414,8 @@ impl Hints {
             // become durable before the delta.
             return self.finish_delivery(core, &delivery);
         }
-        let store = Store { key, delta, reason: StoreReason::Hint, overwrites: false };
+        let store =
+            Store { key, delta, reason: StoreReason::Hint, overwrites: false, local: false };
         core.send(delivery.to, Head::key(token, request), PeerMessage::Store(store));
         // The hint stays until the replica confirms it, because it may be the only copy.
         if holds(Rule::HintAfterAck) {

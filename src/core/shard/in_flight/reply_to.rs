@@ -2,7 +2,7 @@
 //!
 //! Not here: sending the reply (`replies`).
 
-use crate::ring::{Epoch, MemberNumber, Slot, Token};
+use crate::ring::{Epoch, MemberNumber, Scope, Slot, Token};
 use crate::shard::event::Origin;
 use crate::wire::Frame;
 
@@ -17,22 +17,24 @@ pub(in crate::shard) struct Head {
     pub(in crate::shard) request: u64,
     /// The epoch of a received frame. It is 0 in a header made here, because `send` fills it in.
     pub(in crate::shard) epoch: Epoch,
+    /// The quorums for which the sender of a received write or read would count the answer.
+    pub(in crate::shard) scope: Scope,
 }
 
 impl Head {
     /// The header of a received frame.
     pub(in crate::shard) fn of<M>(frame: &Frame<M>) -> Self {
-        Head { slot: frame.slot, token: frame.token, request: frame.request, epoch: frame.epoch }
+        Head { token: frame.token, epoch: frame.epoch, ..Head::slot(frame.slot, frame.request) }
     }
 
     /// The header of a frame about a key.
     pub(in crate::shard) fn key(token: Token, request: u64) -> Self {
-        Head { slot: token.slot(), token, request, epoch: Epoch(0) }
+        Head { slot: token.slot(), token, request, epoch: Epoch(0), scope: Scope::Cluster }
     }
 
     /// The header of a frame about a slot.
     pub(in crate::shard) fn slot(slot: Slot, request: u64) -> Self {
-        Head { slot, token: Token(0), request, epoch: Epoch(0) }
+        Head { slot, token: Token(0), request, epoch: Epoch(0), scope: Scope::Cluster }
     }
 }
 

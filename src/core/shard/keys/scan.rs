@@ -8,7 +8,7 @@
 use std::ops::ControlFlow;
 
 use crate::causality::{DotSet, Entry};
-use crate::ring::{Feature, MemberNumber, Slot, Token, View};
+use crate::ring::{Feature, MemberNumber, Scope, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
@@ -65,7 +65,7 @@ pub(super) fn list_local_keys<D: Disk>(
         let is_replica = is_reader(view.ring.partition(slot), view.me);
         // A clock without its keys would mark all their values as deleted.
         let clock = if is_replica { core.store.clock(slot).clone() } else { DotSet::EMPTY };
-        let counts = !is_replica || !core.is_catching_up(slot);
+        let counts = !is_replica || !core.is_catching_up(slot, Scope::Cluster);
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.by_actor().count()));
         let mut of_slot = ListedSlot { slot, counts, clock, expired: Vec::new(), keys: Vec::new() };
         let ended = match is_replica {

@@ -71,7 +71,7 @@ impl<D: Disk> Core<D> {
                 self.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
             }
             // This node has the write, but may lack others that the old replicas acknowledged.
-            DeferredAnswer::Vote(member, head, _) if self.has_no_vote(head.slot) => {
+            DeferredAnswer::Vote(member, head, _) if self.has_no_vote(head.slot, head.scope) => {
                 self.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
             DeferredAnswer::Copy(member, head, message)

@@ -14,7 +14,7 @@
 //!
 //! While a replica set changes, this applies to each set since the last settled one. A former
 //! replica that lost data copies nothing, and counts for nothing until its copy is no longer
-//! needed.
+//! needed. If copies are counted by zone, the same applies to local quorums within the zone.
 //!
 //! Invariant: the store is marked as recovering until every slot has caught up. The progress is
 //! kept only in memory, so after a restart the node copies again. Not here: how data loss is
@@ -24,10 +24,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::causality::DotSet;
 use crate::key::Key;
-use crate::ring::{MemberNumber, Ring, Slot, View};
+use crate::ring::{MemberNumber, Ring, Scope, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::recovery::{CopiedFrom, source_sets, suffices};
+use crate::shard::core::recovery::{CopiedFrom, has_caught_up, may_count};
 use crate::storage::Disk;
 
 impl<D: Disk> Core<D> {
@@ -50,11 +50,16 @@ impl<D: Disk> Core<D> {
         next.is_some_and(|(slot, _)| ring.partition_index(*slot) == index)
     }
 
-    /// Whether the local replica of a slot counts for no read, because it is recovering or
-    /// settling.
-    pub(in crate::shard) fn is_catching_up(&self, slot: Slot) -> bool {
-        self.recovery.slots.contains_key(&slot) && holds(Rule::RecoverFirst)
-            || self.is_unsettled(slot)
+    /// Whether the local replica of a slot counts for no read of this scope, because it is
+    /// recovering or settling.
+    pub(in crate::shard) fn is_catching_up(&self, slot: Slot, scope: Scope) -> bool {
+        let lacks_data = |copied_from| {
+            !self.view.as_ref().is_some_and(|view| {
+                view.ring.counts_by_zone() && may_count(view, slot, copied_from, scope)
+            })
+        };
+        self.recovery.slots.get(&slot).is_some_and(lacks_data) && holds(Rule::RecoverFirst)
+            || self.is_unsettled(slot, scope)
     }
 
     /// Starts recovery if the store or another member says that data is missing. This happens at
@@ -99,9 +104,7 @@ impl<D: Disk> Core<D> {
             return;
         }
         let waits = |slot: &Slot, copied_from: &CopiedFrom| {
-            is_party(view, *slot)
-                && !source_sets(view.ring.partition(*slot))
-                    .all(|set| suffices(copied_from, set, view))
+            is_party(view, *slot) && !has_caught_up(view, *slot, copied_from)
         };
         self.recovery.slots.retain(|slot, copied_from| waits(slot, copied_from));
         self.end_recovery();
@@ -152,7 +155,7 @@ impl<D: Disk> Core<D> {
         // A settling replica may lack acknowledged writes too, so it is no complete source either.
         let settles = partition.settling().is_some_and(|(settling, _)| settling == with);
         copied_from.insert(with, !recovers && !settles);
-        if source_sets(partition).all(|set| suffices(copied_from, set, view)) {
+        if has_caught_up(view, slot, copied_from) {
             self.recovery.slots.remove(&slot);
             self.end_recovery();
         }

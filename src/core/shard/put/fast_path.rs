@@ -87,8 +87,9 @@ fn plan<D: Disk>(
     let needed = put.level.needed(counted.copies());
     let room = !core.is_key_memory_full() && core.check_disk(bytes as u64, true).is_ok();
     // Refusals are left to the slow path, which explains them.
-    let is_allowed =
-        !(options.local && put.strict) && (1..=counted.up().len() + 1).contains(&needed);
+    let counts_by_zone = || core.view.as_ref().is_some_and(|view| view.ring.counts_by_zone());
+    let is_allowed = (!(options.local && put.strict) || counts_by_zone())
+        && (1..=counted.up().len() + 1).contains(&needed);
     if !is_allowed || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
@@ -116,12 +117,13 @@ fn store<D: Disk>(
     core: &mut Core<D>,
     (id, token): (u64, Token),
     put: &PutRef<'_>,
-    Plan { others, found, dot, .. }: &Plan,
+    Plan { others, options, found, dot, .. }: &Plan,
     seen: &[u8],
 ) -> Range<usize> {
     // A write names the epoch of its replica set, which the replicas check.
     let (slot, epoch) = (token.slot(), others.replica_set_epoch);
     let flags = if put.context.is_none() { FLAG_OVERWRITES } else { 0 };
+    let flags = flags | options.to_peer_flags();
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
     let (mut value_at, mut expires_at, stamp) = (0, None, core.now.wall_ms);
     let ttl_ms = put.ttl.map(|ttl| ttl.ms_from(stamp));

@@ -313,7 +313,7 @@ impl Puts {
             overwrites,
             uncovered: DotSet::EMPTY,
             checking_uncovered,
-            applied_while_copying: overwrites && core.is_still_copying(slot),
+            applied_while_copying: overwrites && core.is_still_copying(slot, options.scope()),
             level: put.level,
             options,
             fell_short,
@@ -559,7 +559,10 @@ fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
     if !put.as_replica {
         put.acks.add_fallback(me, None);
     } else if view.is_replica(slot) {
-        if core.is_unsettled(slot) || put.applied_while_copying || !ack_counts(core, put, me) {
+        if core.is_unsettled(slot, put.options.scope())
+            || put.applied_while_copying
+            || !ack_counts(core, put, me)
+        {
             // The write is on this disk, which is as good as a hint until the replica counts.
             put.acks.add_fallback(me, Some(me));
             put.to_retry.insert(me);
@@ -573,7 +576,12 @@ fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
 
 /// Whether a replica's acknowledgement counts for the level of this write.
 fn ack_counts<D: Disk>(core: &Core<D>, put: &PutRequest, replica: MemberNumber) -> bool {
-    core.counts_for_level(put.token.slot(), replica, put.level, put.acks.needed().into())
+    core.counts_for_level(
+        put.token.slot(),
+        replica,
+        (put.level, put.options.scope()),
+        put.acks.needed().into(),
+    )
 }
 
 fn value_bytes(put: &Put) -> usize {

@@ -20,6 +20,7 @@ use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
 use crate::shard::zones;
 use crate::storage::Disk;
+use crate::wire::Outcome;
 
 /// Resends the write to the replicas that had another epoch or did not count yet.
 pub(super) fn retry_replicas<D: Disk>(core: &mut Core<D>, id: u64, put: &mut PutRequest) {
@@ -46,7 +47,12 @@ impl Puts {
         view: &View,
         id: u64,
         mut put: PutRequest,
+        has_new_zone: bool,
     ) {
+        // Acknowledgements from the old and the new zone together would be a quorum of neither.
+        if has_new_zone && put.options.local {
+            return self.finish(core, id, put, Outcome::Unknown);
+        }
         let partition = view.ring.partition(put.token.slot());
         // A write that is kept here as hints needs nothing: hints follow a change of the replica
         // set by themselves.
@@ -112,7 +118,7 @@ impl Puts {
         reset_acks(core, view, &mut put, time_left);
         let is_replica = view.is_replica(slot);
         put.checking_uncovered = is_replica;
-        put.applied_while_copying = core.is_still_copying(slot);
+        put.applied_while_copying = core.is_still_copying(slot, put.options.scope());
         replicate(core, view, id, &mut put, true);
         self.rearm(core, id, &put);
         self.waiting.restore(id, put);

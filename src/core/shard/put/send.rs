@@ -46,7 +46,8 @@ pub(super) fn replicate<D: Disk>(
 /// Sends the write's delta to one member, under the request ID `id`.
 pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest, to: MemberNumber) {
     let (key, delta) = (put.key.clone(), put.delta.clone());
-    let store = Store { key, delta, reason: StoreReason::Write, overwrites: put.overwrites };
+    let (overwrites, local) = (put.overwrites, put.options.local);
+    let store = Store { key, delta, reason: StoreReason::Write, overwrites, local };
     core.send(to, Head::key(put.token, id), PeerMessage::Store(store));
 }
 

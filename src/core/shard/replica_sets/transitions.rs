@@ -4,9 +4,9 @@
 //!   data, and reports `Copied`.
 //! - **Settle**, with this node as the incoming member. It is a replica now, but counts only after
 //!   it has copied from enough old replicas that have fenced the old set. Then it reports
-//!   `Settled`.
-//! - **Cover**, with this node as a replica of a set that got smaller. It keeps counting. It copies
-//!   from the replica that left or from enough of the old replicas, and reports `Covered`.
+//!   `Settled`. It may count for the quorums of its zone before it counts for cluster-wide ones.
+//! - **Cover**, with this node as a replica of a set or a zone that got smaller. It keeps counting.
+//!   It copies from the replica that left or from enough of the old ones, and reports `Covered`.
 //! - **Former replica.** It lets the replicas copy from it. When all have its data durably, it
 //!   drops its copy and reports `Dropped`.
 //!
@@ -21,14 +21,15 @@
 //!   one replica set. After a restart, and for the next step, it starts empty.
 //! - A report is sent only when the data behind it is durable.
 //!
-//! Not here: the decision on each step (`control`), and the copying itself (`anti_entropy`).
+//! Not here: which members are enough (`ring::handover`), the decision on each step (`control`),
+//! and the copying itself (`anti_entropy`).
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::ring::steps::{Report, Stage};
-use crate::ring::{Change, Epoch, MemberNumber, Partition, Slot, View};
+use crate::ring::{Epoch, MemberNumber, Partition, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::transitions::IncomingSlot;
@@ -81,18 +82,7 @@ impl<D: Disk> Core<D> {
             if !of(partition) || self.is_copy_paused(*slot) {
                 continue;
             }
-            let waits = |peer: &&MemberNumber| !incoming.copied_from.contains(peer);
-            match &partition.change {
-                Some(Change::Settle { before, .. }) => {
-                    peers.extend(before.iter().flatten().filter(waits));
-                }
-                Some(Change::Cover { lost, before }) => {
-                    peers.extend(before.iter().chain([lost]).filter(waits));
-                }
-                Some(Change::Prepare { .. }) | None => {
-                    peers.extend(partition.row.iter().filter(waits));
-                }
-            }
+            peers.extend(incoming.duty.awaited(|peer| incoming.copied_from.contains(&peer)));
         }
         peers
     }
@@ -106,9 +96,7 @@ impl<D: Disk> Core<D> {
         }
         let mut before = std::mem::take(&mut self.transitions.incoming);
         for (index, partition) in view.ring.partitions.iter().enumerate() {
-            if !must_copy(partition, view.me) {
-                continue;
-            }
+            let Some(duty) = view.ring.duty(partition, view.me).map(Arc::new) else { continue };
             let since = partition.since;
             for slot in
                 view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot)).collect::<Vec<_>>()
@@ -116,10 +104,11 @@ impl<D: Disk> Core<D> {
                 // Progress carries over only within the same step. Data copied for an earlier one
                 // was read before this step's fence.
                 let known = before.remove(&slot).filter(|incoming| incoming.since == since);
-                let new = || IncomingSlot { since, copied_from: BTreeSet::new(), done: false };
-                let mut incoming = known.unwrap_or_else(new);
+                let (copied_from, done) =
+                    known.map(|it| (it.copied_from, it.done)).unwrap_or_default();
+                let mut incoming = IncomingSlot { since, duty: duty.clone(), copied_from, done };
                 // The new ring may have declared a member lost, so that fewer sources suffice.
-                incoming.done |= incoming.suffices(&view.ring, slot, view.me);
+                incoming.done |= incoming.suffices();
                 self.transitions.incoming.insert(slot, incoming);
             }
         }
@@ -150,7 +139,7 @@ impl<D: Disk> Core<D> {
         }
         let Some(view) = &self.view else { return };
         incoming.copied_from.insert(from);
-        if incoming.suffices(&view.ring, slot, view.me) {
+        if incoming.suffices() {
             incoming.done = true;
             // Slots are copied in order, so an unfinished one is normally the very next. That saves
             // a scan of the partition for each slot.
@@ -169,16 +158,11 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn report_transition(&mut self, view: &View, index: usize) {
         let partition = &view.ring.partitions[index];
         let mut slots = view.ring.slots_of(index).filter(|slot| self.is_in_shard(*slot));
-        let stage = if must_copy(partition, view.me) {
+        let stage = if let Some(duty) = view.ring.duty(partition, view.me) {
             let done = |slot: Slot| {
                 self.transitions.incoming.get(&slot).is_some_and(|incoming| incoming.done)
             };
-            let stage = match &partition.change {
-                Some(Change::Prepare { .. }) | None => Stage::Copied,
-                Some(Change::Settle { .. }) => Stage::Settled,
-                Some(Change::Cover { .. }) => Stage::Covered,
-            };
-            slots.all(done).then_some(stage)
+            slots.all(done).then_some(duty.stage)
         } else if partition.former.contains(&view.me) {
             // A slot has been dropped when its clock is empty.
             slots.all(|slot| self.store.clock(slot).is_empty()).then_some(Stage::Dropped)
@@ -204,17 +188,5 @@ impl<D: Disk> Core<D> {
         if self.replica_set_epoch(report.first) == report.since {
             self.effects.push(Effect::Report(report));
         }
-    }
-}
-
-/// Whether a member must copy a partition for its current step: it joins the replica set, settles
-/// in it, or covers for a replica that left.
-fn must_copy(partition: &Partition, member: MemberNumber) -> bool {
-    match &partition.change {
-        Some(Change::Prepare { incoming, .. } | Change::Settle { incoming, .. }) => {
-            *incoming == member
-        }
-        Some(Change::Cover { .. }) => partition.row.contains(&member),
-        None => false,
     }
 }

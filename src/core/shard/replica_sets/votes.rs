@@ -2,7 +2,7 @@
 //!
 //! Not here: how a new replica comes to count (`transitions`).
 
-use crate::ring::{Epoch, MemberNumber, Partition, Slot};
+use crate::ring::{Epoch, MemberNumber, Partition, Scope, Slot};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::Disk;
@@ -10,30 +10,30 @@ use crate::wire::{EpochRule, Frame, Level, Payload};
 
 impl<D: Disk> Core<D> {
     /// Whether this node has just joined the replica set of a slot, and has not copied enough to
-    /// count.
-    pub(in crate::shard) fn is_unsettled(&self, slot: Slot) -> bool {
-        let done = || self.transitions.incoming.get(&slot).is_some_and(|incoming| incoming.done);
+    /// count for quorums of this scope.
+    pub(in crate::shard) fn is_unsettled(&self, slot: Slot, scope: Scope) -> bool {
+        let counts = || self.transitions.incoming.get(&slot).is_some_and(|it| it.counts(scope));
         self.view.as_ref().is_some_and(|view| {
             let settling = view.ring.partition(slot).settling();
             settling.is_some_and(|(member, _)| member == view.me)
-        }) && !done()
+        }) && !counts()
             && holds(Rule::SettledCounts)
     }
 
     /// Whether this node is still copying a slot, and does not count for it. This is cheap while no
     /// replica set changes.
-    pub(in crate::shard) fn is_still_copying(&self, slot: Slot) -> bool {
-        self.is_incoming(slot) && self.has_no_vote(slot)
+    pub(in crate::shard) fn is_still_copying(&self, slot: Slot, scope: Scope) -> bool {
+        self.is_incoming(slot) && self.has_no_vote(slot, scope)
     }
 
     /// Whether this node's acknowledgement of a write in a slot must not be counted.
-    pub(in crate::shard) fn has_no_vote(&self, slot: Slot) -> bool {
+    pub(in crate::shard) fn has_no_vote(&self, slot: Slot, scope: Scope) -> bool {
         // The normal case: the table lists only partitions in which this node counts.
         if self.replicas.others(slot).is_some() {
             return false;
         }
         let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
-        (!is_replica && holds(Rule::SeatFirst)) || self.is_unsettled(slot)
+        (!is_replica && holds(Rule::SeatFirst)) || self.is_unsettled(slot, scope)
     }
 
     /// The epoch fence: whether a frame must be declined because its sender assumed another replica
@@ -57,7 +57,7 @@ impl<D: Disk> Core<D> {
         &self,
         slot: Slot,
         replica: MemberNumber,
-        level: Level,
+        (level, scope): (Level, Scope),
         needed: usize,
     ) -> bool {
         let Some(view) = &self.view else { return false };
@@ -65,7 +65,8 @@ impl<D: Disk> Core<D> {
             Some((settling, before)) if settling == replica && level != Level::Quorum => {
                 // The new replica stands for only as many old replicas as it had to copy from. A
                 // higher level would have asked more of them.
-                before.iter().all(|set| needed <= view.ring.needed(set).max(1))
+                let zone = view.ring.group_of(replica).filter(|_| scope == Scope::Zone);
+                before.iter().all(|set| needed <= view.ring.needed_in(zone, set).max(1))
             }
             Some(_) | None => true,
         }

@@ -60,7 +60,7 @@ impl<D: Disk> Core<D> {
 
     /// Tells a member that its delta is stored.
     pub(in crate::shard) fn send_stored(&mut self, member: MemberNumber, head: Head) {
-        let Head { slot, token, request, epoch: _ } = head;
+        let Head { slot, token, request, .. } = head;
         let epoch = self.epoch();
         let header = Header { slot, epoch, request, token, ..Header::new(Kind::Stored) };
         let frame =

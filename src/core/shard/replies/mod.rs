@@ -33,7 +33,7 @@ impl<D: Disk> Core<D> {
             self.view.as_ref().is_none_or(|view| view.me != to),
             "a node sends nothing to itself"
         );
-        let Head { slot, token, request, epoch: _ } = head;
+        let Head { slot, token, request, .. } = head;
         let epoch = match message.spec().epoch {
             EpochRule::Ring => self.epoch(),
             EpochRule::ReplicaSet | EpochRule::Fenced => self.replica_set_epoch(slot),

@@ -35,9 +35,12 @@
 //! outdate n1                       gives a node the previous ring
 //! learn [n1]                       gives one node, or all, the newest ring
 //! ring STEP [late="n2,n3"]         decides a ring, which the late nodes do not learn of:
-//!   prepare n4 [for n1] · switch · give n5 · lose n1 · finish · forget n1
+//!   prepare n4 [for n1] · switch · give n5 · take-out · lose n1 · finish · forget n1
+//!   finish-if-done                 ends the step if the leader would, by the reports so far
+//!   copies "a=3" "b=3"             sets the replication factor
 //!   leave n1 · left n1             a member is leaving; it has left
-//!   zone n1 a                      a member changes its zone
+//!   zone n1 a                      a member changes its zone at once
+//!   apply-zone n1 a                an operator asks for that
 //!   give-up n1                     an operator gives up the data of a member
 //!
 //! wait 2s · show k · live k · hints n4 · short n1 · status n1

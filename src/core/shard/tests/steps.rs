@@ -44,6 +44,12 @@ pub(super) fn step(
             hand_over(partition, outgoing, incoming);
             partition.change = Some(Change::Settle { incoming, before });
         }
+        (["take-out"], Some(Change::Settle { incoming, mut before })) => {
+            before.push(replica_set);
+            partition.row.retain(|replica| *replica != incoming);
+            partition.former.push(incoming);
+            partition.change = Some(Change::Settle { incoming, before });
+        }
         (["lose", lost], None) => {
             let lost = member(lost)?;
             partition.row.retain(|replica| *replica != lost);

@@ -5,7 +5,13 @@ use super::{Body, BodyReader};
 use crate::causality::DotSet;
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
-use crate::wire::{Decline, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason};
+use crate::wire::{
+    Decline, FLAG_LOCAL, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason,
+};
+
+fn flag(flag: u8, is_set: bool) -> u8 {
+    if is_set { flag } else { 0 }
+}
 
 /// | field | form |
 /// |---|---|
@@ -13,14 +19,15 @@ use crate::wire::{Decline, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, Sto
 /// | key | key |
 /// | delta | delta |
 ///
-/// `overwrites` is a flag of the header, so that earlier releases read the body as it is.
+/// `overwrites` and `local` are flags of the header, so that earlier releases read the body as it is.
 impl Body for Store {
     fn flags(&self) -> u8 {
-        if self.overwrites { FLAG_OVERWRITES } else { 0 }
+        flag(FLAG_OVERWRITES, self.overwrites) | flag(FLAG_LOCAL, self.local)
     }
 
     fn set_flags(&mut self, flags: u8) {
         self.overwrites = flags & FLAG_OVERWRITES != 0;
+        self.local = flags & FLAG_LOCAL != 0;
     }
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -44,7 +51,7 @@ impl Body for Store {
         };
         let key = fields.key()?;
         let delta = fields.delta()?;
-        Ok(Store { key, delta, reason, overwrites: false })
+        Ok(Store { key, delta, reason, overwrites: false, local: false })
     }
 }
 
@@ -119,7 +126,17 @@ impl Body for Decline {
 /// | key | key |
 /// | have | dots |
 /// | synced | flag |
+///
+/// `local` is a flag of the header.
 impl Body for Fetch {
+    fn flags(&self) -> u8 {
+        flag(FLAG_LOCAL, self.local)
+    }
+
+    fn set_flags(&mut self, flags: u8) {
+        self.local = flags & FLAG_LOCAL != 0;
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         out.put_key(&self.key);
         out.put_dots(&self.have);
@@ -130,7 +147,7 @@ impl Body for Fetch {
         let key = fields.key()?;
         let have = fields.dots()?;
         let synced = fields.flag()?;
-        Ok(Fetch { key, have, synced })
+        Ok(Fetch { key, have, synced, local: false })
     }
 }
 

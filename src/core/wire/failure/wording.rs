@@ -91,9 +91,9 @@ impl FailureReason {
                 "use a lower level",
             ),
             Self::StrictLocalWrite => full(
-                "a local write cannot be strict, because the replicas are not counted by zone",
+                "a local write cannot be strict until copies are counted by zone",
                 NOT_WRITTEN,
-                "leave out --strict or --local",
+                "leave out --strict or --local, or run `ringdove apply copies ZONE=NUMBER ...`",
             ),
             Self::OperationIdReused => full(
                 "another write of this key used the same operation ID",

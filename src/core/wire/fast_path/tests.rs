@@ -30,7 +30,13 @@ fn frames() -> Vec<Vec<u8>> {
         timeout_ms,
         forwarded,
     };
-    let store = Store { key: key.clone(), delta, reason: StoreReason::Write, overwrites: true };
+    let store = Store {
+        key: key.clone(),
+        delta,
+        reason: StoreReason::Write,
+        overwrites: true,
+        local: false,
+    };
     let entry = Entry::from_parts(vec![(dot, None)], DotSet::EMPTY);
     let clock = value.meta.context.clone();
     let messages: Vec<Message> = vec![
@@ -39,11 +45,18 @@ fn frames() -> Vec<Vec<u8>> {
         Message::Get(Get { key: key.clone(), floor: Bytes::new(), level, timeout_ms, forwarded }),
         PeerMessage::Store(store).into(),
         PeerMessage::Stored.into(),
-        PeerMessage::Fetch(Fetch { key: key.clone(), have: vec![dot], synced: false }).into(),
+        PeerMessage::Fetch(Fetch {
+            key: key.clone(),
+            have: vec![dot],
+            synced: false,
+            local: false,
+        })
+        .into(),
         PeerMessage::Fetch(Fetch {
             key: key.clone(),
             have: vec![dot, Dot::new(dot.actor, 4)],
             synced: false,
+            local: false,
         })
         .into(),
         PeerMessage::Fetched(Fetched { recovering: false, clock, entry }).into(),

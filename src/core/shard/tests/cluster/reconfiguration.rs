@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::super::steps::{member, step};
 use super::Cluster;
 use crate::causality::{Actor, RetiredActors};
-use crate::ring::steps::Verdict;
-use crate::ring::{Epoch, Ring};
+use crate::ring::steps::{Report, RingChange, Verdict, apply_changes};
+use crate::ring::{Copies, Epoch, Ring};
 use crate::shard::Event;
 
 impl Cluster {
@@ -74,6 +74,25 @@ impl Cluster {
                 let moved = member(name)?;
                 let members = next.members.iter_mut().filter(|member| member.number == moved);
                 members.for_each(|member| member.zone = (*zone).to_owned());
+            }
+            ["copies", words @ ..] => next.set_copies(&Copies::from_words(words)?),
+            ["apply-zone", name, zone] => {
+                let change = RingChange::Zone(member(name)?, (*zone).to_owned());
+                // The planner would split the only partition, so just the members are taken over.
+                let planned = apply_changes(&next, &[change], |_| true)?;
+                (next.members, next.placement) = (planned.members, planned.placement);
+            }
+            ["finish-if-done"] => {
+                let reports = &self.reports;
+                for partition in &mut next.partitions {
+                    let (first, since) = (partition.first, partition.since);
+                    let has = |by, stage| reports.contains(&Report { first, since, by, stage });
+                    if !self.ring.is_step_done(partition, has) {
+                        self.trace.push("the step is not done".to_owned());
+                        return Ok(());
+                    }
+                    (partition.change, partition.since) = (None, epoch);
+                }
             }
             ["give-up", name] => next.lost.push(member(name)?),
             _ => next

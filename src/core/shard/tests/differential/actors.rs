@@ -110,7 +110,10 @@ impl ClusterModel {
         slot: u16,
         shard: &Shard<MemoryDisk>,
     ) -> Checked {
-        let waits = shard.core.is_catching_up(crate::ring::Slot::new(slot).expect("a slot"));
+        let waits = shard.core.is_catching_up(
+            crate::ring::Slot::new(slot).expect("a slot"),
+            crate::ring::Scope::Cluster,
+        );
         let Some(missed) = model.missed.get(&slot) else {
             return check(!waits, || format!("slot {slot} counts for nothing, and lost nothing"));
         };

@@ -20,7 +20,7 @@ use super::shard_model::{change, dot, dots};
 use crate::causality::open_context;
 use crate::key::Key;
 use crate::ring::steps::{Report, Stage};
-use crate::ring::{Change, MemberNumber, Partition, Ring, Slot, Token, enough};
+use crate::ring::{Change, MemberNumber, Partition, Ring, Scope, Slot, Token, enough};
 use crate::shard::{Effect, Shard};
 use crate::storage::{Batch, MemoryDisk};
 use crate::wire::{
@@ -197,7 +197,7 @@ impl TransitionModel {
         let partition = &ring.partitions[0];
         let (me, settling) = (MemberNumber(at), partition.settling());
         for (slot, clock) in &node.now {
-            let unsettled = shard.core.is_unsettled(as_slot(*slot));
+            let unsettled = shard.core.is_unsettled(as_slot(*slot), Scope::Cluster);
             if settling.is_some_and(|(incoming, _)| incoming == me) {
                 if unsettled {
                     self.counts.unsettled += 1;
@@ -269,15 +269,15 @@ impl TransitionModel {
                     .ring
                     .as_ref()
                     .is_some_and(|ring| ring.replica_set(*slot).contains(&MemberNumber(at)));
-                let votes =
-                    reason != StoreReason::Write || is_replica && !shard.core.is_unsettled(*slot);
+                let votes = reason != StoreReason::Write
+                    || is_replica && !shard.core.is_unsettled(*slot, Scope::Cluster);
                 check(votes, || "it acknowledges a write, and has no vote".to_owned())
             }
             Effect::Send(
                 _,
                 Frame { message: Payload::Peer(PeerMessage::Fetched(fetched)), slot, .. },
             ) => {
-                let right = fetched.recovering || !shard.core.is_unsettled(*slot);
+                let right = fetched.recovering || !shard.core.is_unsettled(*slot, Scope::Cluster);
                 check(right, || "it answers a read, and has no vote".to_owned())
             }
             Effect::Reply(origin, Frame { message: Response::PutReply(reply), .. }) => {
