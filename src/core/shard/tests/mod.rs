@@ -39,7 +39,7 @@ fn matches_golden(name: &str) -> bool {
 }
 
 /// The script that guards each rule kept in this folder.
-const GUARDED: [(Rule, &str); 99] = [
+const GUARDED: &[(Rule, &str)] = &[
     (Rule::PutContext, "a_put_returns_only_what_its_writer_saw"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -108,6 +108,17 @@ const GUARDED: [(Rule, &str); 99] = [
     (Rule::AfterFence, "a_pull_from_before_the_fence_does_not_count"),
     (Rule::Enough, "a_new_replica_pulls_from_enough_replicas"),
     (Rule::EverySet, "a_new_replica_pulls_from_every_replica_set"),
+    (Rule::ZonePull, "a_new_replica_pulls_from_enough_of_its_zone"),
+    (Rule::ClusterPull, "a_new_replica_pulls_from_enough_of_all_zones"),
+    (Rule::ZonesApart, "a_new_replica_counts_in_its_zone_during_a_cut"),
+    (Rule::FirstInZone, "the_first_replica_of_a_zone_waits_for_the_others"),
+    (Rule::Cover, "a_smaller_set_is_covered_for_by_a_majority"),
+    (Rule::ZoneCover, "a_smaller_zone_is_covered_for_by_its_majority"),
+    (Rule::MovedCover, "a_zone_is_covered_for_when_its_replica_moves_away"),
+    (Rule::LastInZone, "the_last_replica_of_a_zone_hands_over_its_writes"),
+    (Rule::KeepCopy, "an_old_copy_stays_while_the_rest_covers"),
+    (Rule::DrainFirst, "a_replica_keeps_its_zone_until_it_has_handed_over"),
+    (Rule::RecoverFirst, "a_recovering_replica_counts_in_its_zone_and_in_the_cluster_separately"),
     (Rule::HiddenIsGone, "a_read_deletes_what_it_hides"),
     (Rule::OthersStay, "a_value_beside_an_expired_one_stays"),
     (Rule::RenewalFollows, "a_renewal_does_not_undo_a_delete_or_a_put"),
@@ -164,7 +175,7 @@ fn play(path: &Path) {
 
 #[test]
 fn every_rule_is_needed_by_its_script() {
-    for (rule, name) in GUARDED {
+    for &(rule, name) in GUARDED {
         assert!(matches_golden(name), "{name}");
         // A broken rule may leave a log that does not open, which ends the script with a panic.
         let broken = || catch_unwind(|| matches_golden(name)).unwrap_or(false);

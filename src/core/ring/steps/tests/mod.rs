@@ -1,6 +1,8 @@
 //! Rings that grow, shrink and lose members, driven to their goals by members that report in any
 //! order.
 
+mod copies;
+
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -8,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::causality::Secret;
 use crate::histories::some_of;
-use crate::ring::{Change, ClusterId, Member, NodeId, Settings, enough, found};
+use crate::ring::{Change, ClusterId, Member, NodeId, Settings, found};
 
 /// Limits that make partitions wait for their turn, as under load.
 const FEW_COPIES: Limits = Limits { copies: 4, departures: usize::MAX };
@@ -51,14 +53,11 @@ fn reports(ring: &Ring, is_up: &[MemberNumber]) -> Vec<Report> {
                 say(incoming, Stage::Copied);
             }
             Some(Change::Prepare { .. }) => {}
-            Some(Change::Settle { incoming, before }) => {
-                if before.iter().all(|set| up(set) >= enough(set.len())) {
-                    say(incoming, Stage::Settled);
-                }
-            }
-            Some(Change::Cover { lost, before }) => {
-                if is_up.contains(lost) || up(before) >= enough(before.len()) {
-                    partition.row.iter().for_each(|replica| say(replica, Stage::Covered));
+            Some(Change::Settle { .. } | Change::Cover { .. }) => {
+                for replica in &partition.row {
+                    let duty = ring.duty(partition, *replica);
+                    let done = duty.filter(|duty| duty.is_done(|it| is_up.contains(&it)));
+                    done.into_iter().for_each(|duty| say(replica, duty.stage));
                 }
             }
         }
