@@ -241,6 +241,10 @@ pub enum Rule {
     HiddenIsUnseen,
     /// A local request counts only the members in its coordinator's zone.
     OwnZoneCounts,
+    /// A relay's answer counts only for the relay, not for the replicas that it passes a write to.
+    RelayCountsOnce,
+    /// A relayed write names its coordinator's epoch, which each recipient checks.
+    RelayIsFenced,
     /// An answer below its level says so.
     ShortIsSaid,
     /// A request is short if any of its steps was, even if its last step met the level.
@@ -302,7 +306,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 124] = [
+    pub const ALL: [Rule; 126] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -402,6 +406,8 @@ impl Rule {
         Rule::ListHidden,
         Rule::HiddenIsUnseen,
         Rule::OwnZoneCounts,
+        Rule::RelayCountsOnce,
+        Rule::RelayIsFenced,
         Rule::ShortIsSaid,
         Rule::ShortStays,
         Rule::ShortIsDurable,

@@ -22,11 +22,14 @@ pub enum Feature {
     RequestOptions,
     /// The number of copies can change, and can be counted by zone.
     Copies,
+    /// A write crosses to each other zone once, and a replica there passes it on.
+    Relay,
 }
 
 impl Feature {
     /// Every feature, by ascending protocol.
-    pub const ALL: &[Feature] = &[Feature::Renewals, Feature::RequestOptions, Feature::Copies];
+    pub const ALL: &[Feature] =
+        &[Feature::Renewals, Feature::RequestOptions, Feature::Copies, Feature::Relay];
 
     /// The protocol of the newest feature.
     pub const NEWEST_PROTOCOL: u16 = Self::ALL[Self::ALL.len() - 1].protocol();
@@ -34,7 +37,7 @@ impl Feature {
     /// The first protocol that has it.
     pub const fn protocol(self) -> u16 {
         match self {
-            Feature::Renewals | Feature::RequestOptions | Feature::Copies => 7,
+            Feature::Renewals | Feature::RequestOptions | Feature::Copies | Feature::Relay => 7,
         }
     }
 
@@ -46,6 +49,7 @@ impl Feature {
             }
             Feature::RequestOptions => "Bucket policies, --local and --available are refused.",
             Feature::Copies => "The number of copies cannot be changed.",
+            Feature::Relay => "A write crosses to another zone once for each replica there.",
         }
     }
 }

@@ -23,13 +23,14 @@
 //!
 //! Invariant: a request has exactly the same effects on both paths, in the same order. A test runs
 //! the same histories on both. Not here: the work itself (`put::fast_path`, `get::fast_path`,
-//! `replica_write`, `get::fetch`).
+//! `replica_write`, `relay`, `get::fetch`).
 
 use std::time::Duration;
 
 use super::Shard;
 use super::event::{Effect, Event, Now, Origin};
 use super::get::fetch_fast;
+use super::relay::pass_on_fast;
 use super::replica_write::store_fast;
 use super::replies::{Head, ReplyTo};
 use super::send_buffer::To;
@@ -38,7 +39,8 @@ use crate::ring::{Feature, MemberNumber, Token};
 use crate::rules;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Content, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Response,
+    self, Content, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Relay, RelayRef,
+    Relayed, Response,
 };
 
 /// The sender of a frame.
@@ -85,17 +87,42 @@ impl<D: Disk> Shard<D> {
         }
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
-        let message = MessageRef::read(header.kind, body).filter(|_| is_enabled());
-        let taken = message.is_some_and(|message| match from {
+        let Some(message) = MessageRef::read(header.kind, body).filter(|_| is_enabled()) else {
+            return self.try_relay_frame(from, header, body);
+        };
+        let taken = match from {
             Sender::Client(origin) => message.token().is_some_and(|token| {
                 let options = Options::from_flags(header.flags);
                 self.try_request(ReplyTo::Client(origin), token, options, message)
             }),
             Sender::Member(member) => self.try_peer_frame(member, header, message),
-        });
+        };
         if taken {
             self.core.metrics.fast += 1;
             self.run_ready();
+        }
+        taken
+    }
+
+    /// Tries the fast path for a write that comes to this node as a relay, or from one.
+    #[inline(never)]
+    fn try_relay_frame(&mut self, from: Sender, header: &Header, body: &[u8]) -> bool {
+        let (Sender::Member(sender), Some(relay)) = (from, RelayRef::read(header.kind, body))
+        else {
+            return false;
+        };
+        if !self.core.is_peer(sender) || !self.core.is_in_shard(header.slot) {
+            return false;
+        }
+        self.core.slow_peers.on_message(sender);
+        self.newest_ring_of(sender, header.slot, header.epoch);
+        let (coordinator, epoch) = relay.origin.unwrap_or((sender, header.epoch));
+        let (now, store) = (self.core.now, Header { kind: Kind::Store, epoch, ..*header });
+        // The write is applied first, so that nothing has been sent if it needs the slow path. The
+        // answer still comes last, because it waits for the fsync.
+        let taken = self.try_fast_path(now, Sender::Member(coordinator), &store, relay.store);
+        if taken {
+            pass_on_fast(&mut self.core, coordinator, header, &relay);
         }
         taken
     }
@@ -204,6 +231,7 @@ impl<D: Disk> Shard<D> {
             MessageRef::Store(store) => store_fast(core, from, head, &store),
             MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),
             MessageRef::Stored => {
+                core.relays.on_answer(from, request, core.now.elapsed);
                 // A write is usually answered before its last acknowledgement arrives. If nothing
                 // waits under this ID on the slow path either, the frame is dropped here.
                 self.puts.on_stored_fast(core, request, from)
@@ -298,6 +326,9 @@ impl<D: Disk> Shard<D> {
                 reply.values.iter_mut().try_for_each(|(_, value)| value.resolve(retired))
             }
             Payload::Peer(message) => message.resolve(retired),
+            Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {
+                store.delta.resolve(retired)
+            }
             Payload::Request(_) | Payload::Response(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");
@@ -307,7 +338,10 @@ impl<D: Disk> Shard<D> {
                 origin,
                 frame.map(|payload| match payload {
                     Payload::Response(response) => response,
-                    Payload::Request(_) | Payload::Peer(_) => unreachable!("clients get responses"),
+                    Payload::Request(_)
+                    | Payload::Peer(_)
+                    | Payload::Relay(_)
+                    | Payload::Relayed(_) => unreachable!("clients get responses"),
                 }),
             ),
         }

@@ -30,6 +30,10 @@ pub struct Metrics {
     /// Overwrites that needed a second write, because a replica had values that the first did not
     /// cover.
     pub second_writes: u64,
+    /// Writes sent to a relay, once for each zone.
+    pub relayed_writes: u64,
+    /// Relayed writes that were sent again directly, once for each replica.
+    pub relay_resends: u64,
     /// Read repairs, whether sent to another replica or applied locally.
     pub repairs: u64,
     /// Hints stored since the shard started, including those that were in the store then.

@@ -26,6 +26,7 @@
 //! - `put` and `get` coordinate writes and reads, and `quorum` counts acknowledgements.
 //! - `zones` decides which members count for a local request, and which are asked first.
 //! - `replica_write` applies the writes that other members send.
+//! - `relay` passes a write from another zone on to the replicas of this one.
 //! - `forward` passes a request on to a replica of its key.
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
 //! - `read_repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
@@ -69,6 +70,7 @@ mod put;
 mod quorum;
 mod read_repair;
 mod ready;
+mod relay;
 mod renew;
 mod replica_sets;
 mod replica_write;

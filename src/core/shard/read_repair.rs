@@ -24,6 +24,10 @@ use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer};
 use crate::wire::{PeerMessage, Store, StoreReason};
 
+/// For this many milliseconds after a write, a replica behind a relay is not repaired with it. The
+/// read has probably overtaken the write, and a repair would take the value across the link again.
+const IN_FLIGHT_MS: u64 = 2_000;
+
 /// Sends each replica that answered a read the values and renewals that it lacks.
 pub(super) fn repair<D: Disk>(
     core: &mut Core<D>,
@@ -69,7 +73,11 @@ pub(super) fn send_repairs<D: Disk>(core: &mut Core<D>, repair: PendingRepair, l
     for (member, dots) in lacking {
         // A value whose bytes are not at hand is left to anti-entropy.
         let found = dots.iter().filter_map(|dot| Some((*dot, values.get(dot)?.clone())));
+        let is_routed = core.replicas.is_routed(token.slot(), member);
         for (dot, value) in found {
+            if is_routed && value.meta.stamp.abs_diff(core.now.wall_ms) < IN_FLIGHT_MS {
+                continue;
+            }
             // One delta for each value, so that each carries exactly the context of its own writer.
             let mut delta = as_written(dot, value);
             if !holds(Rule::RepairHasDot) {

@@ -12,6 +12,7 @@ use super::gather::{on_count, on_inspect};
 use super::get::on_fetch;
 use super::in_flight::continuations::Ready;
 use super::keys::on_list;
+use super::relay;
 use super::replica_write::on_store;
 use super::replies::{Head, ReplyTo};
 use crate::causality::DotSet;
@@ -87,12 +88,17 @@ impl<D: Disk> Shard<D> {
         self.on_request(ReplyTo::Client(origin), Head::of(&frame), frame.message);
     }
 
-    fn on_peer(&mut self, from: MemberNumber, mut frame: Frame<Payload>) {
+    fn on_peer(&mut self, from: MemberNumber, frame: Frame<Payload>) {
         self.count_slow_path(frame.message.kind());
-        let head = Head::of(&frame);
+        self.on_peer_frame(from, frame);
+    }
+
+    /// Handles a member's frame, or the `Store` that a relay's frame contains.
+    fn on_peer_frame(&mut self, from: MemberNumber, mut frame: Frame<Payload>) {
+        let (head, kind) = (Head::of(&frame), frame.message.kind());
         // The request that this frame answers may still wait on the fast path, where the handlers
         // below would not find it.
-        if frame.message.kind().part() == ExchangeRole::Answers {
+        if kind.part() == ExchangeRole::Answers {
             self.move_to_slow_path(head.request);
         }
         // Shard, clock and replica set are all chosen by the frame's slot, so the slot must be that
@@ -103,6 +109,9 @@ impl<D: Disk> Shard<D> {
             return;
         }
         self.core.slow_peers.on_message(from);
+        if [Kind::Stored, Kind::StoredBeside, Kind::Declined].contains(&kind) {
+            self.core.relays.on_answer(from, head.request, self.core.now.elapsed);
+        }
         if !self.resolve_frame(from, &mut frame) {
             return;
         }
@@ -124,6 +133,14 @@ impl<D: Disk> Shard<D> {
                 }
             }
             Payload::Peer(message) => self.on_peer_message(from, head, message),
+            Payload::Relay(relay) => {
+                let store = relay::pass_on(&mut self.core, from, head, relay);
+                self.on_peer_frame(from, store);
+            }
+            Payload::Relayed(relayed) => {
+                let (coordinator, store) = relay::as_direct(head, relayed);
+                self.on_peer_frame(coordinator, store);
+            }
         }
     }
 
@@ -274,7 +291,9 @@ impl<D: Disk> Shard<D> {
     fn on_lane_lost(&mut self, member: MemberNumber) {
         // Hints and hedged reads, which stand in for the member, exist only on the slow path.
         self.move_all_to_slow_path();
+        self.core.relays.forget(member);
         for id in self.waiting() {
+            self.puts.on_relay_lost(&mut self.core, id, member);
             self.on_peer_lost(member, id);
         }
     }

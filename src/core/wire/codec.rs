@@ -187,6 +187,13 @@ impl Content for Payload {
             Payload::Request(request) => request.encode(protocol, header, out),
             Payload::Response(response) => response.encode(protocol, header, out),
             Payload::Peer(message) => message.encode(protocol, header, out),
+            // These have no older form. They are sent only after the ring has switched.
+            Payload::Relay(relay) => {
+                fixed::write(protocol, Header { kind: Kind::Relay, ..header }, relay, out)
+            }
+            Payload::Relayed(relayed) => {
+                fixed::write(protocol, Header { kind: Kind::Relayed, ..header }, relayed, out)
+            }
         }
     }
 
@@ -194,7 +201,11 @@ impl Content for Payload {
         match header.kind.way() {
             Way::Request => Request::decode(header, body).map(Payload::Request),
             Way::Reply => Response::decode(header, body).map(Payload::Response),
-            Way::Lane => PeerMessage::decode(header, body).map(Payload::Peer),
+            Way::Lane => match header.kind {
+                Kind::Relay => fixed::read(header, body).map(Payload::Relay),
+                Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
+                _ => PeerMessage::decode(header, body).map(Payload::Peer),
+            },
             Way::Opening | Way::Opened | Way::Control => {
                 Err(WireError::OutOfPlace { kind: header.kind })
             }

@@ -10,6 +10,8 @@ pub const FLAG_FORWARDED: u8 = 1;
 /// The flag of a `Store` whose answer must name the live values that it did not cover. Since
 /// protocol 5.
 pub const FLAG_OVERWRITES: u8 = 2;
+/// The flag of a `Fetch` whose answer lists large values without their bytes. Since protocol 7.
+pub const FLAG_DIGEST: u8 = 16;
 
 /// Between which parties, and in which direction, a frame travels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,7 +140,7 @@ kinds! {
     /// The member has declined a request.
     Declined = 35, Lane, Answers, 0;
     /// Asks a replica for its copy of a key.
-    Fetch = 36, Lane, Asks, FLAG_LOCAL;
+    Fetch = 36, Lane, Asks, FLAG_LOCAL | FLAG_DIGEST;
     /// A replica's copy of a key.
     Fetched = 37, Lane, Answers, 0;
     /// The fallback has made the hint durable.
@@ -146,6 +148,10 @@ kinds! {
     /// The replica has made an overwrite durable, beside values that it did not cover. Since
     /// protocol 5.
     StoredBeside = 39, Lane, Answers, 0;
+    /// Replicates a write, and asks the replica to pass it on within its zone. Since protocol 7.
+    Relay = 40, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
+    /// A write that a relay has passed on. Since protocol 7.
+    Relayed = 41, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
 
     /// Starts a round of anti-entropy with the fingerprints of partitions.
     Summary = 48, Lane, Asks, 0;

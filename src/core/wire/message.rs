@@ -13,6 +13,7 @@
 //! | message | answered by | if it is lost |
 //! |---|---|---|
 //! | `Store` | `Stored`, `StoredBeside`, `Declined` | hint, read repair or anti-entropy |
+//! | `Relay`, passed on as `Relayed` | each receiver, as a `Store` | a `Store` is sent instead |
 //! | `KeepHint` | `Kept`, `Declined` | the fallback does not count |
 //! | `Fetch` | `Fetched`, `Declined` | another replica is asked |
 //!

@@ -8,7 +8,8 @@
 
 use super::{
     Answer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message, Operation,
-    Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, WireError, Write, legacy,
+    Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, Relay, Relayed, WireError,
+    Write, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -52,6 +53,10 @@ pub enum Payload {
     Response(Response),
     /// A message of replication, anti-entropy or inspection.
     Peer(PeerMessage),
+    /// A write from another zone, which the receiver also passes on.
+    Relay(Relay),
+    /// A write that a relay has passed on.
+    Relayed(Relayed),
 }
 
 impl Payload {
@@ -61,6 +66,8 @@ impl Payload {
             Payload::Request(request) => request.kind(),
             Payload::Response(response) => response.kind(),
             Payload::Peer(message) => message.kind(),
+            Payload::Relay(_) => Kind::Relay,
+            Payload::Relayed(_) => Kind::Relayed,
         }
     }
 }

@@ -140,6 +140,9 @@ pub struct Fetch {
     pub synced: bool,
     /// Whether the answer is for a quorum of the receiver's zone, as in [`Store::local`].
     pub local: bool,
+    /// Whether large values are listed without their bytes, because the requester is in another
+    /// zone and can probably get them nearby. Since protocol 7.
+    pub digest: bool,
 }
 
 /// A replica's copy of a key, with the slot's clock. A dot that the clock covers and the entry

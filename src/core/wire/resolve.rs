@@ -56,6 +56,8 @@ impl Resolve for Payload {
             Payload::Peer(message) => message.resolve(dead),
             // A node only passes on the dot sets in the messages of clients.
             Payload::Request(_) | Payload::Response(_) => Ok(()),
+            // The `Store` inside is resolved when it is unwrapped, after it has been passed on.
+            Payload::Relay(_) | Payload::Relayed(_) => Ok(()),
         }
     }
 }

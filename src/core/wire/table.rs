@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Action, Answer, Basis, ClusterRequest, Get, Kind, Level, Operation, Options, Outcome,
-    PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Request, Response,
-    StoreReason, Write,
+    PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Relay, Relayed,
+    Request, Response, StoreReason, Write,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
@@ -356,6 +356,8 @@ impl HeaderSpec {
             | Kind::Fetched
             | Kind::Kept
             | Kind::StoredBeside
+            | Kind::Relay
+            | Kind::Relayed
             | Kind::Summary
             | Kind::SlotHashes
             | Kind::Ask
@@ -503,6 +505,10 @@ impl Payload {
                 }
             },
             Payload::Peer(message) => message.spec(),
+            // The `Store` inside is fenced. A relay with another epoch still passes it on.
+            Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {
+                LaneSpec::new(Some(&store.key), EpochRule::ReplicaSet, Traffic::Requests)
+            }
         }
     }
 }

@@ -46,6 +46,8 @@ fn fixed(kind: Kind) -> bool {
         | Kind::KeepHint
         | Kind::Stored
         | Kind::StoredBeside
+        | Kind::Relay
+        | Kind::Relayed
         | Kind::Kept
         | Kind::Declined
         | Kind::Fetch
@@ -275,7 +277,14 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
             unless(
                 !greets
                     && !controls
-                    && ![Kind::Operation, Kind::Cluster, Kind::Policies].contains(&kind)
+                    && ![
+                        Kind::Operation,
+                        Kind::Cluster,
+                        Kind::Policies,
+                        Kind::Relay,
+                        Kind::Relayed
+                    ]
+                    .contains(&kind)
             )
         );
         let as_payload = Frame::<Payload>::decode(header, &body);

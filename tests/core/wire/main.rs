@@ -5,13 +5,14 @@ mod handshake;
 mod operations;
 mod options;
 mod random;
+mod relay;
 mod samples;
 mod table;
 mod vectors;
 
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{self, Frame, Greeting, Header, Kind, Request, Response, WireError};
+use ringdove::wire::{self, Frame, Greeting, Header, Kind, Payload, Request, Response, WireError};
 
 /// Anything that a frame can carry.
 #[derive(Debug, Clone, PartialEq)]
@@ -22,6 +23,8 @@ pub enum Spoken {
     Request(Frame<Request>),
     /// A response that the released `Message` cannot hold.
     Response(Frame<Response>),
+    /// A message between members that the released `Message` cannot hold.
+    Payload(Frame<Payload>),
     /// A frame of the handshake.
     Greeting(Greeting),
     /// A message of the control plane.
@@ -34,6 +37,7 @@ impl Spoken {
             Spoken::Message(frame) => frame.message.kind(),
             Spoken::Request(frame) => frame.message.kind(),
             Spoken::Response(frame) => frame.message.kind(),
+            Spoken::Payload(frame) => frame.message.kind(),
             Spoken::Greeting(Greeting::Hello(_)) => Kind::Hello,
             Spoken::Greeting(Greeting::Welcome(_)) => Kind::Welcome,
             Spoken::Greeting(Greeting::Refused(_)) => Kind::Refused,
@@ -47,6 +51,7 @@ impl Spoken {
             Spoken::Message(frame) => wire::encode(frame, &mut out),
             Spoken::Request(frame) => wire::encode(frame, &mut out),
             Spoken::Response(frame) => wire::encode(frame, &mut out),
+            Spoken::Payload(frame) => wire::encode(frame, &mut out),
             Spoken::Greeting(greeting) => greeting.encode(&mut out),
             Spoken::Control(message) => message.encode(&mut out),
         }
@@ -64,6 +69,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
         Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
         Kind::Policies => Frame::decode(header, &body).map(Spoken::Response),
+        Kind::Relay | Kind::Relayed => Frame::decode(header, &body).map(Spoken::Payload),
         _ => wire::decode(header, body).map(Spoken::Message),
     }
 }

@@ -275,9 +275,10 @@ fn about_a_key() -> impl Strategy<Value = PeerMessage> {
         set().prop_map(PeerMessage::StoredBeside),
         Just(PeerMessage::Kept),
         decline.prop_map(PeerMessage::Declined),
-        (key(), vec(dot(), 0..9), any::<bool>()).prop_map(
-            |(key, have, synced)| PeerMessage::Fetch(Fetch { key, have, synced, local: synced })
-        ),
+        (key(), vec(dot(), 0..9), any::<bool>()).prop_map(|(key, have, synced)| {
+            let digest = have.len() % 2 == 1;
+            PeerMessage::Fetch(Fetch { key, have, synced, local: synced, digest })
+        }),
         (any::<bool>(), set(), entry(option::of(value()))).prop_map(
             |(recovering, clock, entry)| PeerMessage::Fetched(Fetched { recovering, clock, entry })
         ),

@@ -289,6 +289,7 @@ pub fn sample(kind: Kind) -> Sample {
         }))),
         Kind::Control => Sample { spoken: Spoken::Control(vote()), fields: Vec::new() },
         Kind::Put | Kind::PutReply | Kind::Get | Kind::GetReply => request_sample(kind),
+        Kind::Relay | Kind::Relayed => relay_sample(kind),
         Kind::Store
         | Kind::KeepHint
         | Kind::Stored
@@ -403,6 +404,25 @@ fn request_sample(kind: Kind) -> Sample {
     }
 }
 
+fn relay_sample(kind: Kind) -> Sample {
+    let reason = StoreReason::Write;
+    let store = Store { key: key(), delta: delta(), reason, overwrites: true, local: true };
+    let (message, mut fields) = if kind == Kind::Relay {
+        let recipient = |member, request| Recipient { member: MemberNumber(member), request };
+        let recipients = vec![recipient(5, 0x99), recipient(7, 0x9a)];
+        let each = [("member", 2), ("its request ID", 8)];
+        let fields = [&[("how many recipients", 1)][..], &each, &each].concat();
+        (Payload::Relay(Relay { recipients, store }), fields)
+    } else {
+        let relayed = Relayed { coordinator: MemberNumber(1), epoch: Epoch(4), store };
+        (Payload::Relayed(relayed), vec![("coordinator", 2), ("its epoch", 4)])
+    };
+    fields.extend([("reason: write", 1), ("key", KEY), ("delta", DELTA)]);
+    let token = Token(0x0123_4567_89ab_cdef);
+    let frame = Frame { slot: token.slot(), epoch: Epoch(5), request: 0x99, token, message };
+    Sample { spoken: Spoken::Payload(frame), fields }
+}
+
 fn lane_sample(kind: Kind) -> Sample {
     let clock = set(&[dot(1, 1), dot(1, 2), dot(2, 4)]);
     // Two actors, one run each.
@@ -441,6 +461,7 @@ fn lane_sample(kind: Kind) -> Sample {
                 have: vec![dot(1, 3), dot(2, 4)],
                 synced: true,
                 local: false,
+                digest: false,
             })),
             &[("key", KEY), ("how many dots", 1), ("dot", 16), ("dot", 16), ("synced", 1)],
         ),

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
     Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Options, PROTOCOL_FAILURE_REASONS,
-    PROTOCOL_TTL_FIELD, Payload, Request, Response, Ttl, Way, WireError, decode, encode,
+    PROTOCOL_TTL_FIELD, Payload, RelayRef, Request, Response, Ttl, Way, WireError, decode, encode,
     encode_for, split_raw, strip_failure_reason,
 };
 
@@ -37,6 +37,10 @@ pub(crate) fn check(bytes: &[u8]) {
             comes_back(header, &body, Frame::<Request>::decode, encode)
         }
         Kind::Policies => comes_back(header, &body, Frame::<Response>::decode, encode),
+        Kind::Relay | Kind::Relayed => {
+            check_relay(header, &body);
+            comes_back(header, &body, Frame::<Payload>::decode, encode)
+        }
         _ => comes_back(header, &body, |header, body| decode(header, body.clone()), encode),
     };
     assert!(
@@ -83,6 +87,24 @@ fn check_write(frame: &Frame<Request>, body: &[u8]) {
     let options = write.options.with_by_policy(false).with_no_default_ttl(false);
     let expected = Request::Put(without_deadline.with_options(options));
     assert_eq!(read.map(|frame| frame.message), Some(expected));
+}
+
+/// Checks that the fast path takes only relayed writes that the decoder accepts, and reads the same
+/// members from them.
+fn check_relay(header: Header, body: &Bytes) {
+    let fast = RelayRef::read(header.kind, body);
+    let members = fast.map(|fast| (fast.origin, Vec::from_iter(fast.recipients())));
+    match Frame::<Payload>::decode(header, body).map(|frame| frame.message) {
+        Ok(Payload::Relay(relay)) => assert_eq!(members, Some((None, relay.recipients))),
+        Ok(Payload::Relayed(relayed)) => {
+            assert_eq!(members, Some((Some((relayed.coordinator, relayed.epoch)), Vec::new())));
+        }
+        Ok(other) => panic!("a {} is decoded as {other:?}", header.kind),
+        Err(error) => {
+            let store = fast.and_then(|fast| MessageRef::read(Kind::Store, fast.store));
+            assert!(store.is_none(), "the fast path takes what the decoder refuses: {error}");
+        }
+    }
 }
 
 /// Checks that a failure can be shown, and that cutting its reason off gives the older encoding.

@@ -42,6 +42,8 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::TimeIsOver, "a_value_named_after_the_timeout_stays"),
     (Rule::AskAgain, "an_overwrite_asks_again_when_its_replica_set_shrinks"),
     (Rule::SeatHints, "a_hint_follows_the_replica_set"),
+    (Rule::RelayCountsOnce, "a_relay_answers_only_for_itself"),
+    (Rule::RelayIsFenced, "a_relayed_write_keeps_the_epoch_of_its_coordinator"),
     (Rule::CountOnce, "a_node_counts_once"),
     (Rule::RepairPasses, "repair_passes_the_sibling_limit"),
     (Rule::InheritMark, "a_replica_adopts_the_mark_with_the_full_list"),

@@ -17,7 +17,7 @@ use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
 use ringdove::storage::{HintHead, MemoryDisk, Store as Log, ValuePointer};
 use ringdove::wire::{
-    Frame, KeepHint, Payload, PeerMessage, Request, Response, Store, StoreReason,
+    Frame, KeepHint, Payload, PeerMessage, Relay, Request, Response, Store, StoreReason,
 };
 
 use crate::history::{Basis, History, Kind, Op, OpId, RunKey};
@@ -207,6 +207,7 @@ impl Observer {
                     reason: StoreReason::Write,
                     ..
                 }))
+                | Payload::Relay(Relay { store: Store { key, delta, .. }, .. })
                 | Payload::Peer(PeerMessage::KeepHint(KeepHint { key, delta, .. })) => (key, delta),
                 _ => continue,
             };

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::wire::{Decline, Frame, Payload, PeerMessage, StoreReason};
+use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
 
 use crate::checkers::Violation;
 use crate::counts::Counts;
@@ -126,7 +126,9 @@ impl Observer {
         counts.frames += 1;
         let slot = frame.slot;
         match &frame.message {
-            Payload::Peer(PeerMessage::Store(store)) => {
+            Payload::Peer(PeerMessage::Store(store))
+            | Payload::Relay(Relay { store, .. })
+            | Payload::Relayed(Relayed { store, .. }) => {
                 match store.reason {
                     StoreReason::Write | StoreReason::Sync => {}
                     StoreReason::Repair => counts.repairs += 1,

@@ -16,7 +16,7 @@ use ringdove::causality::{Dot, Renewals};
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Shard};
 use ringdove::storage::MemoryDisk;
-use ringdove::wire::{Frame, Payload, PeerMessage};
+use ringdove::wire::{Frame, Payload, PeerMessage, Relay};
 
 use crate::history::{History, Kind, Op, OpId, Outcome};
 
@@ -47,8 +47,9 @@ impl Observed {
         now: Duration,
     ) -> Option<String> {
         for effect in effects {
-            let Effect::Send(_, Frame { message: Payload::Peer(PeerMessage::Store(store)), .. }) =
-                effect
+            let Effect::Send(_, Frame { message, .. }) = effect else { continue };
+            let (Payload::Peer(PeerMessage::Store(store)) | Payload::Relay(Relay { store, .. })) =
+                message
             else {
                 continue;
             };

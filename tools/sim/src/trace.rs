@@ -7,7 +7,9 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use ringdove::causality::{Delta, Value};
-use ringdove::wire::{Basis, Frame, Operation, Payload, PeerMessage, Request, Response};
+use ringdove::wire::{
+    Basis, Frame, Operation, Payload, PeerMessage, Relay, Relayed, Request, Response,
+};
 
 /// The lines so far, if they are kept.
 #[derive(Debug, Default)]
@@ -108,6 +110,13 @@ impl Brief for Payload {
             Payload::Request(request) => request.brief(),
             Payload::Response(response) => response.brief(),
             Payload::Peer(message) => brief_peer_message(message),
+            Payload::Relay(Relay { recipients, store }) => {
+                let members = Vec::from_iter(recipients.iter().map(|it| it.member.0));
+                format!("relay {} to {members:?} {}", store.key, delta(&store.delta))
+            }
+            Payload::Relayed(Relayed { coordinator, store, .. }) => {
+                format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
+            }
         }
     }
 }

@@ -9,6 +9,7 @@
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
 pub(super) mod recovery;
+pub(super) mod relay_groups;
 pub(super) mod replica_table;
 pub(super) mod transitions;
 pub(super) mod unsynced;
@@ -23,6 +24,7 @@ use super::event::{Effect, Now};
 use super::flow_control::load_shedding::LoadShedder;
 use super::flow_control::pacing::Pacer;
 use super::flow_control::rejection::RejectionCache;
+use super::flow_control::relays::Relays;
 use super::flow_control::slow_peers::SlowPeers;
 use super::in_flight::continuations::{AfterRead, Ready};
 use super::in_flight::loads::Loads;
@@ -71,6 +73,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
     pub(super) slow_peers: SlowPeers,
+    pub(super) relays: Relays,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
     pub(super) send_buffer: SendBuffer,
@@ -105,6 +108,7 @@ impl<D: Disk> Core<D> {
             load_shedder: LoadShedder::default(),
             rejection: RejectionCache::default(),
             slow_peers: SlowPeers::default(),
+            relays: Relays::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),
             send_buffer: SendBuffer::default(),

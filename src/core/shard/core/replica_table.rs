@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::relay_groups::RelayGroup;
 use crate::ring::{COPIES_MAX, Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::wire::{Level, Options};
@@ -159,19 +160,50 @@ pub(in crate::shard) struct ReplicaTable {
     /// The first slot of each partition, in ascending order.
     firsts: Vec<Slot>,
     partitions: Vec<Option<OtherReplicas>>,
+    /// The relay groups of each partition. Empty if no partition has any.
+    relay_groups: Vec<Vec<RelayGroup>>,
 }
 
 impl ReplicaTable {
     /// Builds the table for a view.
     pub(in crate::shard) fn of(view: &View) -> Self {
         let partitions = &view.ring.partitions;
+        let mut relay_groups = Vec::new();
+        if view.ring.members.iter().any(|member| !view.is_near(member.number)) {
+            relay_groups.extend(partitions.iter().map(|it| RelayGroup::all_of(view, it)));
+        }
+        if relay_groups.iter().all(Vec::is_empty) {
+            relay_groups.clear();
+        }
         ReplicaTable {
+            relay_groups,
             firsts: partitions.iter().map(|partition| partition.first).collect(),
             partitions: partitions
                 .iter()
                 .map(|partition| OtherReplicas::of(view, partition))
                 .collect(),
         }
+    }
+
+    /// Whether the writes of any slot go through a relay.
+    #[inline]
+    pub(in crate::shard) fn has_relays(&self) -> bool {
+        !self.relay_groups.is_empty()
+    }
+
+    /// The groups of members that get the writes of a slot through a relay.
+    #[inline]
+    pub(in crate::shard) fn relay_groups(&self, slot: Slot) -> &[RelayGroup] {
+        if !self.has_relays() {
+            return &[];
+        }
+        let after = self.firsts.partition_point(|first| *first <= slot);
+        after.checked_sub(1).map_or(&[], |index| &self.relay_groups[index])
+    }
+
+    /// Whether a member gets the writes of a slot as a relay or from one.
+    pub(in crate::shard) fn is_routed(&self, slot: Slot, member: MemberNumber) -> bool {
+        self.relay_groups(slot).iter().any(|group| group.has(member))
     }
 
     /// The other replicas of a slot, if this node is a replica that counts.

@@ -20,6 +20,8 @@ pub(super) enum Readiness {
     Ready(Vec<Dot>, usize),
     /// These values must first be read from the local disk.
     Load(Vec<(Dot, ValuePointer)>),
+    /// The local entry must first be read again, because it has received a missing value since.
+    Reread,
     /// This replica must first be asked again, for bytes that it has not sent.
     Refetch(MemberNumber),
     /// No replica that answered can supply the bytes of this value.
@@ -38,16 +40,7 @@ pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen
                 wanted.push((dot, *pointer));
                 u64::from(pointer.len)
             }
-            (None, None) => {
-                // The bytes are neither here nor on the local disk. The value is live, so the
-                // replica whose answer listed it must supply them.
-                let holder = get.answers.iter().find(|(member, seen)| {
-                    !core.is_me(**member) && seen.dots().any(|theirs| theirs == dot)
-                });
-                return holder.map_or(Readiness::Unavailable(dot), |(member, _)| {
-                    Readiness::Refetch(*member)
-                });
-            }
+            (None, None) => return source_of_missing(core, get, dot),
         };
         // The first value is always shown, however large, so that a client can resolve the siblings
         // a few at a time.
@@ -64,6 +57,26 @@ pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen
     } else {
         Readiness::Load(wanted)
     }
+}
+
+/// Where to get the bytes of a live value that the read has neither received nor found on the local
+/// disk.
+fn source_of_missing<D: Disk>(core: &Core<D>, get: &GetRequest, dot: Dot) -> Readiness {
+    let (slot, me) = (get.slot(), core.me());
+    // A write from another zone has usually arrived by the time that a digest names it.
+    let is_new_here = core.store.clock(slot).contains(dot)
+        && get.answers.get(&me).is_some_and(|own| !own.covered.contains(dot));
+    if is_new_here && !core.replicas.relay_groups(slot).is_empty() {
+        return Readiness::Reread;
+    }
+    let lists = |seen: &Seen<()>| seen.dots().any(|theirs| theirs == dot);
+    let holders = get.answers.iter().filter(|(member, seen)| **member != me && lists(seen));
+    // A replica that was asked for the bytes already stays the choice, so that only one sends them.
+    let holder = holders.map(|(member, _)| *member).min_by_key(|member| {
+        let is_near = core.view.as_ref().is_some_and(|view| view.is_near(*member));
+        (!core.is_up(*member), !get.pending.contains(member), !is_near)
+    });
+    holder.map_or(Readiness::Unavailable(dot), Readiness::Refetch)
 }
 
 /// Completes a read: replies to the client, or passes the result to the removal or renewal that

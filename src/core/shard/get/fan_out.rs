@@ -2,6 +2,9 @@
 //!
 //! Invariant: each replica is told which values and renewals the coordinator has, and does not send
 //! those again.
+//!
+//! A replica behind a relay is first asked for a *digest*, which lists large values without their
+//! bytes. Such a value is usually one that this zone has replaced already, or is about to receive.
 
 use std::collections::BTreeSet;
 
@@ -28,24 +31,39 @@ pub(super) fn fetch_from_next<D: Disk>(core: &mut Core<D>, id: u64, get: &mut Ge
     while let Some(replica) = get.untried.pop_front() {
         // The replica may have gone down since the list was made.
         if core.view.as_ref().is_some_and(|view| view.is_up(replica)) {
-            return fetch_from(core, id, get, replica);
+            // With a level of one or two, the other zone is asked only if this one cannot answer.
+            let digest = get.needed > 2
+                && !get.options.local
+                && get.unreadable.is_empty()
+                && core.replicas.is_routed(get.slot(), replica);
+            return send_fetch(core, id, get, replica, digest);
         }
     }
 }
 
-/// Asks one replica for its entry of the key.
+/// Asks one replica for its entry of the key, with the bytes of all values that this node lacks.
 pub(super) fn fetch_from<D: Disk>(
     core: &mut Core<D>,
     id: u64,
     get: &mut GetRequest,
     replica: MemberNumber,
 ) {
+    send_fetch(core, id, get, replica, false);
+}
+
+fn send_fetch<D: Disk>(
+    core: &mut Core<D>,
+    id: u64,
+    get: &mut GetRequest,
+    replica: MemberNumber,
+    digest: bool,
+) {
     // Unreadable local values are left out of `have`, so that the replica sends their bytes.
     let readable = get.local.dots().filter(|dot| !get.unreadable.contains(dot));
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
     let have = have.into_iter().chain(get.local.renewals().dots()).collect();
     let synced = get.wants_synced();
-    let fetch = Fetch { key: get.key.clone(), have, synced, local: get.options.local };
+    let fetch = Fetch { key: get.key.clone(), have, synced, local: get.options.local, digest };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
     // If the replica stays silent, later reads ask it last.
     core.slow_peers.on_request_sent(replica, core.now.elapsed);

@@ -16,6 +16,10 @@ use crate::shard::send_buffer::To;
 use crate::storage::Disk;
 use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
 
+/// The largest value whose bytes are in a digest. Up to this size they cost less than the round
+/// trip that the coordinator would need if it lacks them.
+const DIGEST_VALUE_BYTES_MAX: u32 = 4 << 10;
+
 /// Handles a coordinator's request for this replica's entry of a key.
 pub(in crate::shard) fn on_fetch<D: Disk>(
     core: &mut Core<D>,
@@ -40,7 +44,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     let mut room = core.config.frame_values_max;
     let mut wanted = Vec::new();
     for (dot, pointer) in entry.values() {
-        if !fetch.have.contains(dot) {
+        if !fetch.have.contains(dot) && (!fetch.digest || pointer.len <= DIGEST_VALUE_BYTES_MAX) {
             // Values that do not fit are listed without their bytes, and the coordinator asks
             // again. The first is always sent, so that each round makes progress.
             if u64::from(pointer.len) > room && !wanted.is_empty() {
@@ -50,7 +54,7 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
             wanted.push((*dot, *pointer));
         }
     }
-    let Fetch { key, synced, local, have: _ } = fetch;
+    let Fetch { key, synced, local, have: _, digest: _ } = fetch;
     let head = Head { scope: Scope::of_local(local), ..head };
     let recovering = core.is_catching_up(head.slot, head.scope);
     let fetching = PendingFetch { to: from, head, key, recovering, synced, clock, entry };

@@ -502,9 +502,13 @@ impl Gets {
                     self.waiting.restore(id, get);
                     return core.load(wanted, AfterRead::Get(id));
                 }
+                Readiness::Reread => {
+                    read_local(core, &mut get);
+                    return self.advance(core, id, get);
+                }
                 Readiness::Refetch(member) => {
-                    // That replica listed the value without its bytes: they did not fit into the
-                    // frame, or this node had named a copy that turned out unreadable.
+                    // That replica listed the value without its bytes: it sent a digest, they did
+                    // not fit into the frame, or this node had named a copy that is unreadable.
                     if !get.pending.contains(&member) && core.now.elapsed < get.deadline {
                         fetch_from(core, id, &mut get, member);
                     }

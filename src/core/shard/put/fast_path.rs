@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use super::routes::{Routes, first_timer};
 use super::{AckState, PutRequest, Puts};
 use crate::causality::{
     Dot, DotSet, ValueRef, VersionVectorRef, open_borrowed, put_sealed_context,
@@ -23,7 +24,9 @@ use crate::shard::replies::ReplyTo;
 use crate::shard::send_buffer::To;
 use crate::shard::zones;
 use crate::storage::{Disk, FoundKey};
-use crate::wire::{self, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, StoreRef};
+use crate::wire::{
+    self, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
+};
 
 /// The largest key and value, together, on the fast path. The fast path copies them, whereas the
 /// slow path shares one buffer, which is cheaper for large values.
@@ -59,6 +62,8 @@ pub(in crate::shard) struct FastPut {
     bytes: Vec<u8>,
     /// The length of the frame.
     frame_len: u32,
+    /// The replicas that get the write through a relay, if any do.
+    routes: Option<Box<Routes>>,
 }
 
 /// A write that qualifies for the fast path.
@@ -155,6 +160,36 @@ fn send_incoming<D: Disk>(core: &mut Core<D>, incoming: MemberNumber, frame: &[u
     core.send_encoded(To::Member(incoming), frame.expect("it is as long as the first"));
 }
 
+/// Sends a write's frame in a cluster that uses relays: to those, and directly to the members that
+/// have none. `sent` is the frame's range in the send buffer, and `frame` a copy of it.
+#[inline(never)]
+fn send_with_relays<D: Disk>(
+    core: &mut Core<D>,
+    others: &OtherReplicas,
+    (sent, frame): (&Range<usize>, &[u8]),
+    bytes: usize,
+    deadline: Duration,
+) -> Option<Box<Routes>> {
+    let header = wire::peek(frame).ok().flatten().expect("it was written just now");
+    for member in others.up() {
+        if !core.replicas.is_routed(header.slot, *member) {
+            core.send_encoded(To::Member(*member), sent.clone());
+        }
+    }
+    if let Some(incoming) = others.incoming.filter(|it| !core.replicas.is_routed(header.slot, *it))
+    {
+        send_incoming(core, incoming, frame);
+    }
+    Routes::begin(core, (header.request, header.slot), bytes, deadline, |core, to, recipients| {
+        let relay = core.send_buffer.write(Header { kind: Kind::Relay, ..header }, |out| {
+            RelayRef::put_recipients(out, recipients.into_iter());
+            out.extend_from_slice(&frame[wire::HEADER_BYTES..]);
+            Some(())
+        });
+        core.send_encoded(To::Member(to), relay.expect("a small value fits into a frame"));
+    })
+}
+
 impl Puts {
     /// Starts a write on the fast path. Returns `false`, and changes nothing, if the write needs
     /// the slow path.
@@ -212,14 +247,21 @@ impl Puts {
             _ => core.store.clock(slot).put_without_gaps(out),
         });
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
-        for member in others.up() {
-            core.send_encoded(To::Member(*member), frame.clone());
-        }
-        if let Some(incoming) = others.incoming {
-            send_incoming(core, incoming, &bytes[..frame.len()]);
+        let timeout = core.config.timeout(put.timeout_ms);
+        let (mut routes, mut wake) = (None, began + timeout / core.config.hedge_divisor);
+        if core.replicas.has_relays() {
+            let frame = (&frame, &bytes[..frame.len()]);
+            routes = send_with_relays(core, &plan.others, frame, size, began + timeout);
+            wake = first_timer(routes.as_deref(), wake);
+        } else {
+            for member in others.up() {
+                core.send_encoded(To::Member(*member), frame.clone());
+            }
+            if let Some(incoming) = others.incoming {
+                send_incoming(core, incoming, &bytes[..frame.len()]);
+            }
         }
         core.metrics.puts += 1;
-        let timeout = core.config.timeout(put.timeout_ms);
         let fast = FastPut {
             reply_to,
             token,
@@ -238,12 +280,12 @@ impl Puts {
             local_durable: false,
             bytes,
             frame_len,
+            routes,
         };
         // The window spans a bounded range of IDs, so very old writes must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
-        let wake = began + timeout / core.config.hedge_divisor;
         self.fast.insert(id, wake, size as u32, fast);
         // The local replica counts like any other, only once the write is durable.
         core.when_synced(AfterFsync::LocalAck(id));
@@ -313,7 +355,7 @@ impl Puts {
     /// Turns a write on the fast path into a [`PutRequest`]. Does nothing if there is no such
     /// write.
     pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
-        let Some((put, hedge_at)) = self.fast.remove(id) else { return };
+        let Some((put, wake)) = self.fast.remove(id) else { return };
         // All writes leave the fast path before a new view is installed, so this is the view under
         // which the write began.
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
@@ -354,14 +396,15 @@ impl Puts {
             replica_set_epoch: put.others.replica_set_epoch,
             as_replica: true,
             to_retry: BTreeSet::new(),
-            hedge_at,
+            hedge_at: put.began + put.timeout / core.config.hedge_divisor,
             deadline: put.began + put.timeout,
             began: put.began,
             local_pending: !put.local_durable,
             ack_states,
             unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
+            routes: put.routes,
         };
-        self.waiting.insert(id, hedge_at, bytes, request);
+        self.waiting.insert(id, wake, bytes, request);
     }
 }

@@ -21,15 +21,18 @@
 //!   count toward their quorum.
 //!
 //! Not here: the reasons to refuse a write (`plan`), replica set changes (`reconfiguration`), the
-//! second write (`overwrite_round2`), short writes (`short`), the counting of acknowledgements
-//! (`quorum`), and waiting for the fsync (`local_replica::durability`).
+//! second write (`overwrite_round2`), short writes (`short`), relays in other zones (`routes`), the
+//! counting of acknowledgements (`quorum`), and waiting for the fsync
+//! (`local_replica::durability`).
 
 mod dedup_cache;
 mod fast_path;
 mod overwrite_round2;
 mod plan;
 mod reconfiguration;
+mod resend;
 mod retries;
+mod routes;
 mod send;
 mod short;
 mod uncovered;
@@ -61,8 +64,10 @@ use crate::wire::{
 use dedup_cache::DedupCache;
 use plan::{Plan, plan_put};
 use reconfiguration::retry_replicas;
+use resend::resend_to_late;
 use retries::RetryLookup;
-use send::{replicate, send_hint, send_hints_for_late};
+use routes::Routes;
+use send::{Fanout, replicate, send_hint, send_hints_for_late};
 
 pub(super) use uncovered::check_uncovered;
 
@@ -131,6 +136,8 @@ pub(super) struct PutRequest {
     /// The fallbacks that were asked and have not answered, each with the replica that it stands in
     /// for.
     pending_hints: BTreeMap<MemberNumber, MemberNumber>,
+    /// The replicas that get the write through a relay, if any do.
+    routes: Option<Box<Routes>>,
 }
 
 /// The writes that a shard coordinates.
@@ -333,12 +340,19 @@ impl Puts {
             ack_states: BTreeMap::new(),
             unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
+            routes: None,
         };
         core.metrics.puts += 1;
         // The delta leaves before the local fsync, so that all replicas write in parallel.
-        replicate(core, &view, id, &mut request, replica);
+        let fanout = if replica { Fanout::Relayed } else { Fanout::Hints };
+        replicate(core, &view, id, &mut request, fanout);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
-        self.waiting.insert(id, hedge_at, bytes, request);
+        self.waiting.insert(
+            id,
+            routes::first_timer(request.routes.as_deref(), hedge_at),
+            bytes,
+            request,
+        );
         // The local replica counts like any other: only when the write is durable, and after it has
         // reported any uncovered values.
         match key_to_check {
@@ -379,6 +393,9 @@ impl Puts {
         // ring has ended its step. That takes a moment, so it is asked again.
         if !ack_counts(core, &put, from) {
             return self.on_unsettled(core, id, put, from);
+        }
+        if let Some(routes) = put.routes.as_ref().filter(|_| !holds(Rule::RelayCountsOnce)) {
+            routes.recipients_of(from).into_iter().for_each(|it| put.acks.add_replica(it));
         }
         // A member that is not in `ack_states` is no replica any more, and does not count.
         if let Some(state) = put.ack_states.get_mut(&from) {
@@ -451,6 +468,7 @@ impl Puts {
                 if is_done { Outcome::Ok } else { Outcome::Unknown },
             );
         }
+        resend_to_late(core, id, &mut put);
         retry_replicas(core, id, &mut put);
         if core.now.elapsed >= put.hedge_at {
             send_hints_for_late(core, id, &mut put);
@@ -466,7 +484,7 @@ impl Puts {
         let hedge = (now < put.hedge_at).then_some(put.hedge_at);
         let again = (!put.to_retry.is_empty()).then_some(now + core.config.replica_set_retry);
         let next = hedge.into_iter().chain(again).fold(put.deadline, Duration::min);
-        self.waiting.rearm(id, next);
+        self.waiting.rearm(id, routes::first_timer(put.routes.as_deref(), next));
     }
 
     /// Takes the next step of a write: starts its second write, answers the client, or lets it

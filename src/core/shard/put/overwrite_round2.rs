@@ -17,7 +17,7 @@
 
 use std::time::Duration;
 
-use super::send::replicate;
+use super::send::{Fanout, replicate};
 use super::{PutRequest, Puts, context_after};
 use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::ring::View;
@@ -106,7 +106,7 @@ impl Puts {
             if holds(Rule::CountSecond) { self.waiting.change_id(id, core.ids.draw()) } else { id };
         let timeout = put.deadline.saturating_sub(put.began);
         reset_acks(core, &view, &mut put, timeout);
-        replicate(core, &view, id, &mut put, true);
+        replicate(core, &view, id, &mut put, Fanout::Relayed);
         self.rearm(core, id, &put);
         if !holds(Rule::AwaitSecond) {
             return self.finish(core, id, put, Outcome::Ok);
@@ -152,6 +152,7 @@ pub(super) fn reset_acks<D: Disk>(
     put.ack_states.clear();
     put.pending_hints.clear();
     put.to_retry.clear();
+    put.routes = None;
     (put.local_pending, put.applied_while_copying) = (true, false);
     put.replica_set_epoch = core.replica_set_epoch(put.slot());
     let fallbacks = view.ring.fallbacks(put.token).into_iter();

@@ -12,7 +12,7 @@
 //! replicas (`send`).
 
 use super::overwrite_round2::reset_acks;
-use super::send::{replicate, send_delta, send_hint, send_incoming};
+use super::send::{Fanout, replicate, send_delta, send_hint, send_incoming};
 use super::{AckState, PutRequest, Puts, check_uncovered, count_local_ack};
 use crate::ring::{MemberNumber, View};
 use crate::rules::{Rule, holds};
@@ -60,6 +60,8 @@ impl Puts {
             return self.waiting.restore(id, put);
         }
         put.replica_set_epoch = partition.since;
+        // From here on the write is sent directly.
+        put.routes = None;
         let replica_set = partition.row.clone();
         let settling = partition.settling().map(|(member, _)| member);
         // Acknowledgements of members that stay are still valid. Those members applied the write
@@ -119,7 +121,7 @@ impl Puts {
         let is_replica = view.is_replica(slot);
         put.checking_uncovered = is_replica;
         put.applied_while_copying = core.is_still_copying(slot, put.options.scope());
-        replicate(core, view, id, &mut put, true);
+        replicate(core, view, id, &mut put, Fanout::Direct);
         self.rearm(core, id, &put);
         self.waiting.restore(id, put);
         if is_replica {

@@ -137,8 +137,13 @@ impl Puts {
             others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
         for replica in &pending {
             // `have` is empty because the operation ID is stored with the bytes of a value.
-            let fetch =
-                Fetch { key: put.key.clone(), have: Vec::new(), synced: false, local: false };
+            let fetch = Fetch {
+                key: put.key.clone(),
+                have: Vec::new(),
+                synced: false,
+                local: false,
+                digest: false,
+            };
             core.send(*replica, Head::key(token, id), PeerMessage::Fetch(fetch));
         }
         let here = if view.is_replica(token.slot()) {

@@ -3,22 +3,37 @@
 //!
 //! Invariant: for each write, a fallback stands in for at most one replica.
 
-use super::{AckState, PutRequest};
+use super::routes::Routes;
+use super::{AckState, PutRequest, delta_bytes};
 use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
-use crate::wire::{KeepHint, PeerMessage, Store, StoreReason};
+use crate::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
+
+/// How a write gets to the other replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fanout {
+    /// Through a relay where another zone has several replicas, and otherwise directly.
+    Relayed,
+    /// Directly to each.
+    Direct,
+    /// As hints, because this node is no replica.
+    Hints,
+}
 
 /// Sends the delta to the other replicas that are up, and asks fallbacks to keep hints for the
-/// rest. `replica` says whether this node coordinates as a replica.
+/// rest.
 pub(super) fn replicate<D: Disk>(
     core: &mut Core<D>,
     view: &View,
     id: u64,
     put: &mut PutRequest,
-    replica: bool,
+    fanout: Fanout,
 ) {
+    let (slot, replica) = (put.slot(), fanout != Fanout::Hints);
+    let is_direct =
+        |core: &Core<D>, it| fanout != Fanout::Relayed || !core.replicas.is_routed(slot, it);
     let replica_set: Vec<MemberNumber> =
         view.ring.replica_set(put.token.slot()).iter().copied().filter(|m| *m != view.me).collect();
     for member in &replica_set {
@@ -26,11 +41,21 @@ pub(super) fn replicate<D: Disk>(
         // unavailable. Its hints will bring them the write.
         let up = replica && view.is_up(*member);
         put.ack_states.insert(*member, if up { AckState::Pending } else { AckState::Unavailable });
-        if up {
+        if up && is_direct(core, *member) {
             send_delta(core, id, put, *member);
         }
     }
-    send_incoming(core, view, put);
+    if view.ring.partition(slot).incoming().is_some_and(|member| is_direct(core, member)) {
+        send_incoming(core, view, put);
+    }
+    if fanout == Fanout::Relayed {
+        let bytes = put.key.as_bytes().len() + delta_bytes(&put.delta);
+        put.routes =
+            Routes::begin(core, (id, slot), bytes, put.deadline, |core, to, recipients| {
+                let relay = Relay { recipients, store: store_of(put) };
+                core.send(to, Head::key(put.token, id), Payload::Relay(relay));
+            });
+    }
     // A coordinating fallback already keeps a hint for every replica. It asks other fallbacks only
     // for as many more disks as the level needs.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
@@ -45,10 +70,13 @@ pub(super) fn replicate<D: Disk>(
 
 /// Sends the write's delta to one member, under the request ID `id`.
 pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest, to: MemberNumber) {
+    core.send(to, Head::key(put.token, id), PeerMessage::Store(store_of(put)));
+}
+
+fn store_of(put: &PutRequest) -> Store {
     let (key, delta) = (put.key.clone(), put.delta.clone());
     let (overwrites, local) = (put.overwrites, put.options.local);
-    let store = Store { key, delta, reason: StoreReason::Write, overwrites, local };
-    core.send(to, Head::key(put.token, id), PeerMessage::Store(store));
+    Store { key, delta, reason: StoreReason::Write, overwrites, local }
 }
 
 /// Asks the next fallback to keep the delta as a hint for the replica `owed_to`. Does nothing if no
@@ -96,6 +124,7 @@ pub(super) fn send_hints_for_late<D: Disk>(core: &mut Core<D>, id: u64, put: &mu
         .ack_states
         .iter_mut()
         .filter(|(_, state)| **state == AckState::Pending)
+        .filter(|(member, _)| put.routes.as_ref().is_none_or(|it| !it.defers_hint(**member)))
         .map(|(member, state)| {
             // A late replica's own answer still counts, but it gets no second fallback.
             *state = AckState::Late;

@@ -32,6 +32,9 @@ const STEPS: [&str; 10] = [
 /// From this seed on, the nodes are in two zones, and requests may be local or available.
 const FIRST_SEED_WITH_ZONES: u64 = 1_000;
 
+/// From this seed on, there are six nodes and five replicas, so that writes go through relays.
+const FIRST_SEED_WITH_RELAYS: u64 = 2_000;
+
 /// The messages and replies of a history, and how many of its frames took the fast path.
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -41,6 +44,11 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     if has_zones {
         plan.zones = ["a", "b", "a", "b"].map(str::to_owned).to_vec();
     }
+    if seed >= FIRST_SEED_WITH_RELAYS {
+        (plan.nodes, plan.replica_set) = (6, vec![1, 2, 3, 5, 6]);
+        plan.zones = ["a", "b", "a", "b", "a", "b"].map(str::to_owned).to_vec();
+    }
+    let nodes = plan.nodes;
     if seed % 3 == 2 {
         let (read_level, write_level, ttl_ms) = (Level::One, Level::All, Some(5_000));
         let policy =
@@ -51,7 +59,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     let mut contexts = std::collections::BTreeMap::new();
     let mut steps = STEPS.iter().cycle().take(if seed % 2 == 1 { usize::MAX } else { 0 });
     for request in 1..400 {
-        let node = rng.random_range(1..=4);
+        let node = rng.random_range(1..=nodes);
         // There are few keys, so that requests for one key, and for one slot, overlap.
         let name = ["k", "k97223", "k81216", "c", "d", "e"][rng.random_range(0..6)];
         let key = Key::new("default", name.as_bytes()).expect("a key");
@@ -105,11 +113,11 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
         cluster.client(node, frame);
         match rng.random_range(0..60) {
-            0 => drop(cluster.cut.insert((node, rng.random_range(1..=4)))),
-            1 => drop(cluster.held.insert((node, rng.random_range(1..=4)))),
+            0 => drop(cluster.cut.insert((node, rng.random_range(1..=nodes)))),
+            1 => drop(cluster.held.insert((node, rng.random_range(1..=nodes)))),
             2 => drop(cluster.unsyncing.insert(node)),
             3 if cluster.runs(node) => cluster.crash(node),
-            4 => cluster.suspect(node, rng.random_range(1..=4)),
+            4 => cluster.suspect(node, rng.random_range(1..=nodes)),
             5 => cluster.doubling = rng.random_bool(0.5),
             6 => cluster.delay_reads(node),
             7..12 => cluster.heal(),
@@ -123,7 +131,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
             47..50 => {
                 if let Some(step) = steps.next() {
                     let words = Vec::from_iter(step.split(' ').map(str::to_owned));
-                    let late = [rng.random_range(1..=4)];
+                    let late = [rng.random_range(1..=nodes)];
                     cluster.step_ring(&words, &late).expect("each step follows the one before");
                 }
             }
@@ -139,6 +147,8 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     cluster.settle();
     let slot = Token::of(&Key::new("default", b"k").expect("a key")).slot();
     let fast = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().fast).sum();
+    let is_relayed = cluster.trace.iter().any(|line| line.contains(" Relayed "));
+    assert!(is_relayed || seed < FIRST_SEED_WITH_RELAYS, "seed {seed} uses no relay");
     (cluster.trace, fast)
 }
 
@@ -167,6 +177,7 @@ fn the_fast_path_and_the_slow_path_do_the_same() {
     const THREADS: usize = 4;
     let (plain, with_zones) = if histories::all() { (60, 30) } else { (4, 2) };
     let seeds = (0..plain).chain((FIRST_SEED_WITH_ZONES..).take(with_zones));
+    let seeds = seeds.chain((FIRST_SEED_WITH_RELAYS..).take(with_zones));
     let play = |first| seeds.clone().skip(first).step_by(THREADS).map(on_both_paths).sum::<u64>();
     let fast: u64 = std::thread::scope(|scope| {
         let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));

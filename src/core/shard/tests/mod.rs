@@ -8,6 +8,7 @@
 mod chaos;
 mod cluster;
 mod cost;
+mod crossings;
 mod differential;
 mod disks;
 mod failures;
@@ -139,6 +140,8 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::QuorumLook, "a_local_read_deletes_only_what_a_majority_has_seen_expire"),
     (Rule::OwnZoneCounts, "a_local_request_counts_only_its_own_zone"),
     (Rule::OwnZoneCounts, "a_local_write_counts_only_fallbacks_of_its_zone"),
+    (Rule::RelayCountsOnce, "a_relay_answers_only_for_itself"),
+    (Rule::RelayIsFenced, "a_relayed_write_keeps_the_epoch_of_its_coordinator"),
     (Rule::ShortIsSaid, "an_available_request_goes_on_with_the_reachable_replicas"),
     (Rule::ShortIsSaid, "a_local_available_request_turns_to_another_zone_and_then_to_hints"),
     (Rule::ShortStays, "an_overwrite_stays_short_after_a_short_first_round"),

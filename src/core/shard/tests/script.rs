@@ -43,7 +43,7 @@
 //!   apply-zone n1 a                an operator asks for that
 //!   give-up n1                     an operator gives up the data of a member
 //!
-//! wait 2s · show k · live k · hints n4 · short n1 · status n1
+//! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1
 //! explain n1 k · siblings n1 · keys n1 [prefix] · answer
 //! ```
 
@@ -486,6 +486,12 @@ impl goldenscript::Runner for ScriptRunner {
                 let metrics = self.cluster().shard(node, slot).metrics();
                 let (reads, writes) = (metrics.short_reads, metrics.short_writes);
                 shown = format!("n{node} short reads={reads} writes={writes}\n");
+            }
+            "relayed" => {
+                let (node, slot) = (args.node(0)?, Token(0).slot());
+                let metrics = self.cluster().shard(node, slot).metrics();
+                let (writes, resends) = (metrics.relayed_writes, metrics.relay_resends);
+                shown = format!("n{node} relayed writes={writes} resends={resends}\n");
             }
             "answer" => shown = self.explained()?,
             "explain" => {

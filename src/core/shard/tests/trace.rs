@@ -7,8 +7,8 @@ use crate::ring::MemberNumber;
 use crate::ring::steps::Report;
 use crate::shard::Effect;
 use crate::wire::{
-    Action, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Request, Response, Source,
-    StoreReason,
+    Action, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Relay, Relayed, Request,
+    Response, Source, Store, StoreReason,
 };
 
 /// A dot as text. `n1:2` is the second write of node 1, and `n1'3:2` its second write after its
@@ -81,7 +81,19 @@ pub(super) fn describe(message: &Payload) -> String {
         }
         Payload::Response(response) => describe_response(response),
         Payload::Peer(message) => describe_peer_message(message),
+        Payload::Relay(Relay { recipients, store }) => {
+            let recipients = list(recipients.iter().map(|recipient| name(recipient.member)));
+            format!("Relay to {recipients} {}", describe_relayed(store))
+        }
+        Payload::Relayed(Relayed { coordinator, epoch, store }) => {
+            format!("Relayed for {} epoch={epoch} {}", name(*coordinator), describe_relayed(store))
+        }
     }
+}
+
+fn describe_relayed(store: &Store) -> String {
+    let local = if store.local { " local" } else { "" };
+    format!("{} {}{local}", store.key, delta(&store.delta))
 }
 
 fn describe_request(request: &Request) -> String {
@@ -133,7 +145,8 @@ fn describe_peer_message(message: &PeerMessage) -> String {
         PeerMessage::Fetch(fetch) => {
             let synced = if fetch.synced { " synced" } else { "" };
             let have = list(fetch.have.iter().map(|at| dot(*at)));
-            format!("Fetch {} have={have}{synced}", fetch.key)
+            let digest = if fetch.digest { " digest" } else { "" };
+            format!("Fetch {} have={have}{synced}{digest}", fetch.key)
         }
         PeerMessage::Fetched(fetched) => {
             let values = fetched.entry.values().iter().map(|(at, value)| match value {

@@ -12,6 +12,7 @@ mod anti_entropy;
 mod inspect;
 mod keys;
 mod parts;
+mod relay;
 mod replica;
 mod request;
 

@@ -6,7 +6,7 @@ use crate::causality::DotSet;
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
 use crate::wire::{
-    Decline, FLAG_LOCAL, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason,
+    Decline, FLAG_DIGEST, FLAG_LOCAL, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason,
 };
 
 fn flag(flag: u8, is_set: bool) -> u8 {
@@ -130,11 +130,12 @@ impl Body for Decline {
 /// `local` is a flag of the header.
 impl Body for Fetch {
     fn flags(&self) -> u8 {
-        flag(FLAG_LOCAL, self.local)
+        flag(FLAG_LOCAL, self.local) | flag(FLAG_DIGEST, self.digest)
     }
 
     fn set_flags(&mut self, flags: u8) {
         self.local = flags & FLAG_LOCAL != 0;
+        self.digest = flags & FLAG_DIGEST != 0;
     }
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -147,7 +148,7 @@ impl Body for Fetch {
         let key = fields.key()?;
         let have = fields.dots()?;
         let synced = fields.flag()?;
-        Ok(Fetch { key, have, synced, local: false })
+        Ok(Fetch { key, have, synced, local: false, digest: false })
     }
 }
 

@@ -110,7 +110,7 @@ impl Kind {
     #[inline]
     pub fn may_take_fast_path(self) -> bool {
         let of_keys = matches!(self, Kind::Put | Kind::Get | Kind::Store | Kind::Fetch);
-        of_keys || matches!(self, Kind::Stored | Kind::Fetched)
+        of_keys || matches!(self, Kind::Stored | Kind::Fetched | Kind::Relay | Kind::Relayed)
     }
 }
 
@@ -127,7 +127,8 @@ impl<'a> MessageRef<'a> {
             Kind::Stored if body.is_empty() => Some(MessageRef::Stored),
             Kind::Fetch => FetchRef::read(reader).map(MessageRef::Fetch),
             Kind::Fetched => FetchedRef::read(reader).map(MessageRef::Fetched),
-            // A new kind takes the slow path, where the compiler asks for its handling.
+            // A new kind takes the slow path, where the compiler asks for its handling. The frames
+            // of a relay are read as a `RelayRef`, which contains a store.
             _ => None,
         }
     }

@@ -50,6 +50,7 @@ fn frames() -> Vec<Vec<u8>> {
             have: vec![dot],
             synced: false,
             local: false,
+            digest: false,
         })
         .into(),
         PeerMessage::Fetch(Fetch {
@@ -57,6 +58,7 @@ fn frames() -> Vec<Vec<u8>> {
             have: vec![dot, Dot::new(dot.actor, 4)],
             synced: false,
             local: false,
+            digest: false,
         })
         .into(),
         PeerMessage::Fetched(Fetched { recovering: false, clock, entry }).into(),

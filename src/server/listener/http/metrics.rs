@@ -168,7 +168,7 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // A machine that does not tell its memory sets no limit.
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
-    let counters: [(&str, &str, Option<u64>); 12] = [
+    let counters: [(&str, &str, Option<u64>); 14] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
@@ -182,6 +182,16 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
             "short_writes",
             "Writes acknowledged below their level.",
             sum(&|it| it.shard.short_writes),
+        ),
+        (
+            "relayed_writes",
+            "Writes sent to a relay in another zone, once for each zone.",
+            sum(&|it| it.shard.relayed_writes),
+        ),
+        (
+            "relay_resends",
+            "Relayed writes sent again directly, once for each replica.",
+            sum(&|it| it.shard.relay_resends),
         ),
         ("repairs", "Repairs of replicas after reads.", sum(&|it| it.shard.repairs)),
         ("sync_rounds", "Rounds of anti-entropy.", sum(&|it| it.shard.sync_rounds)),

@@ -3,6 +3,7 @@
 //! Invariant: nothing happens by itself. [`Cluster::settle`] runs until nothing is left to do.
 
 mod faults;
+mod link;
 mod reconfiguration;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,6 +25,8 @@ use crate::rings::{member, ring_of};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{Batch, Body, MemoryDisk, MemorySync, Options, Store, SyncJob};
 use crate::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
+
+pub(in crate::shard) use link::ZoneLink;
 
 /// A small segment, so that making one costs little.
 const SEGMENT_BYTES: u32 = 16 << 10;

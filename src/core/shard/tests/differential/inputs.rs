@@ -319,6 +319,9 @@ impl ClusterModel {
             Payload::Response(message) => {
                 turn.answer = Some((request, message));
             }
+            Payload::Relay(_) | Payload::Relayed(_) => {
+                return Err("a cluster without zones uses a relay".to_owned());
+            }
             Payload::Peer(PeerMessage::Store(store)) => {
                 let (at, mut change) = (place(&store.key), change(&store.delta));
                 change.replaced.retain(|(actor, _)| !turn.model.is_retired(*actor));
