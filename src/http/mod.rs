@@ -16,6 +16,7 @@
 //! | `renewals` | changes of a key's TTL |
 //! | `batch_lines` | requests in a batch, one per line |
 //! | `changes` | plans and changes of the ring |
+//! | `policies` | changes of bucket policies |
 //! | `problem` | the common form of all errors |
 //! | `exposition` | the text format of Prometheus |
 //! | `openapi` | the OpenAPI description of the front |
@@ -33,6 +34,7 @@ pub(crate) mod headers;
 pub(crate) mod negotiation;
 pub(crate) mod openapi;
 pub(crate) mod percent;
+pub(crate) mod policies;
 pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod reads;

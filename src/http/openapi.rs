@@ -32,6 +32,7 @@ mod tests {
         let document = parsed();
         for (path, item) in document["paths"].as_object().unwrap() {
             let named = path.replace("{bucket}", "b").replace("{key}", "k");
+            let named = named.replace("{pattern}", "b*");
             let route = Route::of(&named).unwrap_or_else(|_| panic!("{path} is no route"));
             for method in [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE] {
                 let described = item.get(method.as_str().to_lowercase()).is_some();
@@ -41,7 +42,7 @@ mod tests {
             }
         }
         let count = document["paths"].as_object().unwrap().len();
-        assert_eq!(count, 18, "a new route needs a path here, and a line in this test");
+        assert_eq!(count, 20, "a new route needs a path here, and a line in this test");
     }
 
     /// A regular expression for all numbers up to `largest`, which has 20 digits.
@@ -153,6 +154,8 @@ mod tests {
             "Renewed",
             &serde_json::from_str::<Value>(&crate::render::renewed_json(1, 0, 2, true)).unwrap(),
         );
+        let policies = crate::render::policies_json(&[("a*".parse().unwrap(), Default::default())]);
+        check("Policies", &serde_json::from_str::<Value>(&policies).unwrap());
         let problem: Value = serde_json::from_str(&Problem::stopping().document()).unwrap();
         check("Problem", &problem);
     }

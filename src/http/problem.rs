@@ -176,13 +176,14 @@ pub(crate) fn wrong_method(method: &Method, allowed: &'static str) -> FullRespon
 
 impl From<FailureReason> for Problem {
     fn from(reason: FailureReason) -> Self {
-        Problem::refused(&reason, "BUCKET")
+        Problem::refused(&reason, Some("BUCKET"))
     }
 }
 
 impl Problem {
-    /// The error for a node's refusal of a request about a key in this bucket.
-    pub(crate) fn refused(reason: &FailureReason, bucket: &str) -> Self {
+    /// The error for a node's refusal. If replicas are lacking, it advises to make this bucket
+    /// available; a request that is available already has none.
+    pub(crate) fn refused(reason: &FailureReason, bucket: Option<&str>) -> Self {
         let (status, code) = match reason.code() {
             FailureCode::Refused => (StatusCode::BAD_REQUEST, "refused"),
             FailureCode::BadContext => (StatusCode::BAD_REQUEST, "bad_context"),
@@ -199,7 +200,8 @@ impl Problem {
             FailureCode::Damaged => (StatusCode::INTERNAL_SERVER_ERROR, "damaged"),
         };
         let (retryable, mut hint) = (reason.code().is_retryable(), reason.remedy());
-        if let Some(advice) = reason.availability_advice(bucket, "add ?available to this request") {
+        let advice = |bucket| reason.availability_advice(bucket, "add ?available to this request");
+        if let Some(advice) = bucket.and_then(advice) {
             hint = format!("{hint}; {advice}").into();
         }
         Problem { retryable, ..Problem::new(status, code, reason.to_string(), hint) }

@@ -8,6 +8,7 @@ use hyper::StatusCode;
 use super::percent;
 use super::problem::Problem;
 use crate::key::Key;
+use crate::ring::{BadPattern, BucketPattern};
 
 /// The resource that a path names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,10 @@ pub(crate) enum Route {
     Explain(Key),
     /// A question about the cluster.
     Cluster(View),
+    /// The list of bucket policies.
+    Policies,
+    /// The policy for one bucket name or prefix.
+    Policy(BucketPattern),
     /// The plan of a ring change.
     Plan,
     /// A ring change.
@@ -77,6 +82,7 @@ impl Route {
             "/v1/members" => return view(View::Members),
             "/v1/ring" => return view(View::Ring),
             "/v1/doctor" => return view(View::Doctor),
+            "/v1/policies" => return Ok(Route::Policies),
             "/v1/plan" => return Ok(Route::Plan),
             "/v1/apply" => return Ok(Route::Apply),
             "/health/live" => return health(Health::Live),
@@ -103,6 +109,9 @@ impl Route {
         {
             return Ok(Route::Ttl(key_of(bucket, key)?));
         }
+        if let Some(pattern) = path.strip_prefix("/v1/policies/") {
+            return pattern_of(pattern).map(Route::Policy);
+        }
         Err(Problem::new(
             StatusCode::NOT_FOUND,
             "unknown_path",
@@ -115,12 +124,13 @@ impl Route {
     pub(crate) fn allow_header(&self) -> &'static str {
         match self {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
-            Route::Ttl(_) => "PUT, DELETE",
+            Route::Ttl(_) | Route::Policy(_) => "PUT, DELETE",
             Route::Bucket(_) => "GET, HEAD, POST",
             Route::Plan | Route::Apply => "POST",
             Route::Front
             | Route::Explain(_)
             | Route::Cluster(_)
+            | Route::Policies
             | Route::Health(_)
             | Route::Metrics
             | Route::OpenApi => "GET, HEAD",
@@ -153,6 +163,11 @@ fn bucket_of(text: &str) -> Result<String, Problem> {
     // Any key shows whether the name is one.
     Key::new(&name, b"k")?;
     Ok(name)
+}
+
+fn pattern_of(text: &str) -> Result<BucketPattern, Problem> {
+    let pattern = String::from_utf8_lossy(&decoded(text)?).parse();
+    pattern.map_err(|why: BadPattern| Problem::invalid(why.to_string(), "correct the path"))
 }
 
 fn key_of(bucket: &str, key: &str) -> Result<Key, Problem> {

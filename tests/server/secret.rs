@@ -111,7 +111,7 @@ fn status(answer: &str) -> u16 {
 
 /// The actions of a caller, each with the least role that it needs. `None` means that it needs no
 /// token.
-const WANTED: [(&str, Option<Role>); 9] = [
+const WANTED: [(&str, Option<Role>); 10] = [
     ("probe", None),
     ("read a", Some(Role::Read)),
     ("read b", Some(Role::Read)),
@@ -121,6 +121,7 @@ const WANTED: [(&str, Option<Role>); 9] = [
     ("change the ring", Some(Role::Admin)),
     ("list policies", Some(Role::Read)),
     ("set a policy", Some(Role::Admin)),
+    ("unset a policy", Some(Role::Admin)),
 ];
 
 /// Whether a token with this role and these buckets may perform the action.
@@ -148,6 +149,7 @@ fn over_native(at: SocketAddr, what: &str, token: &Token) -> Option<bool> {
         "set a policy" => {
             rt::block_on(client.set_policy(&"a".parse().unwrap(), Default::default())).map(drop)
         }
+        "unset a policy" => rt::block_on(client.unset_policy(&"a".parse().unwrap())).map(drop),
         _ => return None,
     };
     match ended {
@@ -175,6 +177,9 @@ fn over_http(
         "list all" => ("GET", "/v1/siblings", ""),
         "status" => ("GET", "/v1/status", ""),
         "change the ring" => ("POST", "/v1/apply", pause),
+        "list policies" => ("GET", "/v1/policies", ""),
+        "set a policy" => ("PUT", "/v1/policies/a", "{}"),
+        "unset a policy" => ("DELETE", "/v1/policies/a", ""),
         _ => return None,
     };
     Some(status(&answer(tls(at, secret), &http(method, path, token, body))))

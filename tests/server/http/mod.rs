@@ -5,6 +5,7 @@ mod cluster;
 mod keys;
 mod limits;
 mod lists;
+mod policies;
 mod protocol;
 mod ttls;
 

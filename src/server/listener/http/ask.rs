@@ -15,7 +15,9 @@ use crate::server::auth::access::{Access, NEEDS_TLS, audit};
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
-use crate::wire::{Answer, Question, Request, RequestOutcome, Response, SideEffect};
+use crate::wire::{
+    Answer, FailureReason, Options, Question, Request, RequestOutcome, Response, SideEffect,
+};
 
 /// How long after a request's own timeout the front stops waiting for the shard.
 const DEADLINE_GRACE: Duration = Duration::from_secs(10);
@@ -32,6 +34,19 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
+    /// The error for the refusal of a request about a key in this bucket.
+    pub(super) fn refusal(
+        &self,
+        reason: &FailureReason,
+        bucket: &str,
+        options: Options,
+    ) -> Problem {
+        let policy = self.view().and_then(|view| view.ring.policies.of(bucket).copied());
+        let is_available =
+            options.available || options.by_policy && policy.is_some_and(|it| it.available);
+        Problem::refused(reason, (!is_available).then_some(bucket))
+    }
+
     /// The error if the client's credentials have become invalid since its request began. A body or
     /// a batch may take long to arrive.
     pub(super) fn credentials_error(&self) -> Option<Problem> {
@@ -108,14 +123,14 @@ pub(super) async fn ask(
         .map_err(|denial| Some(Problem::forbidden(denial.to_string())))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
-    let key = message.spec().keyed().map(|keyed| keyed.key.clone());
+    let key = message.spec().keyed().map(|keyed| (keyed.key.clone(), keyed.options));
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.http.timings.record(kind, outcome, began.elapsed());
     match reply? {
         Ok(Response::Failure(failure)) => Err(Some(match key {
-            Some(key) => Problem::refused(&failure, key.bucket()),
+            Some((key, options)) => context.refusal(&failure, key.bucket(), options),
             None => failure.into(),
         })),
         Ok(reply) => Ok(reply),

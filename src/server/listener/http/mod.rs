@@ -33,6 +33,7 @@ mod health;
 mod keys;
 mod local_dispatch;
 mod metrics;
+mod policies;
 mod requests;
 
 use std::convert::Infallible;

@@ -14,14 +14,16 @@ use hyper::{Method, Request, Response};
 
 use super::ask::{RequestContext, ask, question};
 use super::body::{self, Content, Upload};
-use super::{batch, health, keys, metrics};
+use super::{batch, health, keys, metrics, policies};
 use crate::http::headers::{bearer, check_type, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
 use crate::http::reads::{self, Form};
 use crate::http::route::{Route, View};
 use crate::http::writes::{self, WriteSummary};
-use crate::http::{FullResponse, changes, content, guard, json, negotiation, openapi, renewals};
+use crate::http::{
+    self, FullResponse, changes, content, guard, json, negotiation, openapi, renewals,
+};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
@@ -32,6 +34,8 @@ use crate::wire::{self, Answer, Denial, Question};
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;
+/// The most bytes of a bucket policy.
+const MAX_POLICY_BYTES: usize = 4 << 10;
 /// How many keys with siblings are listed if the client names no number.
 const DEFAULT_SIBLINGS_LIMIT: u32 = 100;
 
@@ -129,6 +133,22 @@ async fn handle_route(
                 Route::Plan => plan(context, &body).await,
                 _ => apply(context, &body).await,
             }
+        }
+        Route::Policies => {
+            query.end()?;
+            policies::list(context).await
+        }
+        Route::Policy(pattern) => {
+            query.end()?;
+            check_unconditional(&head.headers)?;
+            let parse = if head.method == Method::PUT {
+                check_type(&head.headers, &["application/json"])?;
+                http::policies::set
+            } else {
+                http::policies::unset
+            };
+            let (body, _reservation) = read_body(context, body, MAX_POLICY_BYTES).await?;
+            policies::change(context, parse(pattern, &body)?).await
         }
         Route::Front => {
             query.end()?;

@@ -1,0 +1,134 @@
+//! Bucket policies, as HTTP clients write them.
+//!
+//! Invariant: an item of the list of policies is a valid body for its own path, and sets the same
+//! policy. Not here: whether a policy suits the cluster (`ring::steps`).
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::Number;
+
+use super::content::not_text;
+use super::problem::Problem;
+use crate::render::words::parse_ttl;
+use crate::ring::steps::SettingChange;
+use crate::ring::{BucketPattern, BucketPolicy, Level};
+use crate::text;
+
+const EXAMPLE: &str = r#"send {"read_level":"one","available":true,"ttl_ms":60000}"#;
+
+/// The body of a PUT. Fields that are left out have their defaults.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Body {
+    bucket: Option<String>,
+    read_level: Option<String>,
+    write_level: Option<String>,
+    strict: bool,
+    local: bool,
+    available: bool,
+    ttl_ms: Option<Number>,
+}
+
+/// Parses the body of a PUT into the change that replaces the policy for `pattern`.
+pub(crate) fn set(pattern: BucketPattern, body: &[u8]) -> Result<SettingChange, Problem> {
+    let body = text::decode(body).map_err(|why| not_text(&why, "nothing was changed"))?;
+    // serde would also take an array, and match its items to the fields by position.
+    if !body.trim_start().starts_with('{') {
+        return Err(invalid("the body is not a JSON object"));
+    }
+    let body: Body = serde_json::from_str(&body)
+        .map_err(|error| invalid(&format!("the body is invalid: {error}")))?;
+    let mut policy = BucketPolicy::default();
+    policy.read_level = level("read_level", body.read_level)?;
+    policy.write_level = level("write_level", body.write_level)?;
+    (policy.strict, policy.local, policy.available) = (body.strict, body.local, body.available);
+    policy.ttl_ms = body.ttl_ms.as_ref().map(ttl_ms).transpose()?;
+    if body.bucket.is_some_and(|bucket| bucket != pattern.as_str()) {
+        let message = format!("the body is for other buckets than {pattern}; nothing was changed");
+        let hint = "leave out `bucket`, or send the body to the path of those buckets";
+        return Err(Problem::new(StatusCode::CONFLICT, "other_bucket", message, hint));
+    }
+    Ok(SettingChange::SetPolicy { pattern, policy })
+}
+
+/// The change that removes the policy for `pattern`.
+pub(crate) fn unset(pattern: BucketPattern, body: &[u8]) -> Result<SettingChange, Problem> {
+    if !body.is_empty() {
+        return Err(Problem::invalid("a delete has no body; nothing was changed", "leave it out"));
+    }
+    Ok(SettingChange::UnsetPolicy { pattern })
+}
+
+/// The error for a change whose outcome is unknown. Unlike other ring changes, it is safe to repeat.
+pub(crate) fn undecided(why: String) -> Problem {
+    let hint = "repeat the request at a node that reaches a majority of the members, or see in \
+                GET /v1/policies whether it took effect";
+    Problem { retryable: true, ..Problem::unknown("undecided", why, hint.to_owned()) }
+}
+
+fn level(field: &str, text: Option<String>) -> Result<Level, Problem> {
+    let level = text.map(|text| text.parse::<Level>()).transpose();
+    Ok(level.map_err(|why| invalid(&format!("invalid {field}: {why}")))?.unwrap_or_default())
+}
+
+/// A TTL within the limits of `--ttl`. Some languages write a whole number as `2.0`.
+fn ttl_ms(number: &Number) -> Result<u64, Problem> {
+    let whole = || number.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64);
+    let Some(ms) = number.as_u64().or_else(whole) else {
+        return Err(invalid("ttl_ms is not a whole number"));
+    };
+    let parsed = parse_ttl(&format!("{}s {}ms", ms / 1_000, ms % 1_000));
+    parsed.map(|_| ms).map_err(|why| invalid(&format!("invalid ttl_ms: {why}")))
+}
+
+fn invalid(problem: &str) -> Problem {
+    Problem::invalid(format!("{problem}; nothing was changed"), EXAMPLE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::policies_json;
+
+    fn pattern() -> BucketPattern {
+        "cache-*".parse().unwrap()
+    }
+
+    #[test]
+    fn a_listed_policy_sets_itself() {
+        let mut full = BucketPolicy::default();
+        (full.read_level, full.write_level) = (Level::One, Level::Count(2));
+        (full.strict, full.local, full.available, full.ttl_ms) = (true, true, true, Some(1_500));
+        for policy in [BucketPolicy::default(), full] {
+            let list = policies_json(&[(pattern(), policy)]);
+            let item = list.trim().trim_matches(['[', ']']);
+            let change = SettingChange::SetPolicy { pattern: pattern(), policy };
+            assert_eq!(set(pattern(), item.as_bytes()), Ok(change));
+        }
+        assert_eq!(set(pattern(), br#"{"ttl_ms":2e3}"#), set(pattern(), br#"{"ttl_ms":2000}"#));
+    }
+
+    #[test]
+    fn a_wrong_body_is_refused_with_its_reason() {
+        for (body, why) in [
+            ("", "not a JSON object"),
+            ("[]", "not a JSON object"),
+            ("{} {}", "trailing"),
+            (r#"{"availble":true}"#, "unknown field `availble`"),
+            (r#"{"local":true,"local":false}"#, "duplicate"),
+            (r#"{"strict":"yes"}"#, "expected a boolean"),
+            (r#"{"read_level":2}"#, "expected a string"),
+            (r#"{"read_level":"most"}"#, "invalid read_level"),
+            (r#"{"write_level":"0"}"#, "invalid write_level"),
+            (r#"{"ttl_ms":0}"#, "at least 1ms"),
+            (r#"{"ttl_ms":-5}"#, "at least 1ms"),
+            (r#"{"ttl_ms":1.5}"#, "whole number"),
+            (r#"{"ttl_ms":1e30}"#, "at most"),
+            (r#"{"bucket":"carts"}"#, "other buckets than cache-*"),
+        ] {
+            let message = set(pattern(), body.as_bytes()).unwrap_err().message;
+            assert!(message.contains(why), "{body}: {message}");
+        }
+        assert!(unset(pattern(), b"{}").is_err());
+    }
+}

@@ -1,0 +1,33 @@
+//! Lists and changes bucket policies for HTTP clients.
+
+use super::ask::{RequestContext, ask};
+use crate::http::problem::Problem;
+use crate::http::{FullResponse, changes, json, policies};
+use crate::render;
+use crate::ring::steps::SettingChange;
+use crate::wire::{Answer, ClusterRequest, Request, Response};
+
+/// The policies that this node knows.
+pub(super) async fn list(context: &RequestContext) -> Result<FullResponse, Problem> {
+    match ask(context, Request::Cluster(ClusterRequest::Policies)).await {
+        Ok(Response::Policies(list)) => Ok(json(render::policies_json(&list.policies))),
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
+    }
+}
+
+/// Sets or removes a policy, and answers once a majority of the members has the change.
+pub(super) async fn change(
+    context: &RequestContext,
+    change: SettingChange,
+) -> Result<FullResponse, Problem> {
+    match ask(context, Request::Cluster(ClusterRequest::Change(change))).await {
+        Ok(Response::Answer(Answer::Changed(changed))) => Ok(json(render::json_line(&changed))),
+        Ok(Response::Answer(Answer::Undecided(why))) => Err(policies::undecided(why)),
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(Some(problem)) => Err(changes::refused(problem)),
+        Err(None) => {
+            Err(policies::undecided("this node stopped before it could answer".to_owned()))
+        }
+    }
+}
