@@ -15,9 +15,10 @@ use crate::wire::{Failure, legacy};
 /// Why a request did not succeed. [`RequestError`] has the same variants, with typed reasons in
 /// place of English.
 ///
-/// The text has three parts: the problem, the state that it leaves, and the remedy.
+/// The text has three parts: the problem, the state that it leaves, and the remedy. A refusal for
+/// lack of replicas ends with its [`availability_advice`](Self::availability_advice).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{}; {}; {}", self.what(), self.state(), self.next())]
+#[error("{}; {}; {}{}", self.what(), self.state(), self.next(), self.typed().advice_suffix())]
 pub enum ClientError {
     /// No endpoint accepted this client. Nothing was sent.
     Unreachable {
@@ -91,6 +92,12 @@ impl ClientError {
             _ => None,
         };
         specific.unwrap_or_else(|| self.typed().general_remedy())
+    }
+
+    /// How to be served by fewer replicas, if the request was refused for lack of them: by a bucket
+    /// policy, or with `.available()`.
+    pub fn availability_advice(&self) -> Option<String> {
+        self.typed().availability_advice()
     }
 
     fn typed(&self) -> RequestError {

@@ -15,9 +15,10 @@ use crate::wire::{FailureReason, legacy};
 /// Why a request did not succeed, with the reason as a type. It is the error of a client from
 /// [`Client::open`](super::Client::open).
 ///
-/// The text has three parts: the problem, its effect, and the remedy.
+/// The text has three parts: the problem, its effect, and the remedy. A refusal for lack of
+/// replicas ends with its [`availability_advice`](Self::availability_advice).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{}; {}; {}", self.problem(), self.effect(), self.remedy())]
+#[error("{}; {}; {}{}", self.problem(), self.effect(), self.remedy(), self.advice_suffix())]
 #[non_exhaustive]
 pub enum RequestError {
     /// No endpoint accepted this client. Nothing was sent.
@@ -183,6 +184,19 @@ impl RequestError {
             _ => None,
         };
         specific.unwrap_or_else(|| self.general_remedy().into())
+    }
+
+    /// How to be served by fewer replicas, if the request was refused for lack of them: by a bucket
+    /// policy, or with `.available()`.
+    pub fn availability_advice(&self) -> Option<String> {
+        let Self::Refused(reason) = self else { return None };
+        reason.availability_advice("BUCKET", "call `.available()` on this request")
+    }
+
+    /// The end of the error's text. It is no part of the remedy, because a program that shows the
+    /// remedy to its own users has other options than builder methods.
+    pub(super) fn advice_suffix(&self) -> String {
+        self.availability_advice().map(|advice| format!("; {advice}")).unwrap_or_default()
     }
 
     /// The remedy for an error whose reason has none of its own.

@@ -207,7 +207,8 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     assert_eq!(batch.text().matches(r#""short":true"#).count(), 2, "{batch:?}");
 
     let (client, key) = (cluster.client(0), key("k"));
-    assert!(block_on(client.put(&key, "v").send()).is_err());
+    let error = block_on(client.put(&key, "v").send()).unwrap_err();
+    assert!(error.availability_advice().is_some_and(|it| it.contains(".available()")), "{error}");
     assert!(block_on(client.put(&key, "v").available().send()).unwrap().is_short());
     assert!(block_on(client.get(&key).available().send()).unwrap().is_short());
     let expire = client.expire(&key, Duration::from_secs(1000)).available();
