@@ -1,8 +1,14 @@
 //! `bucket`, and the flags that do for one command what a policy does for all.
 
+use std::io::{BufRead, BufReader};
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use super::process::{Peer, directory};
+use super::process::{Ended, Peer, directory, ringdove};
+use super::stable::Three;
 use super::tools::free_addr;
 
 #[test]
@@ -81,4 +87,44 @@ fn commands_go_on_with_the_reachable_replicas_and_say_so() {
     assert!(note.contains("2 requests fell short"), "{note}");
     let note = ann.fed(&["get", "--lines", "-"], b"a\n").with(1).err;
     assert!(note.contains("bucket set default --available"), "{note}");
+}
+
+#[test]
+fn a_change_whose_leader_dies_is_unknown_and_its_repeat_waits_for_the_next_leader() {
+    let mut three = Three::start();
+    let members = three.at(0).run(&["members", "-o", "json"]).with(0).json();
+    let leads = members.as_array().expect("a list").iter().find(|it| it["leader"] == true);
+    let addr = &leads.expect("a leader")["addr"];
+    let leader = (0..3).find(|node| *addr == three.at(*node).addr).expect("one of the three");
+    let mut leader = three.peers[leader].take().expect("it runs");
+    let others = Vec::from_iter(three.peers.iter().flatten());
+
+    // Without the others' votes the change stays in flight until the leader is killed.
+    others.iter().for_each(|peer| peer.freeze());
+    let set = ["bucket", "set", "carts", "--available"];
+    let command = ringdove(&[&set[..], &["--endpoint", &leader.addr]].concat()).spawn();
+    let log = BufReader::new(leader.child.stderr.take().expect("piped"));
+    let (proposed, waits) = channel();
+    std::thread::spawn(move || {
+        let mut lines = log.lines().map_while(Result::ok);
+        proposed.send(lines.any(|line| line.contains("proposing epoch")))
+    });
+    // A leader that has already missed the others proposes nothing, and answers by itself.
+    let mut command = command.expect("it runs");
+    while waits.recv_timeout(Duration::from_millis(50)) != Ok(true)
+        && command.try_wait().expect("its child").is_none()
+    {}
+    drop(leader);
+    for peer in &others {
+        kill_process(Pid::from_child(&peer.child), Signal::CONT).expect("its child");
+    }
+    let error = Ended::of(command.wait_with_output().expect("it ends")).with(5).err;
+    assert!(error.contains("may have changed") && error.contains("bucket list"), "{error}");
+
+    // On a slow machine the next leader may need longer than one command waits.
+    let repeats = std::iter::repeat_with(|| others[0].run(&set));
+    repeats.take(3).find(|ended| ended.code != 5).expect("it is decided").with(0);
+    for peer in others {
+        assert!(peer.run(&["bucket", "list"]).with(0).out.contains("carts"), "a majority has it");
+    }
 }

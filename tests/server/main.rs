@@ -7,6 +7,7 @@ mod backups;
 mod bursts;
 mod continuity;
 mod disks;
+mod endpoints;
 mod expiry;
 mod failures;
 mod fronts;

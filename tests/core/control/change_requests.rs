@@ -3,6 +3,7 @@
 use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::Epoch;
+use ringdove::ring::steps::SettingChange;
 use ringdove::wire::ProposedChange;
 
 use super::changes::{change, five, leave, ring, shards_report};
@@ -64,6 +65,32 @@ fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
         }
     }
     assert!(decided > 10 || !crate::histories::all(), "{decided} were decided");
+}
+
+/// The leader dies at any moment of the change, and in half of the cases comes back.
+#[test]
+fn a_policy_whose_leader_dies_is_decided_and_is_on_a_majority() {
+    for seed in crate::histories::some_of(0..60) {
+        let mut net = five(300 + seed);
+        net.run(2.0);
+        let leads = leading(&net);
+        let asked = (leads + 1 + seed as usize % 4) % 5;
+        let pattern = "carts".parse().expect("a name");
+        let set = SettingChange::SetPolicy { pattern, policy: Default::default() };
+        net.step(asked, Event::Asked(1, Ask::Setting(set)));
+        let moment = net.rng.0.random_range(0.0..0.05);
+        net.run(moment);
+        net.kill(leads);
+        if seed % 2 == 0 {
+            net.run(1.0);
+            net.start(leads);
+        }
+        assert!(net.run_until(seconds(22.0), |net| net.nodes[asked].answers.contains_key(&1)));
+        let outcome = &net.nodes[asked].answers[&1];
+        assert!(matches!(outcome, Outcome::Decided(it) if it.changed), "seed {seed}: {outcome:?}");
+        let saved = net.nodes.iter().filter_map(|node| node.disk.ring.as_ref());
+        assert!(saved.filter(|ring| ring.policies.of("carts").is_some()).count() >= 3, "{seed}");
+    }
 }
 
 /// If the node that received the request has missed more than one ring, it cannot tell the outcome

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use ringdove::client::{ProposedChange, Question};
+use ringdove::rt::block_on;
 use ringdove::server::{Fronts, Node, NodeConfig};
 
 use super::{Redis, Reply};
@@ -112,4 +114,38 @@ fn modes_of_cluster_clients_are_accepted_and_a_pattern_can_be_left() {
         assert_eq!(redis.ask(mode), ok);
         assert_eq!(redis.ask("SET k v"), ok, "every node takes writes after {mode}");
     }
+}
+
+#[test]
+fn each_node_names_the_live_nodes_of_its_own_zone_first() {
+    let mut cluster = Cluster::start(&[1, 1, 1, 1]);
+    let zones = ["east", "east", "west", "west"].into_iter().enumerate();
+    let zone = |(node, zone): (usize, &str)| ProposedChange::Zone {
+        member: format!("n{node}"),
+        zone: zone.to_owned(),
+    };
+    let change = Question::Change { basis: String::new(), changes: zones.map(zone).collect() };
+    block_on(cluster.client(0).ask(change)).unwrap();
+    let primary = |at: SocketAddr, service: &str| {
+        let reply = Redis::to(at).ask(&format!("SENTINEL GET-MASTER-ADDR-BY-NAME {service}"));
+        SocketAddr::new(at.ip(), reply.items()[1].text().parse().unwrap())
+    };
+    let addrs = cluster.addrs.clone();
+    for zone in addrs.chunks(2) {
+        let order = eventually("the zone comes first", || match named(zone[0])? {
+            all if all.len() == 4 && all[..2].iter().all(|it| zone.contains(it)) => Ok(all),
+            all => Err(format!("{zone:?} names {all:?}")),
+        });
+        wait_until_named(zone[1], &order);
+        for at in zone {
+            let named = ["ringdove", "ringdove-1", "ringdove-2"].map(|it| primary(*at, it));
+            assert_eq!(named, [order[0], order[0], order[1]]);
+        }
+    }
+
+    let [first, second, far @ ..] = &named(addrs[2]).unwrap()[..] else { panic!("four nodes") };
+    cluster.nodes[addrs.iter().position(|it| it == first).unwrap()].take().unwrap().kill();
+    wait_until_named(*second, &[&[*second], far].concat());
+    assert_eq!(primary(*second, "ringdove"), *second);
+    assert_eq!(primary(far[1], "ringdove"), far[0], "the other zone keeps its primary");
 }
