@@ -143,6 +143,11 @@ impl Founding {
         self.next_round = now;
     }
 
+    /// Says at once that this node is ready to join, now that its cluster is on the disk.
+    pub(super) fn bound(&mut self, now: Now) {
+        (self.pending, self.next_round) = (Pending::Nothing, now);
+    }
+
     /// The stage that this node announces; `None` while it must be silent.
     fn stage(&self, me: &LocalNode) -> Option<FoundingStage> {
         // The old ID is given up, and the new one may be used only once it is on the disk.

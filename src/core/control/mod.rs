@@ -396,7 +396,10 @@ impl Control {
                 let seeds = self.core.me.seeds.next_deadline().unwrap_or(idle);
                 idle.min(founding.next_deadline(&self.core.me).unwrap_or(idle)).min(seeds)
             }
-            Phase::Member(members) => idle.min(members.next_deadline().unwrap_or(idle)),
+            Phase::Member(members) => {
+                let ring = self.core.ring_timer.unwrap_or(idle);
+                idle.min(members.next_deadline().unwrap_or(idle)).min(ring)
+            }
         }
     }
 }

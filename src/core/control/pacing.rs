@@ -20,6 +20,9 @@ const BUSY_RING_INTERVAL: Duration = Duration::from_secs(2);
 const BUSY_FRAMES_PER_SECOND: f64 = 2_000.0;
 /// The least time over which the recent load is measured.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many partitions a member copies at a time while the node is not busy. A new member of a
+/// large cluster gets many small ones, and each further batch would cost two more rings.
+const IDLE_COPIES: usize = 256;
 /// While the node is busy, a member copies at most the number of partitions divided by this.
 const BUSY_COPIES_DIVISOR: usize = 16;
 /// The least that this limit can be.
@@ -53,7 +56,7 @@ impl Pacing {
     pub(super) fn copies(&self, partitions: usize) -> usize {
         let most = Limits::default().copies;
         let few = (partitions / BUSY_COPIES_DIVISOR).clamp(BUSY_COPIES_MIN, most);
-        if self.is_busy { few } else { most }
+        if self.is_busy { few } else { IDLE_COPIES }
     }
 
     /// Notes that a ring was adopted, and returns the pause before the next.
@@ -91,9 +94,9 @@ mod tests {
             pacing.sample(Duration::from_millis(ms));
             [32, 64, 400, 4_000].map(|partitions| pacing.copies(partitions))
         };
-        assert_eq!(copies(86_400_000, 50_000), [64; 4]);
+        assert_eq!(copies(86_400_000, 50_000), [256; 4]);
         assert_eq!(copies(86_401_000, 2_000), [4, 4, 25, 64], "an idle day does not count");
         assert_eq!(copies(86_401_250, 0), [4, 4, 25, 64], "nor does a short lull");
-        assert_eq!(copies(86_402_000, 1_999), [64; 4]);
+        assert_eq!(copies(86_402_000, 1_999), [256; 4]);
     }
 }

@@ -37,6 +37,12 @@ const MAX_RETRY_DOUBLINGS: u32 = 4;
 /// Partitions that are planned for all new nodes at once move only once.
 const JOIN_BATCH_DELAY: Duration = Duration::from_secs(1);
 const MAX_JOIN_BATCH_DELAY: Duration = Duration::from_secs(4);
+/// How long the leader waits for further progress reports after the first. A member finishes many
+/// partitions at nearly the same time, and a ring for the first would make the others wait.
+const REPORT_BATCH_DELAY: Duration = Duration::from_millis(50);
+/// The least time between two messages with new reports. One message for each partition could
+/// overflow the link to the leader, and a lost report is repeated only after a second.
+const REPORT_SEND_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The timers and progress reports from which the next ring is proposed.
 #[derive(Debug, Default)]
@@ -44,6 +50,8 @@ pub(super) struct RingDriver {
     next_attempt: Now,
     /// Attempts since the ring last changed, or there was nothing to change.
     attempts: u32,
+    /// Whether the next attempt was already put off for further reports.
+    awaits_reports: bool,
     pub(super) pacing: Pacing,
     next_pull: Now,
     next_report: Now,
@@ -62,6 +70,7 @@ impl RingDriver {
         let pause = self.pacing.pause(core.me.now);
         let pause = if moves { pause } else { Duration::ZERO };
         (self.attempts, self.next_attempt) = (0, core.me.now + pause);
+        self.awaits_reports = false;
     }
 
     /// Whether it is time for the next attempt. If not, the next check of the ring is scheduled for
@@ -69,7 +78,7 @@ impl RingDriver {
     pub(super) fn is_attempt_due(&self, core: &mut Core) -> bool {
         let is_due = core.me.now >= self.next_attempt;
         if !is_due {
-            core.next_ring_check = core.next_ring_check.min(self.next_attempt);
+            core.check_ring_by(self.next_attempt);
         }
         is_due
     }
@@ -134,7 +143,7 @@ impl RingDriver {
         let ring_changes: Vec<RingChange> =
             new.filter_map(|card| join_change(core, ring, card, up)).collect();
         // Nodes that start together are admitted together, so that each partition moves only once.
-        let come = !ring_changes.is_empty() && !more_may_come(core, ring);
+        let come = !ring_changes.is_empty() && join_batch_end(core, ring).is_none();
         let joined = come.then(|| apply_changes(ring, &ring_changes, may_own));
         if let Some(Ok(next)) = joined {
             return Ok(Some(next));
@@ -175,7 +184,7 @@ impl RingDriver {
         // A partition's slots are spread over the shards, so the node is done only when all are.
         if said.len() == usize::from(core.me.config.shards) {
             self.partial_reports.remove(&report);
-            self.next_report = core.me.now;
+            self.next_report = self.next_report.min(core.me.now + REPORT_SEND_INTERVAL);
             self.on_reports(core, &[report]);
         }
     }
@@ -185,6 +194,9 @@ impl RingDriver {
     pub(super) fn on_reports(&mut self, core: &mut Core, reports: &[Report]) {
         let Some(ring) = core.register.ring() else { return };
         reports.iter().for_each(|report| self.progress.note(ring, *report));
+        if !self.awaits_reports && core.me.now + REPORT_BATCH_DELAY > self.next_attempt {
+            (self.awaits_reports, self.next_attempt) = (true, core.me.now + REPORT_BATCH_DELAY);
+        }
         core.next_ring_check = core.me.now;
     }
 
@@ -193,8 +205,11 @@ impl RingDriver {
     pub(super) fn forward_reports(&mut self, core: &mut Core) {
         let Phase::Member(members) = &core.phase else { return };
         let (leader, reports) = (members.leader(), self.progress.all());
-        if leader == members.me || reports.is_empty() || core.me.now < self.next_report {
+        if leader == members.me || reports.is_empty() {
             return;
+        }
+        if core.me.now < self.next_report {
+            return core.check_ring_by(self.next_report);
         }
         self.next_report = core.me.now + PULL_INTERVAL;
         let up: Vec<_> = members.others.values().filter(|known| known.up).collect();
@@ -214,6 +229,10 @@ impl RingDriver {
         actor_gc: &ActorGc,
     ) {
         let Some(ring) = core.register.ring().cloned() else { return };
+        self.awaits_reports = false;
+        if let Some(end) = join_batch_end(core, &ring) {
+            core.check_ring_by(end);
+        }
         // Clients wait for their requests, so those go before the leader's own changes.
         let wanted = requests.requested_ring(core, &ring);
         let next = match wanted
@@ -271,13 +290,14 @@ pub(super) fn left_message(core: &Core, ring: &Ring) -> String {
     }
 }
 
-/// Whether a node has just become ready to join, so that others may follow.
-fn more_may_come(core: &Core, ring: &Ring) -> bool {
+/// Until when the leader waits for more nodes, if one has just become ready to join.
+fn join_batch_end(core: &Core, ring: &Ring) -> Option<Now> {
     let joiners = core.joiners.iter();
     let new = joiners.filter(|(id, _)| ring.member_by_id(**id).is_none());
     let since: Vec<Now> = new.map(|(_, joiner)| joiner.since).collect();
-    let lately = |at: Option<&Now>, time| at.is_some_and(|at| core.me.now < *at + time);
-    lately(since.iter().max(), JOIN_BATCH_DELAY) && lately(since.iter().min(), MAX_JOIN_BATCH_DELAY)
+    let (first, last) = (*since.iter().min()?, *since.iter().max()?);
+    let end = (last + JOIN_BATCH_DELAY).min(first + MAX_JOIN_BATCH_DELAY);
+    (core.me.now < end).then_some(end)
 }
 
 /// The ring change that admits a ready node. `None` while the member that it would replace is still

@@ -8,7 +8,7 @@ use ringdove::control::register::{highest, successor};
 use ringdove::ring::{Epoch, Member, Ring};
 use ringdove::wire::control::ControlMessage;
 
-use super::changes::{change, leave, rests, settle, some_report};
+use super::changes::{change, leave, rests, ring, settle, shards_report, some_report};
 use super::net::{Conditions, Net, STEP, addr, seconds};
 use crate::histories;
 
@@ -50,6 +50,36 @@ fn a_node_whose_seeds_are_in_a_cluster_joins_it() {
     net.start(late);
     assert!(net.run_until(seconds(10.0), Net::settled));
     assert!(agree(&net, &[0, 1, 2, 3], 4));
+}
+
+/// The leader waits a second for further nodes. No other timer may add much to that.
+#[test]
+fn an_empty_join_waits_for_few_timers_at_any_size() {
+    for (seed, founders) in [(1, 3), (2, 3), (4, 24)] {
+        let mut net = Net::cluster(seed, founders);
+        assert!(net.run_slices(20.0, Net::settled));
+        net.run(2.0);
+        let (late, began) = (net.add(&[founders - 1]), net.now);
+        net.start(late);
+        assert!(net.run_slices(10.0, |net| net.ring_of(late).is_some()));
+        let admitted = net.now - began;
+        let all = Vec::from_iter(0..=founders);
+        assert!(net.run_slices(10.0, |net| net.settled() && agree(net, &all, all.len())));
+        let (seen, first) = (net.now - began, ring(&net, late).epoch.0);
+        net.observer.told.clear();
+        // The shards have nothing to copy, and report each step at once.
+        while !rests(ring(&net, late)) && net.now - began < seconds(10.0) {
+            shards_report(&mut net);
+            net.run(0.1);
+        }
+        let (done, rings) = (net.now - began, ring(&net, late).epoch.0 - first);
+        let messages = net.observer.told["Reports"];
+        let figures =
+            format!("{admitted:?}, {seen:?}, {done:?}, {rings} rings, {messages} messages");
+        println!("{founders} founders: {figures}");
+        assert!(admitted <= seconds(1.2) && done <= seconds(2.5), "{figures}");
+        assert!(rings <= 4 && messages <= 8 * (founders + 1), "{figures}");
+    }
 }
 
 #[test]

@@ -118,6 +118,9 @@ pub(super) struct Core {
     /// The time before which this process does not vote.
     votes_from: Now,
     pub(super) next_ring_check: Now,
+    /// When a check of the ring needs a tick of its own. The periodic checks wait for other events,
+    /// so that an idle node wakes less often.
+    pub(super) ring_timer: Option<Now>,
     pub(super) next_call: Now,
     /// Until when seeds are asked even if no member is down, because they may be in another
     /// cluster.
@@ -166,6 +169,7 @@ impl Core {
             first_ring_from: None,
             votes_from: Duration::ZERO,
             next_ring_check: Duration::ZERO,
+            ring_timer: None,
             next_call: Duration::ZERO,
             check_until: Duration::ZERO,
             last_logged: String::new(),
@@ -272,9 +276,15 @@ impl Core {
         if now < self.next_ring_check {
             return false;
         }
-        self.next_ring_check = now + RING_CHECK_INTERVAL;
+        (self.next_ring_check, self.ring_timer) = (now + RING_CHECK_INTERVAL, None);
         self.joiners.retain(|_, joiner| now.saturating_sub(joiner.last_seen) <= JOINER_TIMEOUT);
         true
+    }
+
+    /// Has the ring checked at this time at the latest, even if no event comes.
+    pub(in crate::control) fn check_ring_by(&mut self, at: Now) {
+        self.next_ring_check = self.next_ring_check.min(at);
+        self.ring_timer = Some(self.ring_timer.map_or(at, |timer| timer.min(at)));
     }
 
     /// Makes the check of the ring due at once.

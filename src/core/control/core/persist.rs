@@ -139,7 +139,7 @@ impl Core {
             Phase::Booting => self.booted(),
             Phase::Founding(founding) => match founding.pending {
                 Pending::Nothing => {}
-                Pending::Bound => founding.pending = Pending::Nothing,
+                Pending::Bound => founding.bound(self.me.now),
                 Pending::Vote => founding.voted(&self.me.state, self.me.now),
                 Pending::NewId => {
                     self.phase = Phase::Founding(Founding::new(&self.me.state, self.me.now))

@@ -14,6 +14,8 @@ use crate::wire::{Basis, Frame, Level, Put, Request};
 
 /// The leader decides at most one ring in this time.
 const RING_INTERVAL: Duration = Duration::from_millis(200);
+/// A leader without load lets a member copy this many partitions at a time.
+const IDLE_COPIES: usize = 256;
 
 /// A cluster, and the node with the highest number, which joins it.
 struct Join {
@@ -77,7 +79,8 @@ impl Join {
         while !self.is_done() && self.cluster.now - began < limit {
             let ring = Arc::clone(&self.cluster.ring);
             self.cluster.reports.drain(..).for_each(|report| self.progress.note(&ring, report));
-            if let Some(next) = advance(&ring, &self.progress, |_| true, Limits::default()) {
+            let limits = Limits { copies: IDLE_COPIES, ..Limits::default() };
+            if let Some(next) = advance(&ring, &self.progress, |_| true, limits) {
                 self.decide(next);
             }
             self.cluster.wait(RING_INTERVAL);
@@ -120,8 +123,10 @@ fn an_empty_join_takes_a_few_rings_at_any_size() {
         let mut join = Join::begin(founders, 0, ShardConfig::default());
         let took = join.run(MINUTE);
         println!("{founders} founders: {} rings, {took:?}", join.rings);
-        assert!(join.rings <= 10, "{founders} founders: {} rings", join.rings);
-        assert!(took <= Duration::from_secs(2), "{founders} founders: {took:?}");
+        // Admit, prepare, settle, end the step, and drop the goal. One more ring has only the
+        // reports of the old replicas, if those come before the new one's.
+        assert!(join.rings <= 6, "{founders} founders: {} rings", join.rings);
+        assert!(took <= Duration::from_millis(1_400), "{founders} founders: {took:?}");
     }
 }
 
