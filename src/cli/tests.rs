@@ -10,10 +10,12 @@ use std::path::{Path, PathBuf};
 use crate::key::Key;
 use crate::render::paint::Paint;
 use crate::render::*;
+use crate::ring::Copies;
 use crate::storage::{BackupSummary, CheckReport, Damage, Manifest, Origin};
 use crate::wire::{
-    ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, PlanInfo, PlannedLink,
-    PlannedMember, ProposedChange, RingInfo, RingMember, SiblingInfo, SiblingList, Source, Status,
+    ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, PlacementInfo,
+    PlanInfo, PlannedLink, PlannedMember, ProposedChange, RingInfo, RingMember, SiblingInfo,
+    SiblingList, Source, Status,
 };
 
 const WIDTH: usize = 100;
@@ -93,7 +95,9 @@ fn plan_of(edit: impl Fn(&mut PlanInfo)) -> PlanInfo {
 
 #[test]
 fn golden_plan() {
-    let text = |plan: &PlanInfo, volume| plan_text(plan, ID, volume, APPLY, WIDTH, Paint::Plain);
+    let text = |plan: &PlanInfo, volume| {
+        plan_text(&plan.clone().into(), ID, volume, APPLY, WIDTH, Paint::Plain)
+    };
     let unknown = Volume { bytes: None, per_second: 50_000_000 };
     golden("plan-join.txt", &text(&plan_of(|_| ()), unknown));
     let known = Volume { bytes: Some(120_000_000_000), ..unknown };
@@ -102,7 +106,7 @@ fn golden_plan() {
         (plan.rows_at_risk, plan.zones_shared, plan.under_way) = (48, 1, 2);
     });
     golden("plan-risks.txt", &text(&risky, known));
-    golden("plan.json", &plan_json(&risky, ID, known));
+    golden("plan.json", &plan_json(&risky.into(), ID, known));
     // With two copies, or two members, a quorum needs every member, even if all are up.
     let small = plan_of(|plan| {
         plan.rows_at_risk = 48;
@@ -141,6 +145,35 @@ fn golden_plan() {
     golden("plan-nothing.txt", &text(&nothing, unknown));
 }
 
+/// Two sites, of which the second is being added, while `e` changes its zone.
+fn two_sites() -> PlacementInfo {
+    let zone = |name, copies, members, up| serde_json::json!({"name": name, "copies": copies, "members": members, "members_up": up});
+    let placement = serde_json::json!({
+        "epoch": 31,
+        "copies": {"ByZone": {"cellar": 1, "west": 2}},
+        "previous": {"Total": 3},
+        "zones": [zone("", 0, 1, 1), zone("cellar", 1, 1, 1), zone("west", 2, 3, 2)],
+        "zone_changes": [{"name": "e", "id": member(4, "UN").id, "from": "", "to": "west"}],
+    });
+    serde_json::from_value(placement).expect("a placement")
+}
+
+#[test]
+fn golden_copies_by_zone() {
+    let (placement, members) = (two_sites(), [member(0, "UN"), member(4, "UN")]);
+    let placement = Some(&placement);
+    let ring = ring_text(&moving(), placement, WIDTH, Paint::Plain);
+    let outcome = ChangeOutcome { epoch: 32, changed: true, partitions: 12, paused: true };
+    let parts = [
+        members_text(&members, placement, WIDTH, Paint::Plain),
+        ring.split_inclusive('\n').take(3).collect(),
+        aborted_copies_text(&Copies::Total(3), &outcome),
+        members_json(&members[1..], placement),
+        json_with_placement(&RingInfo::default(), placement),
+    ];
+    golden("copies-by-zone.txt", &parts.join("\n"));
+}
+
 #[test]
 fn golden_members() {
     let states = ["UN", "UG", "DN", "UJ", "UL"];
@@ -150,10 +183,10 @@ fn golden_members() {
         "c (127.0.0.1:7403) answers heartbeats, but its data connections are not open. \
                        If this lasts, check that TCP passes to 127.0.0.1:7403."
             .to_owned();
-    golden("members.txt", &members_text(&members, WIDTH, Paint::Plain));
+    golden("members.txt", &members_text(&members, None, WIDTH, Paint::Plain));
     let mut weighed = members.clone();
     weighed[0].weight = 2;
-    golden("members-weights.txt", &members_text(&weighed, WIDTH, Paint::Plain));
+    golden("members-weights.txt", &members_text(&weighed, None, WIDTH, Paint::Plain));
     let json: serde_json::Value = serde_json::from_str(&json_line(&members)).expect("JSON");
     for field in ["name", "id", "addr", "zone", "state", "leader"] {
         assert!(json[0].get(field).is_some(), "{field}");
@@ -190,7 +223,7 @@ fn golden_status() {
         ]),
         ..Status::default()
     };
-    golden("status-healthy.txt", &status_text(&status, WIDTH, Paint::Plain));
+    golden("status-healthy.txt", &status_text(&status, None, WIDTH, Paint::Plain));
     let json: serde_json::Value = serde_json::from_str(&json_line(&status)).expect("JSON");
     for field in
         "cluster_id health epoch members partitions moves hints_pending conflicts".split(' ')
@@ -198,9 +231,9 @@ fn golden_status() {
         assert!(json.get(field).is_some(), "{field}");
     }
     let full = Status { node_log: LogStats { free: 0, ..status.node_log }, ..status.clone() };
-    assert!(status_text(&full, WIDTH, Paint::Plain).contains(" · 0 bytes free"));
+    assert!(status_text(&full, None, WIDTH, Paint::Plain).contains(" · 0 bytes free"));
     let moves = (1..=500).map(|member| format!("n{member} is copying 2 partitions")).collect();
-    let moving = status_text(&Status { moves, ..status.clone() }, WIDTH, Paint::Plain);
+    let moving = status_text(&Status { moves, ..status.clone() }, None, WIDTH, Paint::Plain);
     assert!(moving.lines().count() <= 12 && moving.contains("497 more"), "{moving}");
     let books = serde_json::json!({"created": 9, "delivered": 7, "superseded": 2, "pending": 0});
     assert_eq!(json["node_hints"], books);
@@ -215,7 +248,7 @@ fn golden_status() {
         "Tolerates no more failures at quorum. Start the members that are down.",
         "c (127.0.0.1:7403) is down. Start c. If it is gone for good: `ringdove apply leave c`.",
     ]);
-    golden("status-degraded.txt", &status_text(&status, WIDTH, Paint::Plain));
+    golden("status-degraded.txt", &status_text(&status, None, WIDTH, Paint::Plain));
     status.health = "unavailable".to_owned();
     (status.members_up, status.partitions_degraded, status.partitions_unavailable) = (2, 24, 56);
     status.missing = ["c", "d", "e"].map(str::to_owned).to_vec();
@@ -224,14 +257,14 @@ fn golden_status() {
         "Unavailable: 56 of 80 partitions have no quorum of replicas. Reads of their keys work at level `one` \
          only. Start the members that are down.",
     ]);
-    golden("status-unavailable.txt", &status_text(&status, WIDTH, Paint::Plain));
+    golden("status-unavailable.txt", &status_text(&status, None, WIDTH, Paint::Plain));
     status.cluster_id.clear();
     status.sentences = says(&[
         "Unavailable: this node is in no cluster yet: waiting for 127.0.0.1:7402 (no answer yet). It \
          serves no requests.",
     ]);
     (status.conflicts, status.missing) = (0, Vec::new());
-    golden("status-founding.txt", &status_text(&status, WIDTH, Paint::Plain));
+    golden("status-founding.txt", &status_text(&status, None, WIDTH, Paint::Plain));
 }
 
 fn says(sentences: &[&str]) -> Vec<String> {
@@ -241,7 +274,7 @@ fn says(sentences: &[&str]) -> Vec<String> {
 #[test]
 fn golden_ring_while_rebalancing() {
     let ring = moving();
-    golden("ring-moving.txt", &ring_text(&ring, WIDTH, Paint::Plain));
+    golden("ring-moving.txt", &ring_text(&ring, None, WIDTH, Paint::Plain));
     golden(
         "ring-moving-all.txt",
         &partitions_text(&RingInfo { partitions: ring.partitions[..8].to_vec(), ..ring }),
@@ -372,27 +405,27 @@ fn golden_ring_with_weights_and_members_without_data() {
     ring.members.iter_mut().for_each(|member| member.fair = 8192);
     (ring.members[0].weight, ring.members[0].fair) = (2, 16_384);
     ring.manual = true;
-    let manual = ring_text(&ring, WIDTH, Paint::Plain);
+    let manual = ring_text(&ring, None, WIDTH, Paint::Plain);
     let new =
         |name: &str| RingMember { name: name.to_owned(), staged: true, ..ring.members[1].clone() };
     let news: Vec<_> = ["f", "g", "h", "i", "j", "k"].map(new).to_vec();
     ring.members.extend(news[..1].iter().cloned());
-    let one = ring_text(&ring, WIDTH, Paint::Plain);
+    let one = ring_text(&ring, None, WIDTH, Paint::Plain);
     ring.members.extend(news[1..].iter().cloned());
-    let six = ring_text(&ring, WIDTH, Paint::Plain);
+    let six = ring_text(&ring, None, WIDTH, Paint::Plain);
     golden("ring-joins.txt", &[manual, one, six].join("\n"));
 }
 
 #[test]
 fn golden_ring_fits_one_screen() {
-    golden("ring-1.txt", &ring_text(&ring(1), WIDTH, Paint::Plain));
+    golden("ring-1.txt", &ring_text(&ring(1), None, WIDTH, Paint::Plain));
     for width in [60, 80] {
-        let narrow = ring_text(&ring(5), width, Paint::Plain);
+        let narrow = ring_text(&ring(5), None, width, Paint::Plain);
         assert!(narrow.lines().skip(1).all(|line| line.chars().count() <= width), "{narrow}");
     }
-    golden("ring-5.txt", &ring_text(&ring(5), WIDTH, Paint::Plain));
+    golden("ring-5.txt", &ring_text(&ring(5), None, WIDTH, Paint::Plain));
     golden("ring-5-all.txt", &partitions_text(&ring(5)));
-    let large = ring_text(&ring(300), WIDTH, Paint::Plain);
+    let large = ring_text(&ring(300), None, WIDTH, Paint::Plain);
     assert!(large.lines().count() <= 25, "{large}");
     golden("ring-300.txt", &large);
 }

@@ -120,11 +120,12 @@ pub use crate::ring::{
 pub use crate::security::Credentials;
 #[doc(inline)]
 pub use crate::wire::{
-    Answer, BadWriter, Basis, ChangeOutcome, ChangeSet, Denial, Explanation, Failure, FailureCode,
-    FailureReason, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo,
-    Message, OtherFailure, Outcome, PartitionInfo, PlanInfo, PlannedLink, PlannedMember,
-    ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo, RingMember,
-    RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome,
+    Answer, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet, Denial, Explanation, Failure,
+    FailureCode, FailureReason, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, Level,
+    LogStats, MemberInfo, Message, OtherFailure, Outcome, PartitionInfo, PlacementInfo, PlanInfo,
+    PlanWarning, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo,
+    RequiredRole, RingInfo, RingMember, RingRequest, SiblingInfo, SiblingList, Source, Status,
+    ValueInfo, Welcome, ZoneChange, ZoneInfo,
 };
 
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};

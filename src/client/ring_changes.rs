@@ -1,9 +1,53 @@
-//! Changing the members and the copies of a cluster: `client.apply(copies).await`.
+//! Showing, planning and changing the members and the copies of a cluster.
 
-use super::{Client, RequestError};
-use crate::wire::{Answer, ChangeOutcome, ChangeSet, Response};
+use super::{Client, InvalidRequest, RequestError};
+use crate::wire::{
+    Answer, ChangeOutcome, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, PlacementInfo,
+    Question, Request, Response,
+};
 
 impl<E: From<RequestError>> Client<E> {
+    /// The copies and the zones, with their unfinished changes. `None` if the node is in no
+    /// cluster, or runs a release in which a cluster has one fixed number of copies.
+    pub async fn placement(&self) -> Result<Option<PlacementInfo>, E> {
+        match self.execute(Request::Cluster(ClusterRequest::Placement)).await {
+            Ok(Response::ClusterAnswer(ClusterAnswer::Placement(placement))) => Ok(placement),
+            Ok(other) => Err(unexpected(&other).into()),
+            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Shows what changes would do, without making them.
+    ///
+    /// ```no_run
+    /// use ringdove::client::{Client, Copies};
+    ///
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let copies = Copies::from_words(&["east=3", "west=3"])?;
+    /// let plan = client.plan(copies.clone()).await?;
+    /// plan.warnings.iter().for_each(|warning| println!("{}", warning.text));
+    /// client.apply_on(&plan.info.basis, copies).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn plan(&self, changes: impl Into<ChangeSet>) -> Result<ChangePlan, E> {
+        let set = changes.into();
+        let mut response = self.execute(Request::Cluster(ClusterRequest::Plan(set.clone()))).await;
+        // An earlier release can plan all other changes, and has nothing to warn of.
+        if let Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) = response
+            && set.copies.is_none()
+        {
+            let question = Question::Plan { changes: set.changes };
+            response = self.execute(Request::Question(question)).await;
+        }
+        match response? {
+            Response::ClusterAnswer(ClusterAnswer::Plan(plan)) => Ok(*plan),
+            Response::Answer(Answer::Plan(info)) => Ok(info.into()),
+            other => Err(unexpected(&other).into()),
+        }
+    }
+
     /// Changes the ring, and returns once the change is decided. Data moves afterwards. This needs
     /// the admin role and a majority of the members, and is sent only once.
     ///
@@ -32,4 +76,9 @@ impl<E: From<RequestError>> Client<E> {
             _ => Err(RequestError::Undecided("the node answered something else".to_owned()).into()),
         }
     }
+}
+
+fn unexpected(response: &Response) -> RequestError {
+    let kind = response.kind();
+    RequestError::Protocol(format!("the node answered a question about the ring with {kind}"))
 }

@@ -4,21 +4,27 @@ use std::time::Duration;
 
 use super::columns::columns;
 use super::paint::Paint;
+use super::placement::copies_text;
 use super::words::{ago, wrapped};
-use crate::wire::MemberInfo;
+use crate::wire::{MemberInfo, PlacementInfo};
 
 /// The index of the column with the weights.
 const WEIGHT: usize = 4;
 
 /// One row per member, with its two-letter state; the leader is marked.
-pub(crate) fn members_text(members: &[MemberInfo], width: usize, paint: Paint) -> String {
+pub(crate) fn members_text(
+    members: &[MemberInfo],
+    placement: Option<&PlacementInfo>,
+    width: usize,
+    paint: Paint,
+) -> String {
     if members.is_empty() {
         return "This node is in no cluster yet. `ringdove status` says why.\n".to_owned();
     }
     let mut rows = vec![head(&["ST", "NAME", "ADDRESS", "ZONE", "WEIGHT", "SHARE", "HEARD", "ID"])];
     let mut sorted: Vec<&MemberInfo> = members.iter().collect();
     sorted.sort_by_key(|member| (&member.name, member.number));
-    rows.extend(sorted.iter().copied().map(row));
+    rows.extend(sorted.iter().map(|member| row(member, placement)));
     // Weights are shown only if they differ.
     let mut right = vec![WEIGHT, WEIGHT + 1];
     if members.iter().all(|member| member.weight == members[0].weight) {
@@ -34,14 +40,16 @@ pub(crate) fn members_text(members: &[MemberInfo], width: usize, paint: Paint) -
     let notes = sorted.iter().filter(|member| !member.note.is_empty());
     let notes: String = notes.map(|member| wrapped(&member.note, "", "  ", width)).collect();
     let legend = "U up, D down · N normal, J joining, G growing, L leaving · * leader";
-    format!("{table}{}\n{notes}", paint.dim(legend))
+    let copies =
+        copies_text(placement).map(|it| wrapped(&format!("copies: {it}"), "", "  ", width));
+    format!("{table}{}\n{}{notes}", paint.dim(legend), copies.unwrap_or_default())
 }
 
 fn head(names: &[&str]) -> Vec<String> {
     names.iter().map(ToString::to_string).collect()
 }
 
-fn row(member: &MemberInfo) -> Vec<String> {
+fn row(member: &MemberInfo, placement: Option<&PlacementInfo>) -> Vec<String> {
     let heard = match (member.me, member.seen_ms) {
         (true, _) => "answers".to_owned(),
         (false, Some(elapsed)) => format!("{} ago", ago(Duration::from_millis(elapsed))),
@@ -50,14 +58,17 @@ fn row(member: &MemberInfo) -> Vec<String> {
         (false, None) => "never".to_owned(),
     };
     let name = if member.leader { format!("{} *", member.name) } else { member.name.clone() };
-    let zone = if member.zone.is_empty() { "-" } else { &member.zone };
+    let next_zone = placement.and_then(|placement| placement.next_zone(&member.id));
+    let zones = [member.zone.as_str()].into_iter().chain(next_zone);
+    let zone =
+        Vec::from_iter(zones.map(|zone| if zone.is_empty() { "-" } else { zone })).join(" → ");
     let share = member.share_percent.trim_end_matches(['%', ' ']);
     let id = member.id.get(..8).unwrap_or(&member.id);
     vec![
         member.state.clone(),
         name,
         member.addr.clone(),
-        zone.to_owned(),
+        zone,
         member.weight.to_string(),
         format!("{share} %"),
         heard,

@@ -1,13 +1,15 @@
 //! A plan as text: the shares before and after, and the data that moves.
 
 use serde::Serialize;
+use serde_json::Value;
 
 use super::columns::columns;
 use super::json_line;
 use super::paint::Paint;
+use super::placement::copies_json;
 use super::words::{count, grouped, members, size, wrapped};
 use crate::ring::SLOTS;
-use crate::wire::{PlanInfo, PlannedMember};
+use crate::wire::{ChangePlan, PlanInfo, PlanWarning, PlannedMember};
 
 /// The assumed rate at which a member copies or sends data, in bytes per second.
 pub(crate) const COPY_RATE: u64 = 50_000_000;
@@ -23,13 +25,14 @@ pub(crate) struct Volume {
 
 /// A plan as text. `does` is the closing advice on how to apply it.
 pub(crate) fn plan_text(
-    plan: &PlanInfo,
+    change: &ChangePlan,
     id: &str,
     volume: Volume,
     does: &str,
     width: usize,
     paint: Paint,
 ) -> String {
+    let plan = &change.info;
     let mut rows = vec![["NODE", "ZONE", "WEIGHT", "NOW", "THEN", "COPIES", "SENDS", ""]];
     let mut rows: Vec<Vec<String>> =
         rows.drain(..).map(|head| head.map(str::to_owned).to_vec()).collect();
@@ -54,13 +57,19 @@ pub(crate) fn plan_text(
     } else {
         format!("… and {} with less to do\n", count(hidden as u64, "member", "members"))
     };
-    let sentences = sentences(plan, volume);
+    let sentences = sentences(change, volume);
     let sentences: String = sentences.iter().map(|text| wrapped(text, "", "  ", width)).collect();
+    let warning = |it: &PlanWarning| wrapped(&format!("Warning: {}", it.text), "", "  ", width);
+    let warnings: String = change.warnings.iter().map(warning).collect();
     let legend = format!(
         "NOW and THEN: share of all keys. COPIES and SENDS: data moved. Plan {id}; nothing was changed."
     );
     let legend = wrapped(&legend, "", "", width);
-    format!("{table}{more}\n{}\n{sentences}{}{does}\n", links(plan, volume), paint.dim(&legend))
+    format!(
+        "{table}{more}\n{}\n{sentences}{warnings}{}{does}\n",
+        links(plan, volume),
+        paint.dim(&legend)
+    )
 }
 
 /// A plan as JSON.
@@ -76,13 +85,24 @@ struct PlanJson<'a> {
     bytes_copied: Option<u64>,
     /// A lower bound on the time that the change takes.
     seconds: Option<u64>,
+    copies_before: Value,
+    copies_after: Value,
+    warnings: &'a [PlanWarning],
 }
 
 /// A plan as JSON, with its size in bytes and its time.
-pub(crate) fn plan_json(plan: &PlanInfo, id: &str, volume: Volume) -> String {
-    let bytes = volume.bytes;
-    let bytes_copied = bytes.map(|bytes| bytes_of(copied(plan), bytes));
-    json_line(&PlanJson { plan, id, bytes, bytes_copied, seconds: seconds(plan, volume) })
+pub(crate) fn plan_json(change: &ChangePlan, id: &str, volume: Volume) -> String {
+    let (plan, bytes) = (&change.info, volume.bytes);
+    json_line(&PlanJson {
+        plan,
+        id,
+        bytes,
+        bytes_copied: bytes.map(|bytes| bytes_of(copied(plan), bytes)),
+        seconds: seconds(plan, volume),
+        copies_before: copies_json(&change.copies_before),
+        copies_after: copies_json(&change.copies_after),
+        warnings: &change.warnings,
+    })
 }
 
 /// The total number of slots that are copied.
@@ -145,7 +165,9 @@ fn links(plan: &PlanInfo, volume: Volume) -> String {
     if text.is_empty() { "Nothing is copied.\n".to_owned() } else { text }
 }
 
-fn sentences(plan: &PlanInfo, volume: Volume) -> Vec<String> {
+fn sentences(change: &ChangePlan, volume: Volume) -> Vec<String> {
+    let ChangePlan { info: plan, copies_before: before, copies_after: after, .. } = change;
+    let factor = (before != after).then(|| format!("Copies change from {before} to {after}."));
     let all = copied(plan);
     let mut copies = format!(
         "{} of {} get other replicas.",
@@ -182,11 +204,13 @@ fn sentences(plan: &PlanInfo, volume: Volume) -> Vec<String> {
         )
     });
     [
+        factor,
         Some(copies),
         cut,
         time,
-        risk(plan),
-        too_few_members_warning(plan),
+        risk(change),
+        // Otherwise the plan has a warning of its own, which knows the zones.
+        too_few_members_warning(plan).filter(|_| before == after && !after.is_by_zone()),
         down_members_warning(plan),
         zones,
         rebalancing,
@@ -225,7 +249,8 @@ fn down_members_warning(plan: &PlanInfo) -> Option<String> {
 
 /// Says whether the affected partitions tolerate a further failure during the change, and if not,
 /// why.
-fn risk(plan: &PlanInfo) -> Option<String> {
+fn risk(change: &ChangePlan) -> Option<String> {
+    let plan = &change.info;
     if plan.rows == 0 {
         return None;
     }
@@ -234,10 +259,17 @@ fn risk(plan: &PlanInfo) -> Option<String> {
     }
     let down = plan.members.iter().filter(|member| member.down);
     let down: Vec<&str> = down.map(|member| member.name.as_str()).collect();
-    let now = plan.members.iter().filter(|member| member.fate != "joins").count();
-    let why = match (now.min(plan.copies.into()), down.as_slice()) {
+    let mut now = plan.members.iter().filter(|member| member.fate != "joins").count();
+    if change.copies_before.is_by_zone() {
+        now = plan.members.iter().filter(|member| member.slots > 0).count();
+    }
+    let before = change.copies_before.total();
+    let why = match (now.min(before), down.as_slice()) {
         (1, _) => "each has one replica now".to_owned(),
         (2, _) => "each has two replicas now, and a quorum needs both".to_owned(),
+        (_, []) if usize::from(plan.copies) < before || change.copies_after.is_by_zone() => {
+            "they are left with fewer than three replicas".to_owned()
+        }
         (_, []) => "they have too few replicas now".to_owned(),
         (_, [one]) => format!("{one} is down now"),
         (_, some) => format!("{} are down now", members(some)),

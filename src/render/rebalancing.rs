@@ -6,12 +6,15 @@ use std::collections::BTreeMap;
 
 use super::paint::Paint;
 use super::words::{count, grouped};
+use crate::ring::Copies;
 use crate::wire::{ChangeOutcome, PartitionInfo, ProposedChange, RingInfo};
 
 /// The width of a bar in characters.
 const BAR: usize = 30;
 /// The most members that get a bar. Those with the most slots to move are chosen.
 const MEMBERS: usize = 20;
+/// The end of an outcome while rebalancing is paused.
+const PAUSED: &str = " Rebalancing is paused. To continue: `ringdove resume`.";
 
 /// The outcome of a ring change, and the resulting state. `asked` is the change, or `None` for a
 /// forced epoch or a change of copies.
@@ -24,12 +27,18 @@ pub(crate) fn changed_text(asked: Option<&ProposedChange>, changed: &ChangeOutco
     };
     let pauses = asked == Some(&ProposedChange::Pause);
     let aborts = asked == Some(&ProposedChange::Abort) && changed.changed;
-    let paused = if changed.paused && !pauses {
-        " Rebalancing is paused. To continue: `ringdove resume`."
-    } else {
-        ""
-    };
+    let paused = if changed.paused && !pauses { PAUSED } else { "" };
     format!("{so} {}{paused}\n", partition_effects(pauses, aborts, changed))
+}
+
+/// The outcome of an abort that has reversed a change of copies.
+pub(crate) fn aborted_copies_text(copies: &Copies, changed: &ChangeOutcome) -> String {
+    let paused = if changed.paused { PAUSED } else { "" };
+    format!(
+        "Pending changes cancelled: the ring is at epoch {}. Copies return to {copies}. {}{paused}\n",
+        changed.epoch,
+        partition_effects(false, false, changed)
+    )
 }
 
 /// Two texts for a request: one if it changed the ring, and one if it changed nothing.

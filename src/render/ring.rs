@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::columns::{columns, plain_columns};
 use super::paint::Paint;
+use super::placement::{copies_held, copies_text};
 use super::words::{count, grouped, members as named, wrapped};
 use crate::ring::SLOTS;
-use crate::wire::{PartitionInfo, RingInfo};
+use crate::wire::{PartitionInfo, PlacementInfo, RingInfo};
 
 /// The number of columns for the slots, where the terminal is wide enough.
 const WIDTH: usize = 64;
@@ -36,7 +37,12 @@ impl Holding<'_> {
 }
 
 /// The share of each member, and where in the ring its slots are.
-pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
+pub(crate) fn ring_text(
+    ring: &RingInfo,
+    placement: Option<&PlacementInfo>,
+    width: usize,
+    paint: Paint,
+) -> String {
     if ring.partitions.is_empty() {
         return "There is no ring yet. `ringdove status` says why.\n".to_owned();
     }
@@ -57,7 +63,10 @@ pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
         (_, 4) => paint.nth(0, cell),
         _ => cell.to_owned(),
     });
-    let mut text = summary(ring, members);
+    let mut text = summary(ring, members, placement);
+    text.extend(
+        copies_text(placement).map(|it| wrapped(&format!("copies: {it}"), "", "  ", width)),
+    );
     text.push_str(&rebalancing_line(ring));
     text.push_str(&joins(ring));
     text.push('\n');
@@ -72,7 +81,7 @@ pub(crate) fn ring_text(ring: &RingInfo, width: usize, paint: Paint) -> String {
     text + &paint.dim(&wrapped(&legend, "", "", width))
 }
 
-fn summary(ring: &RingInfo, members: usize) -> String {
+fn summary(ring: &RingInfo, members: usize, placement: Option<&PlacementInfo>) -> String {
     let sizes = || ring.partitions.iter().map(|partition| partition.slots);
     let (least, most) = (sizes().min().unwrap_or(0), sizes().max().unwrap_or(0));
     let size = if least == most { format!("{least}") } else { format!("{least} to {most}") };
@@ -81,7 +90,7 @@ fn summary(ring: &RingInfo, members: usize) -> String {
         ring.epoch,
         count(members as u64, "member", "members"),
         count(ring.partitions.len() as u64, "partition", "partitions"),
-        count((usize::from(ring.copies)).min(members) as u64, "copy", "copies"),
+        copies_held(ring.copies, members as u64, placement),
     )
 }
 

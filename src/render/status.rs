@@ -2,14 +2,20 @@
 
 use super::columns::columns;
 use super::paint::Paint;
+use super::placement::{copies_held, copies_text};
 use super::words::{count, list, size, wrapped};
-use crate::wire::{LogStats, Status};
+use crate::wire::{LogStats, PlacementInfo, Status};
 
 /// The most entries of a rebalancing that are shown. There may be two for each member.
 const MOVES_SHOWN: usize = 4;
 
 /// The state of the cluster in sentences, and a small table of figures.
-pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String {
+pub(crate) fn status_text(
+    status: &Status,
+    placement: Option<&PlacementInfo>,
+    width: usize,
+    paint: Paint,
+) -> String {
     let mut text = String::new();
     for sentence in &status.sentences {
         text.push_str(&headed(&wrapped(sentence, "", "  ", width), status, paint));
@@ -18,7 +24,10 @@ pub(crate) fn status_text(status: &Status, width: usize, paint: Paint) -> String
     let mut rows: Vec<Vec<String>> = Vec::new();
     let mut say = |label: &str, text: String| rows.push(vec![label.to_owned(), text]);
     if !status.cluster_id.is_empty() {
-        say("cluster", cluster(status));
+        say("cluster", cluster(status, placement));
+        if let Some(copies) = copies_text(placement) {
+            say("copies", copies);
+        }
         say("ring", ring(status));
         say("data", data(status));
         // Nodes of earlier releases do not report their log.
@@ -51,13 +60,13 @@ fn headed(sentence: &str, status: &Status, paint: Paint) -> String {
     format!("{word}:{rest}")
 }
 
-fn cluster(status: &Status) -> String {
+fn cluster(status: &Status, placement: Option<&PlacementInfo>) -> String {
     let up = match status.members - status.members_up.min(status.members) {
         0 => "all up".to_owned(),
         down => format!("{} up, {down} down", status.members_up),
     };
     let members = count(status.members.into(), "member", "members");
-    let copies = count(u64::from(status.copies).min(status.members.into()), "copy", "copies");
+    let copies = copies_held(status.copies, status.members.into(), placement);
     format!("{} · {members}, {up} · {copies}", status.cluster_id)
 }
 

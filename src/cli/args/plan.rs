@@ -15,6 +15,7 @@ Examples:
   ringdove plan replace n3               by a new node that does not run yet
   ringdove plan replace n3 n6            by n6, a member
   ringdove plan weight n1=2 n2=3
+  ringdove plan copies east=3 west=3
   ringdove plan --data 120000000000 zone n1 attic
 
 A plan shows each member's share before and after, the data that moves, and the risk meanwhile.
@@ -96,6 +97,11 @@ pub(crate) enum PlanChange {
         after_help = "Examples:\n  ringdove plan zone n1 attic\n  ringdove plan zone n1=attic n2=cellar"
     )]
     Zone(ZoneArgs),
+    /// Change the number of copies, in all or for each zone
+    #[command(
+        after_help = "Examples:\n  ringdove plan copies 5\n  ringdove plan copies east=3 west=3"
+    )]
+    Copies(CopiesArgs),
     /// Rebalance across current members
     #[command(after_help = "Example:\n  ringdove plan rebalance")]
     Rebalance,

@@ -14,9 +14,12 @@ pub(crate) async fn members(common: &Common, output: &mut Output) -> Result<Exit
     let Answer::Members(members) = client.ask(Question::Members).await? else {
         return Err(wrong_answer());
     };
+    let placement = client.placement().await?;
     output.advise(&match output.format {
-        Format::Table => render::members_text(&members, output.width, output.paint),
-        Format::Json => render::json_line(&members),
+        Format::Table => {
+            render::members_text(&members, placement.as_ref(), output.width, output.paint)
+        }
+        Format::Json => render::members_json(&members, placement.as_ref()),
     });
     Ok(Exit::Ok)
 }

@@ -7,9 +7,9 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::cli::ring_change::parse::{leaves, weights, zones};
+use crate::cli::ring_change::parse::{copies, leaves, weights, zones};
 use crate::shell;
-use crate::wire::{Answer, PlanInfo, ProposedChange, Question};
+use crate::wire::{Answer, ChangeSet, PlanInfo, ProposedChange, Question};
 
 /// Asks for the plan of a change, and shows it.
 pub(crate) async fn plan(
@@ -19,9 +19,8 @@ pub(crate) async fn plan(
 ) -> Result<Exit, CliError> {
     let changes = requested_changes(&args.change)?;
     let client = connect(common).await?;
-    let question = Question::Plan { changes: changes.clone() };
-    let Answer::Plan(plan) = client.ask(question).await? else { return Err(wrong_answer()) };
-    let id = render::plan_id(&plan.basis, &changes.into());
+    let plan = client.plan(changes.clone()).await?;
+    let id = render::plan_id(&plan.info.basis, &changes);
     let bytes = match args.data {
         Some(bytes) => Some(bytes),
         None => data_bytes(&client).await?,
@@ -29,7 +28,7 @@ pub(crate) async fn plan(
     let volume = render::Volume { bytes, per_second: args.rate };
     output.advise(&match output.format {
         Format::Table => {
-            let does = how_to_apply(&id, &plan, &args.change);
+            let does = how_to_apply(&id, &plan.info, &args.change);
             render::plan_text(&plan, &id, volume, &does, output.width, output.paint)
         }
         Format::Json => render::plan_json(&plan, &id, volume),
@@ -46,8 +45,9 @@ async fn data_bytes(client: &Client) -> Result<Option<u64>, CliError> {
     }
 }
 
-fn requested_changes(change: &PlanChange) -> Result<Vec<ProposedChange>, CliError> {
-    Ok(match change {
+fn requested_changes(change: &PlanChange) -> Result<ChangeSet, CliError> {
+    Ok(ChangeSet::from(match change {
+        PlanChange::Copies(args) => return copies(args),
         PlanChange::Join { nodes, zone, weight } => {
             let join = || ProposedChange::Join { zone: zone.clone(), weight: *weight };
             std::iter::repeat_with(join).take(usize::from(*nodes)).collect()
@@ -64,7 +64,7 @@ fn requested_changes(change: &PlanChange) -> Result<Vec<ProposedChange>, CliErro
         PlanChange::Weight(args) => weights(args)?,
         PlanChange::Zone(args) => zones(args)?,
         PlanChange::Rebalance => vec![ProposedChange::Rebalance],
-    })
+    }))
 }
 
 /// The text that tells the user how to carry out a plan: one command, or several steps.
@@ -83,6 +83,7 @@ fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
         PlanChange::Replace { member, with: None, lost, .. } => replace_steps(plan, member, *lost),
         PlanChange::Weight(args) => apply("weight", false, &args.weights),
         PlanChange::Zone(args) => apply("zone", false, &args.zones),
+        PlanChange::Copies(args) => apply("copies", false, &args.copies),
         PlanChange::Rebalance => apply("rebalance", false, &[]),
     }
 }

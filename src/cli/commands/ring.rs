@@ -18,10 +18,11 @@ pub(crate) async fn ring(
     let Answer::Ring(ring) = client.ask(Question::Ring).await? else {
         return Err(wrong_answer());
     };
+    let placement = client.placement().await?;
     output.advise(&match output.format {
         Format::Table if args.all => render::partitions_text(&ring),
-        Format::Table => render::ring_text(&ring, output.width, output.paint),
-        Format::Json => render::json_line(&ring),
+        Format::Table => render::ring_text(&ring, placement.as_ref(), output.width, output.paint),
+        Format::Json => render::json_with_placement(&ring, placement.as_ref()),
     });
     Ok(Exit::Ok)
 }

@@ -9,10 +9,13 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::rt;
-use crate::wire::{Answer, Question, Status};
+use crate::wire::{Answer, PlacementInfo, Question, Status};
 
 /// The interval at which endpoints are asked while `status` waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// All that `status` shows.
+type Report = (Status, Option<PlacementInfo>);
 
 /// Shows the health of the cluster.
 pub(crate) async fn status(
@@ -20,13 +23,15 @@ pub(crate) async fn status(
     args: &StatusArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let status = match args.wait {
+    let (status, placement) = match args.wait {
         Some(wait) => wait_for_health(common, Instant::now() + wait).await?,
         None => ask_status(common).await?,
     };
     output.advise(&match output.format {
-        Format::Table => render::status_text(&status, output.width, output.paint),
-        Format::Json => render::json_line(&status),
+        Format::Table => {
+            render::status_text(&status, placement.as_ref(), output.width, output.paint)
+        }
+        Format::Json => render::json_with_placement(&status, placement.as_ref()),
     });
     let degraded = (args.check || args.wait.is_some()) && status.health != "healthy";
     Ok(if degraded { Exit::Degraded } else { Exit::Ok })
@@ -34,21 +39,21 @@ pub(crate) async fn status(
 
 /// Polls one endpoint after the other until each has reported the same healthy cluster, or until
 /// the deadline. Returns the last answer.
-async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliError> {
+async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliError> {
     let mut left = common.endpoint.iter();
     let mut first: Option<(&String, String)> = None;
     let mut next = left.next();
     loop {
         let endpoint = next.into_iter().cloned().collect();
         let mut answer = ask_status(&Common { endpoint, ..common.clone() }).await;
-        if let (Ok(status), Some((other, cluster)), Some(asked)) = (&mut answer, &first, next)
+        if let (Ok((status, _)), Some((other, cluster)), Some(asked)) = (&mut answer, &first, next)
             && !status.cluster_id.is_empty()
             && status.cluster_id != *cluster
         {
             mark_split_clusters(status, other, asked);
         }
         match &answer {
-            Ok(status)
+            Ok((status, _))
                 if status.health == "healthy"
                     && (!is_catching_up(status) || Instant::now() >= until) =>
             {
@@ -62,7 +67,7 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Status, CliE
             }
             Ok(_) | Err(_) if Instant::now() >= until => return answer,
             // One of two clusters may still join the other, so start again at the first endpoint.
-            Ok(status) if first.as_ref().is_some_and(|(_, id)| *id != status.cluster_id) => {
+            Ok((status, _)) if first.as_ref().is_some_and(|(_, id)| *id != status.cluster_id) => {
                 left = common.endpoint.iter();
                 (first, next) = (None, left.next());
             }
@@ -86,10 +91,10 @@ fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
     status.sentences.insert(0, sentence);
 }
 
-async fn ask_status(common: &Common) -> Result<Status, CliError> {
+async fn ask_status(common: &Common) -> Result<Report, CliError> {
     let client = connect(common).await?;
     match client.ask(Question::Status).await? {
-        Answer::Status(status) => Ok(status),
+        Answer::Status(status) => Ok((status, client.placement().await?)),
         _ => Err(wrong_answer()),
     }
 }

@@ -28,8 +28,16 @@ pub(crate) async fn change(
 ) -> Result<Exit, CliError> {
     let client = connect(common).await?;
     let first = set.changes.first().cloned();
+    // The outcome of an abort does not say that it has reversed a change of copies.
+    let previous = match first {
+        Some(ProposedChange::Abort) => client.placement().await?.and_then(|it| it.previous),
+        _ => None,
+    };
     let changed = client.apply_on(&basis, set).await?;
-    print(first.as_ref(), &changed, output);
+    match previous.filter(|_| changed.changed && output.format == Format::Table) {
+        Some(copies) => output.advise(&render::aborted_copies_text(&copies, &changed)),
+        None => print(first.as_ref(), &changed, output),
+    }
     match wait {
         Some(wait) => {
             let all = connect(&with_members(common, &client).await).await?;
@@ -94,7 +102,7 @@ async fn follow_progress(
             let ahead = RemainingWork::of(&ring);
             all.widen(&ahead);
             drawn = draw(&all, &ahead, &ring, drawn, output);
-            moved = ahead.is_finished();
+            moved = ahead.is_finished() && placement_rests(client, ring.epoch).await;
             if moved && no_member_is_leaving(client).await {
                 output.say("done: rebalancing is complete\n");
                 return Exit::Ok;
@@ -118,6 +126,13 @@ async fn follow_progress(
         }
         rt::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether the node answers, and its ring of this epoch has no unfinished change of copies or
+/// zones. Between the two phases of a zone change no data moves.
+async fn placement_rests(client: &Client, epoch: u32) -> bool {
+    let placement = client.placement().await;
+    placement.is_ok_and(|it| it.is_none_or(|it| it.epoch == epoch && !it.is_changing()))
 }
 
 /// Whether the node answers, and reports no member as leaving.

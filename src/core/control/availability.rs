@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use super::membership::Membership;
-use crate::ring::{MemberNumber, Partition, Ring};
+use super::zones::wanted_by_group;
+use crate::ring::{MemberNumber, Partition, Ring, Scope};
 use crate::wire::RecoveryState;
 
 /// Partitions by how many of their replicas are available.
@@ -19,10 +20,12 @@ pub(super) struct Availability {
     pub unable: u32,
     /// Whether a member has no memory for new keys.
     pub keys_full: bool,
-    /// How many partitions have fewer replicas than they should, and the number that they should
-    /// have.
+    /// How many partitions have fewer replicas than they should, in all or in some zone.
     pub short: u32,
-    pub wanted: usize,
+    /// The number of replicas that partitions should have; `None` if copies are counted by zone.
+    pub wanted: Option<usize>,
+    /// This node's zone, if copies are counted by zone and every partition has a quorum there.
+    pub local_quorums: Option<String>,
     /// How many partitions have a quorum of replicas, but too few that accept writes.
     pub unwritable: u32,
     /// How many more members may fail, whichever they are, while each partition keeps a writable
@@ -37,6 +40,14 @@ impl Availability {
             *number == members.me || members.others.get(number).is_some_and(|known| known.usable())
         };
         let able = |number: &&MemberNumber| is_up(number) && members.takes_writes(**number);
+        let ring = &members.ring;
+        let is_ready = |number: MemberNumber| {
+            is_up(&number) && recovering.get(&number).is_none_or(|it| it.slots == 0)
+        };
+        let has_quorums = |zone: &&str| {
+            ring.partitions.iter().all(|at| has_local_quorum(ring, at, zone, is_ready))
+        };
+        let wanted = wanted_by_group(ring);
         let mut availability = Availability {
             whole: 0,
             degraded: 0,
@@ -44,19 +55,18 @@ impl Availability {
             unable: members.read_only().count() as u32,
             keys_full: recovering.values().any(|it| it.full_key_memory.is_some()),
             short: 0,
-            wanted: members.ring.wanted(),
+            wanted: (!ring.counts_by_zone()).then(|| ring.wanted()),
+            local_quorums: ring.group_of(members.me).filter(has_quorums).map(str::to_owned),
             unwritable: 0,
             slack: u32::MAX,
         };
-        for partition in &members.ring.partitions {
+        for partition in &ring.partitions {
             let quorum = partition.row.len() / 2 + 1;
-            let spare = spare_before(&members.ring, partition, is_up);
+            let spare = spare_before(ring, partition, is_up);
             // A replica that cannot catch up counts for nothing.
             let settling = partition.settling().map(|(number, _)| number);
             let counts = |number: &&MemberNumber| {
-                is_up(number)
-                    && recovering.get(number).is_none_or(|it| it.slots == 0)
-                    && (spare.is_some() || settling != Some(**number))
+                is_ready(**number) && (spare.is_some() || settling != Some(**number))
             };
             let up = partition.row.iter().filter(counts).count();
             if up == partition.row.len() {
@@ -70,7 +80,9 @@ impl Availability {
             let without = able.clone().filter(|it| settling != Some(**it)).count();
             let able = able.count();
             availability.unwritable += u32::from(able < quorum && up >= quorum);
-            availability.short += u32::from(partition.row.len() < availability.wanted);
+            let lacks =
+                |(group, wanted): &(_, usize)| ring.count_in(&partition.row, *group) < *wanted;
+            availability.short += u32::from(wanted.iter().any(lacks));
             // Losing more former replicas than can be spared also loses the replica that is
             // catching up from them.
             let without = without.saturating_sub(quorum).max(spare.unwrap_or(0));
@@ -112,7 +124,10 @@ impl Availability {
             Availability { unavailable: 0, degraded: 0, short: 0, .. } => {
                 format!("Healthy: all replicas of all {all} partitions answer.")
             }
-            Availability { unavailable: 0, degraded: 0, short, wanted, .. } => format!(
+            Availability { unavailable: 0, degraded: 0, short, wanted: None, .. } => format!(
+                "Degraded: {short} of {all} partitions have too few replicas in some zone. Every key can be read and written."
+            ),
+            Availability { unavailable: 0, degraded: 0, short, wanted: Some(wanted), .. } => format!(
                 "Degraded: {short} of {all} partitions have fewer than {wanted} replicas. Every key can be read and written."
             ),
             Availability { unavailable: 0, degraded, unable: 1.., .. } => format!(
@@ -121,6 +136,10 @@ impl Availability {
             Availability { unavailable: 0, degraded, .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read and written; down nodes will \
                  catch up."
+            ),
+            Availability { unavailable, local_quorums: Some(zone), .. } => format!(
+                "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Local requests in zone {zone} have \
+                 one for every key. Start the members that are down."
             ),
             Availability { unavailable, .. } => format!(
                 "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Reads of their keys work at level \
@@ -131,7 +150,10 @@ impl Availability {
 
     /// How many more members may fail. `None` for a single node, or while there is no quorum.
     pub fn tolerance(&self, ring: &Ring) -> Option<String> {
-        let (members, copies) = (ring.members.len(), usize::from(ring.settings.copies));
+        let members = ring.members.len();
+        // Members outside the zones with copies do not make up for those that a zone lacks.
+        let copies =
+            if ring.counts_by_zone() { ring.wanted() } else { ring.settings.copies.into() };
         if members == 1 || self.unavailable > 0 || self.unwritable > 0 {
             return None;
         }
@@ -152,6 +174,22 @@ impl Availability {
             }
         })
     }
+}
+
+/// Whether a majority of a partition's replicas in a zone counts for local requests, or can catch
+/// up.
+fn has_local_quorum(
+    ring: &Ring,
+    partition: &Partition,
+    zone: &str,
+    is_ready: impl Fn(MemberNumber) -> bool,
+) -> bool {
+    let counts = |replica: &&MemberNumber| {
+        let duty = || ring.duty(partition, **replica);
+        is_ready(**replica) && duty().is_none_or(|duty| duty.may_count(Scope::Zone, &is_ready))
+    };
+    let replicas = ring.part(Some(zone), &partition.row);
+    replicas.iter().filter(counts).count() > replicas.len() / 2
 }
 
 /// How many more former replicas may fail while enough remain to give the new replica every

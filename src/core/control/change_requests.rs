@@ -22,9 +22,9 @@ use super::core::{Core, Phase};
 use super::event::{Effect, Now, Outcome};
 use super::leadership::{Leadership, NoLeader};
 use super::membership::{Membership, RemoteMember};
-use super::planning::{basis, by_id, check_features, check_preconditions, ring_changes};
+use super::planning::{all_changes, basis, by_id, check_features, check_preconditions};
 use super::register::Output;
-use crate::ring::steps::{RingChange, SettingChange, apply_changes};
+use crate::ring::steps::{SettingChange, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
 use crate::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
@@ -101,7 +101,7 @@ impl ChangeRequests {
         // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
         // Refuse here what no leader could grant, so that the client gets a definite answer.
-        check_preconditions(core, &all_changes(ring, &changes, &settings)?)?;
+        check_preconditions(core, &all_changes(ring, &changes, &settings, true)?)?;
         if self.pending.len() >= MAX_PENDING {
             return Err(RingRequest::Change.refused("too many changes at once", "try again later"));
         }
@@ -391,19 +391,6 @@ fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<
     }
 }
 
-/// The changes of the ring for both parts of a request.
-fn all_changes(
-    ring: &Ring,
-    proposed: &[ProposedChange],
-    settings: &[SettingChange],
-) -> Result<Vec<RingChange>, FailureReason> {
-    // `ring_changes` refuses an empty list, which is right only if the whole request is empty.
-    let only_settings = proposed.is_empty() && !settings.is_empty();
-    let mut changes = if only_settings { Vec::new() } else { ring_changes(ring, proposed, true)? };
-    changes.extend(settings.iter().cloned().map(RingChange::Setting));
-    Ok(changes)
-}
-
 /// The ring that results from a request, or `None` if the request changes nothing. Only members for
 /// which the predicate holds get new partitions.
 fn grant(
@@ -417,7 +404,7 @@ fn grant(
         return Err(RingRequest::Change
             .refused(format!("plan {} no longer holds", wanted.basis), "plan the change again"));
     }
-    let changes = all_changes(ring, &wanted.changes, &wanted.settings)?;
+    let changes = all_changes(ring, &wanted.changes, &wanted.settings, true)?;
     let next = apply_changes(ring, &changes, may_own)?;
     // These three fields advance with every ring, so they do not count as a change.
     let same =

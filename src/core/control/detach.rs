@@ -33,7 +33,10 @@ impl ControlState {
             leaving: false,
         };
         let settings = old.map_or_else(Settings::default, |old| old.settings.clone());
-        let settings = Settings { manual: false, ..settings };
+        // The new cluster has no zones, so it keeps as many copies as one site did.
+        let in_one_zone = old.and_then(|old| old.placement.by_zone.values().copied().max());
+        let copies = in_one_zone.unwrap_or(settings.copies);
+        let settings = Settings { copies, manual: false, ..settings };
         let mut ring = found(ClusterId(random.random()), state.share, vec![member], settings);
         if let Some(old) = old {
             // The logs refer to retired actors by their index in this list, and may use this

@@ -160,6 +160,7 @@ impl Control {
         found.extend(leaving.filter_map(|member| diagnosis.leaving_without_data(member.number)));
         found.extend(ring.away.iter().map(|away| diagnosis.left_away(away)));
         found.extend(self.actor_gc.problem(&self.core, &diagnosis));
+        found.extend(diagnosis.placement());
         found.extend(diagnosis.few_replicas());
         let few = Availability::of(members, &self.core.recovering).unwritable;
         found.extend(

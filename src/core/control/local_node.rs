@@ -11,6 +11,7 @@ use super::member_names::command_name;
 use super::proposal::seeds_hash;
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
+use super::zones::final_zone;
 use crate::ring::Ring;
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;
@@ -63,7 +64,7 @@ impl LocalNode {
         let (given, member) = (&self.config.zone, ring.member_by_id(self.state.id)?);
         let (name, zone) = (&member.name, &member.zone);
         let stands = if zone.is_empty() { "no zone".to_owned() } else { format!("zone {zone}") };
-        (!given.is_empty() && given != zone).then(|| {
+        (!given.is_empty() && given != zone && given != final_zone(ring, member)).then(|| {
             let separator = if given.starts_with('-') { "-- " } else { "" };
             let arguments = format!("{separator}{} {}", command_name(ring, member.number), shell::quote(given));
             format!(

@@ -6,6 +6,9 @@
 use crate::ring::{MemberNumber, Ring};
 use crate::shell;
 
+/// How many names a sentence lists.
+const NAMES_SHOWN: usize = 4;
+
 /// The display name of a member, or of a node that was removed while it was down. A member is
 /// called "the former" if a later member has its name and address.
 pub(super) fn name(ring: &Ring, number: MemberNumber) -> String {
@@ -26,6 +29,14 @@ pub(super) fn command_name(ring: &Ring, number: MemberNumber) -> String {
         member.name.clone()
     } else {
         member.id.to_string()
+    }
+}
+
+/// The first few names, and how many more there are.
+pub(super) fn listed(names: &[String]) -> String {
+    match names.split_at_checked(NAMES_SHOWN) {
+        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
     }
 }
 

@@ -58,6 +58,8 @@ mod notice;
 mod obstacles;
 mod outdated;
 mod pacing;
+mod placement;
+mod plan_warnings;
 mod planning;
 mod predecessor;
 mod problems;
@@ -78,6 +80,7 @@ mod step_times;
 mod succession;
 mod unreadable;
 mod upgrade;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

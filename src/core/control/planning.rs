@@ -9,14 +9,15 @@ use std::hash::Hasher;
 use siphasher::sip::SipHasher24;
 
 use super::core::Core;
+use super::plan_warnings::warnings;
 use super::{Control, Phase};
 use crate::pack::pack;
-use crate::ring::preview::{Link, Share, preview};
+use crate::ring::preview::{Link, Preview, Share, after_handover, preview_phases};
 use crate::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
 use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::{
-    ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember, ProposedChange, Request,
-    Requirement, RingRequest,
+    ChangePlan, ChangeSet, ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember,
+    ProposedChange, Request, Requirement, RingRequest,
 };
 
 /// The most changes in one plan.
@@ -36,26 +37,38 @@ pub struct Draft {
 
 impl Draft {
     /// The outcome of the changes, all at once; or why they cannot be made.
-    pub fn work_out(&self) -> Result<PlanInfo, FailureReason> {
-        let planned =
-            apply_changes(&self.ring, &self.ring_changes, |number| self.may_own.contains(&number))?;
-        Ok(shown(&self.ring, &planned, |number| self.up.contains(&number)))
+    pub fn work_out(&self) -> Result<ChangePlan, FailureReason> {
+        let ring = &self.ring;
+        let may_own = |number| ring.member(number).is_none() || self.may_own.contains(&number);
+        let planned = apply_changes(ring, &self.ring_changes, may_own)?;
+        let second = after_handover(&planned, may_own)?;
+        let last = second.as_ref().unwrap_or(&planned);
+        let is_up = |number| self.up.contains(&number);
+        let preview = preview_phases(ring, &planned, second.as_ref(), is_up);
+        Ok(ChangePlan {
+            info: shown(ring, last, &preview, is_up),
+            copies_before: ring.copies(),
+            copies_after: last.copies(),
+            warnings: warnings(ring, &planned, last),
+        })
     }
 }
 
 impl Control {
     /// The outcome of these changes, all at once; or why they cannot be made.
     pub fn plan_shown(&self, proposed: &[ProposedChange]) -> Result<PlanInfo, FailureReason> {
-        self.draft(proposed)?.work_out()
+        Ok(self.draft(&proposed.to_vec().into())?.work_out()?.info)
     }
 
     /// Collects the inputs for the plan of these changes, without working it out.
-    pub fn draft(&self, proposed: &[ProposedChange]) -> Result<Draft, FailureReason> {
+    pub fn draft(&self, set: &ChangeSet) -> Result<Draft, FailureReason> {
         let Phase::Member(members) = &self.core.phase else {
             return Err(RingRequest::Plan.refused("there is no ring yet", "run `ringdove status`"));
         };
         let ring = members.ring_with_current_names();
-        let ring_changes = ring_changes(&ring, proposed, false)?;
+        let settings = set.settings();
+        check_features(&ring, &settings)?;
+        let ring_changes = all_changes(&ring, &set.changes, &settings, false)?;
         check_preconditions(&self.core, &ring_changes)?;
         let numbers = || ring.members.iter().map(|member| member.number);
         let up = numbers().filter(|number| members.is_up(*number)).collect();
@@ -146,9 +159,27 @@ pub(super) fn check_preconditions(
     Ok(())
 }
 
+/// The changes of the ring for both parts of a request. `decided` says that the changes are to be
+/// applied, not only planned.
+pub(super) fn all_changes(
+    ring: &Ring,
+    proposed: &[ProposedChange],
+    settings: &[SettingChange],
+    decided: bool,
+) -> Result<Vec<RingChange>, FailureReason> {
+    if proposed.is_empty() && settings.is_empty() {
+        return Err(
+            RingRequest::Change.refused("no change was named", "run `ringdove apply --help`")
+        );
+    }
+    let mut changes = ring_changes(ring, proposed, decided)?;
+    changes.extend(settings.iter().cloned().map(RingChange::Setting));
+    Ok(changes)
+}
+
 /// Translates proposed changes into ring changes. In a plan, nodes that would join are called
-/// `new-1` and so on. `decided` says that the changes are to be applied, not only planned.
-pub(super) fn ring_changes(
+/// `new-1` and so on.
+fn ring_changes(
     ring: &Ring,
     proposed: &[ProposedChange],
     decided: bool,
@@ -162,11 +193,6 @@ pub(super) fn ring_changes(
     {
         return Err(RingRequest::Change
             .refused(format!("a plan has at most {MAX_NEW_NODES} new nodes"), "plan for fewer"));
-    }
-    if proposed.is_empty() {
-        return Err(
-            RingRequest::Change.refused("no change was named", "run `ringdove apply --help`")
-        );
     }
     let mut ring_changes = Vec::new();
     let mut joined: u16 = 0;
@@ -314,8 +340,10 @@ pub(super) fn moves(ring: &Ring) -> Vec<String> {
         match &partition.change {
             Some(Change::Prepare { .. }) if ring.paused => waits += 1,
             Some(Change::Prepare { incoming, .. }) => *copies.entry(*incoming).or_insert(0) += 1,
-            Some(Change::Settle { incoming, .. }) => *settles.entry(*incoming).or_insert(0) += 1,
-            Some(Change::Cover { .. }) => covers += 1,
+            Some(Change::Settle { .. } | Change::Cover { .. }) => match partition.settling() {
+                Some((incoming, _)) => *settles.entry(incoming).or_insert(0) += 1,
+                None => covers += 1,
+            },
             None if partition.goal.is_some() => waits += 1,
             None => kept += usize::from(!partition.former.is_empty()),
         }
@@ -328,7 +356,7 @@ pub(super) fn moves(ring: &Ring) -> Vec<String> {
     let mut moves = by_member(copies, "is copying");
     moves.extend(by_member(settles, "is catching up in"));
     let others = [
-        (covers, "collecting writes of a removed member"),
+        (covers, "collecting writes of a removed replica"),
         (waits, if ring.paused { "paused" } else { "waiting" }),
         (kept, "old copies to delete"),
     ];
@@ -344,8 +372,12 @@ fn partitions(count: usize) -> String {
     if count == 1 { "1 partition".to_owned() } else { format!("{count} partitions") }
 }
 
-fn shown(ring: &Ring, planned: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> PlanInfo {
-    let preview = preview(ring, planned, &is_up);
+fn shown(
+    ring: &Ring,
+    planned: &Ring,
+    preview: &Preview,
+    is_up: impl Fn(MemberNumber) -> bool,
+) -> PlanInfo {
     let either = |number| planned.member(number).or_else(|| ring.member(number));
     let name = |number| either(number).map(|member| member.name.clone()).unwrap_or_default();
     let member = |share: &Share| {
@@ -377,7 +409,7 @@ fn shown(ring: &Ring, planned: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> P
     let under_way = ring.partitions.iter().filter(|partition| partition.change.is_some()).count();
     PlanInfo {
         epoch: ring.epoch.0,
-        copies: ring.settings.copies,
+        copies: planned.settings.copies,
         members: preview.members.iter().map(member).collect(),
         links: preview.links.iter().map(link).collect(),
         partitions: preview.partitions.0 as u32,

@@ -16,8 +16,8 @@ use crate::ring::{MemberNumber, Partition, Ring, Slot};
 /// The progress of the current rebalancing, as this node has seen it.
 #[derive(Debug, Default)]
 pub(super) struct Rebalancing {
-    /// The replica set with which each changing partition was first seen, by its first slot.
-    origins: BTreeMap<Slot, Vec<MemberNumber>>,
+    /// The last settled replica set of each partition that was seen changing, by its first slot.
+    last_sets: BTreeMap<Slot, Vec<MemberNumber>>,
     done: usize,
     left: usize,
     /// How long it had run when the last ring was adopted.
@@ -29,15 +29,19 @@ pub(super) struct Rebalancing {
 impl Rebalancing {
     /// Counts the work that a newly adopted ring shows as done and as left.
     pub(super) fn on_ring_adopted(&mut self, ring: &Ring, now: Now) {
-        let (mut done, mut left) = (0, 0);
+        let (mut done, mut left) = (self.done, 0);
         for partition in &ring.partitions {
             let settled = settled_set(partition);
             if partition.change.is_some() || partition.goal.is_some() {
                 let goal = partition.goal.clone().unwrap_or_else(|| partition.heading());
                 left += distance(settled, &goal);
-                self.origins.entry(partition.first).or_insert_with(|| settled.to_vec());
+                self.last_sets.entry(partition.first).or_insert_with(|| settled.to_vec());
             }
-            done += self.origins.get(&partition.first).map_or(0, |from| distance(from, settled));
+            // Steps are added up, because after an abort a set moves back towards where it began.
+            if let Some(last) = self.last_sets.get_mut(&partition.first) {
+                done += distance(last, settled);
+                settled.clone_into(last);
+            }
         }
         if left == 0 {
             *self = Rebalancing::default();

@@ -21,6 +21,7 @@ use super::leadership::Leadership;
 use super::pacing::Pacing;
 use super::register::{Output, quorum};
 use super::upgrade;
+use super::zones::final_zone;
 use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
     plan_around,
@@ -308,11 +309,20 @@ fn join_change(
     card: &FounderInfo,
     up: impl Fn(MemberNumber) -> bool,
 ) -> Option<RingChange> {
-    let new = newcomer(card);
+    let mut new = newcomer(card);
     match core.replaced_by(ring, card) {
         None => Some(RingChange::Admit(new)),
         Some(old) if up(old) => None,
-        Some(old) => Some(RingChange::Succeed { old, new }),
+        Some(old) => {
+            // A zone that was given with `apply zone` is only in the ring. Without it the node
+            // would hold no data, and its zone would lose a replica.
+            if let Some(member) =
+                ring.member(old).filter(|_| ring.counts_by_zone() && new.zone.is_empty())
+            {
+                final_zone(ring, member).clone_into(&mut new.zone);
+            }
+            Some(RingChange::Succeed { old, new })
+        }
     }
 }
 

@@ -20,14 +20,14 @@ pub(super) fn shares(ring: &Ring) -> BTreeMap<MemberNumber, u32> {
     shares
 }
 
-/// Whether a member has no partition and none is planned for it. With manual joins that lasts until
-/// an operator rebalances.
+/// Whether a member should hold data, but has no partition and none is planned for it. With manual
+/// joins that lasts until an operator rebalances.
 pub(super) fn is_staged(ring: &Ring, member: &Member) -> bool {
     let named = |at: &Partition| {
         at.is_sent(member.number)
             || at.goal.iter().flatten().any(|replica| *replica == member.number)
     };
-    !member.leaving && !ring.partitions.iter().any(named)
+    ring.may_hold(member) && !ring.partitions.iter().any(named)
 }
 
 /// Whether a member has much less than its share, for example because it was down when replicas

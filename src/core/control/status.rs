@@ -57,11 +57,7 @@ impl Control {
             first: partition.first.number(),
             slots: ring.slots_of(index).count() as u16,
             owners: partition.row.iter().map(name).collect(),
-            change: partition
-                .change
-                .as_ref()
-                .map(|change| changing(change, name))
-                .unwrap_or_default(),
+            change: changing(partition, name),
             goal: partition.goal.iter().flatten().map(name).collect(),
             former: partition.former.iter().map(name).collect(),
             since: partition.since.0,
@@ -154,8 +150,9 @@ fn uncapital(text: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
 }
 
-/// The step that a partition is in.
-fn changing(change: &Change, name: impl Fn(&MemberNumber) -> String) -> String {
+/// The step that a partition is in; empty if there is none.
+fn changing(partition: &Partition, name: impl Fn(&MemberNumber) -> String) -> String {
+    let Some(change) = &partition.change else { return String::new() };
     match change {
         Change::Prepare { incoming, outgoing: Some(outgoing) } => {
             format!("{} is copying it, to replace {}", name(incoming), name(outgoing))
@@ -163,11 +160,11 @@ fn changing(change: &Change, name: impl Fn(&MemberNumber) -> String) -> String {
         Change::Prepare { incoming, outgoing: None } => {
             format!("{} is copying it, as one more replica", name(incoming))
         }
-        Change::Settle { incoming, .. } => {
+        Change::Settle { incoming, .. } if partition.settling().is_some() => {
             format!("{} is catching up", name(incoming))
         }
-        Change::Cover { .. } => {
-            "replicas collect writes that a removed member may have had".to_owned()
+        Change::Settle { .. } | Change::Cover { .. } => {
+            "replicas collect writes that a removed replica may have had".to_owned()
         }
     }
 }

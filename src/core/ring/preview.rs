@@ -1,12 +1,13 @@
 //! The effects of a ring change, before it is decided.
 //!
-//! Invariant: a preview depends only on two rings and on which members are up, and changes nothing.
+//! Invariant: a preview depends only on the rings and on which members are up, and changes nothing.
 //! It counts slots and replicas. The caller derives bytes and seconds from the size of a slot and
 //! the speed at which members copy.
 
 use std::collections::BTreeMap;
 
-use super::{MemberNumber, Ring, Slot};
+use super::steps::{Refused, RingChange, apply_changes};
+use super::{MemberNumber, Partition, Ring, Slot};
 
 /// Effects of a ring change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub struct Preview {
     /// How many of these have so few live replicas that one more failure during the change stops
     /// quorums.
     pub at_risk: usize,
-    /// Partitions with two replicas in one zone afterwards.
+    /// Partitions with two replicas in one zone afterwards, unless copies are counted by zone.
     pub zones_shared: usize,
 }
 
@@ -69,55 +70,115 @@ impl Preview {
 
 /// The cost of getting from `ring` to the goals of `planned`, which follows it.
 pub fn preview(ring: &Ring, planned: &Ring, is_up: impl Fn(MemberNumber) -> bool) -> Preview {
-    let mut shares: BTreeMap<MemberNumber, Share> = BTreeMap::new();
+    preview_phases(ring, planned, None, is_up)
+}
+
+/// The second phase of the zone changes in `planned`: the ring in which those members have handed
+/// over their partitions, and have goals in their next zones. `None` if no member changes its zone.
+pub fn after_handover(
+    planned: &Ring,
+    may_own: impl Fn(MemberNumber) -> bool,
+) -> Result<Option<Ring>, Refused> {
+    let zones = planned.placement.next_zones.iter();
+    let changes = Vec::from_iter(zones.map(|(it, zone)| RingChange::Zone(*it, zone.clone())));
+    if changes.is_empty() {
+        return Ok(None);
+    }
+    let partitions = planned.partitions.iter().map(|at| Partition::settled(at.first, end_of(at)));
+    let handed_over = Ring { partitions: partitions.collect(), ..planned.clone() };
+    apply_changes(&handed_over, &changes, may_own).map(Some)
+}
+
+/// Like [`preview`], but continues to the goals of the `second` phase, if there is one.
+pub fn preview_phases(
+    ring: &Ring,
+    planned: &Ring,
+    second: Option<&Ring>,
+    is_up: impl Fn(MemberNumber) -> bool,
+) -> Preview {
+    let last = second.unwrap_or(planned);
+    let mut traffic = Traffic::default();
     for member in ring.members.iter().chain(&planned.members) {
         let leaves = planned.member(member.number).is_none_or(|member| member.leaving);
         let (member, before, after, copies, sends) = (member.number, 0, 0, 0, 0);
-        shares.insert(member, Share { member, before, after, copies, sends, leaves });
+        traffic.shares.insert(member, Share { member, before, after, copies, sends, leaves });
     }
-    let mut links: BTreeMap<(MemberNumber, MemberNumber), u32> = BTreeMap::new();
+    // A node that would join is up by the time that it has a copy.
+    let is_up = |number| ring.member(number).is_none() || is_up(number);
+    let is_fragile =
+        |set: &[MemberNumber]| set.iter().filter(|it| is_up(**it)).count() <= set.len() / 2 + 1;
+    let has_fewer_copies = last.settings.copies < ring.settings.copies;
     let (mut replica_sets, mut at_risk, mut zones_shared) = (0, 0, 0);
-    for (at, partition) in planned.partitions.iter().enumerate() {
-        let slots = planned.slots_of(at).count() as u32;
-        let replica_set = ring.replica_set(partition.first);
-        let end = partition.goal.clone().unwrap_or_else(|| partition.heading());
-        let mut add = |members: &[MemberNumber], field: fn(&mut Share) -> &mut u32| {
-            for member in members {
-                shares.get_mut(member).into_iter().for_each(|share| *field(share) += slots);
-            }
-        };
-        add(replica_set, |share| &mut share.before);
-        add(&end, |share| &mut share.after);
-        zones_shared += usize::from(shares_zone(planned, &end));
-        let comes: Vec<MemberNumber> =
-            end.iter().copied().filter(|replica| !replica_set.contains(replica)).collect();
-        let goes = || replica_set.iter().copied().filter(|replica| !end.contains(replica));
-        if comes.is_empty() && goes().next().is_none() {
-            continue;
-        }
-        replica_sets += 1;
-        let living = replica_set.iter().filter(|replica| is_up(**replica)).count();
-        at_risk += usize::from(living <= replica_set.len() / 2 + 1);
-        for to in comes {
-            let Some(from) = source(&shares, replica_set, goes(), &is_up, partition.first) else {
-                continue;
-            };
-            *links.entry((from, to)).or_default() += slots;
-            let both = [(from, true), (to, false)];
-            for (member, is_source) in both {
-                let share = shares.get_mut(&member).expect("links are between members");
-                *(if is_source { &mut share.sends } else { &mut share.copies }) += slots;
-            }
+    for (at, partition) in last.partitions.iter().enumerate() {
+        let (first, slots) = (partition.first, last.slots_of(at).count() as u32);
+        let (now, between) = (ring.replica_set(first), end_of(planned.partition(first)));
+        let end = end_of(partition);
+        traffic.add(now, slots, |share| &mut share.before);
+        traffic.add(&end, slots, |share| &mut share.after);
+        // Copies that are counted by zone share zones on purpose.
+        zones_shared += usize::from(!last.counts_by_zone() && shares_zone(last, &end));
+        let first_phase = traffic.copy(planned, (first, slots), (now, &between), is_up);
+        let second_phase = traffic.copy(last, (first, slots), (&between, &end), is_up);
+        if first_phase || second_phase {
+            replica_sets += 1;
+            let shrinks = has_fewer_copies || second.is_some();
+            at_risk += usize::from(is_fragile(now) || shrinks && is_fragile(&between));
         }
     }
     let link = |((from, to), slots)| Link { from, to, slots };
     Preview {
-        members: shares.into_values().collect(),
-        links: links.into_iter().map(link).collect(),
-        partitions: (ring.partitions.len(), planned.partitions.len()),
+        members: traffic.shares.into_values().collect(),
+        links: traffic.links.into_iter().map(link).collect(),
+        partitions: (ring.partitions.len(), last.partitions.len()),
         replica_sets,
         at_risk,
         zones_shared,
+    }
+}
+
+/// The replica set that a partition has when it has reached its goal.
+fn end_of(partition: &Partition) -> Vec<MemberNumber> {
+    partition.goal.clone().unwrap_or_else(|| partition.heading())
+}
+
+/// The slots that members hold, copy and send.
+#[derive(Default)]
+struct Traffic {
+    shares: BTreeMap<MemberNumber, Share>,
+    links: BTreeMap<(MemberNumber, MemberNumber), u32>,
+}
+
+impl Traffic {
+    fn add(&mut self, members: &[MemberNumber], slots: u32, field: fn(&mut Share) -> &mut u32) {
+        for member in members {
+            self.shares.get_mut(member).into_iter().for_each(|share| *field(share) += slots);
+        }
+    }
+
+    /// Counts the copies that turn one replica set of a partition into another. Returns whether the
+    /// two differ.
+    fn copy(
+        &mut self,
+        ring: &Ring,
+        (first, slots): (Slot, u32),
+        (old, new): (&[MemberNumber], &[MemberNumber]),
+        is_up: impl Fn(MemberNumber) -> bool,
+    ) -> bool {
+        let comes = Vec::from_iter(new.iter().copied().filter(|it| !old.contains(it)));
+        for (done, to) in comes.iter().copied().enumerate() {
+            // Replicas are added one at a time and copy from their own zone first, so only a zone's
+            // first replica copies from another zone.
+            let holders = old.iter().chain(&comes[..done]).copied();
+            let is_near = |it: &MemberNumber| is_up(*it) && ring.group_of(*it) == ring.group_of(to);
+            let near = Vec::from_iter(holders.filter(is_near));
+            let among = if ring.counts_by_zone() && !near.is_empty() { &near } else { old };
+            let goes = among.iter().copied().filter(|replica| !new.contains(replica));
+            let Some(from) = source(&self.shares, among, goes, &is_up, first) else { continue };
+            *self.links.entry((from, to)).or_default() += slots;
+            self.add(&[from], slots, |share| &mut share.sends);
+            self.add(&[to], slots, |share| &mut share.copies);
+        }
+        !comes.is_empty() || old.len() != new.len()
     }
 }
 
@@ -151,7 +212,7 @@ pub fn shares_zone(ring: &Ring, replica_set: &[MemberNumber]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::steps::{Newcomer, RingChange, apply_changes};
+    use crate::ring::steps::Newcomer;
     use crate::ring::{Member, NodeId, SLOTS};
     use crate::rings::{member, ring_of};
 

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ChangeSet;
+use super::{ChangePlan, ChangeSet, PlacementInfo};
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
 
@@ -23,6 +23,19 @@ pub enum ClusterRequest {
         /// The changes.
         set: ChangeSet,
     },
+    /// Plans changes without making them. The response is a [`ClusterAnswer::Plan`].
+    Plan(ChangeSet),
+    /// Shows the copies and the zones. The response is a [`ClusterAnswer::Placement`].
+    Placement,
+}
+
+/// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterAnswer {
+    /// The answer to [`ClusterRequest::Plan`].
+    Plan(Box<ChangePlan>),
+    /// The answer to [`ClusterRequest::Placement`]; `None` from a node that is in no cluster.
+    Placement(Option<PlacementInfo>),
 }
 
 /// The bucket policies in the ring of the node that answers.

@@ -129,7 +129,7 @@ messages! {
 messages! {
     Response {
         fixed: PutReply GetReply;
-        packed: Answer Policies;
+        packed: Answer Policies ClusterAnswer;
         failure: Failure;
     }
 }

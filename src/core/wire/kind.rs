@@ -130,6 +130,8 @@ kinds! {
     Cluster = 24, Request, Asks, 0;
     /// The bucket policies. Since protocol 7.
     Policies = 25, Reply, Answers, 0;
+    /// A plan, or the copies and zones. Since protocol 7.
+    ClusterAnswer = 26, Reply, Answers, 0;
 
     /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;

@@ -7,9 +7,9 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use super::{
-    Answer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message, Operation,
-    Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, Relay, Relayed, WireError,
-    Write, legacy,
+    Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message,
+    Operation, Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, Relay, Relayed,
+    WireError, Write, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -39,6 +39,8 @@ pub enum Response {
     Answer(Answer),
     /// The bucket policies.
     Policies(PolicyList),
+    /// A plan, or the copies and zones.
+    ClusterAnswer(ClusterAnswer),
     /// The request had no effect.
     Failure(FailureReason),
 }
@@ -178,8 +180,8 @@ impl From<Response> for Message {
             Response::GetReply(reply) => Message::GetReply(reply),
             Response::Answer(answer) => Message::Answer(answer),
             // No `Message` asks for this, so only a faulty node sends it in reply to one.
-            Response::Policies(_) => {
-                let problem = WireError::OutOfPlace { kind: Kind::Policies }.to_string();
+            Response::Policies(_) | Response::ClusterAnswer(_) => {
+                let problem = WireError::OutOfPlace { kind: response.kind() }.to_string();
                 Message::Failure(Failure::from(&FailureReason::MalformedFrame { problem }))
             }
             Response::Failure(reason) => Message::Failure(Failure::from(&reason)),

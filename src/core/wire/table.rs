@@ -15,9 +15,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, Answer, Basis, ClusterRequest, Get, Kind, Level, Operation, Options, Outcome,
-    PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Relay, Relayed,
-    Request, Response, StoreReason, Write,
+    Action, Answer, Basis, ChangeSet, ClusterRequest, Get, Kind, Level, Operation, Options,
+    Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Relay,
+    Relayed, Request, Response, StoreReason, Write,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
@@ -193,6 +193,12 @@ impl Request {
             Request::Cluster(ClusterRequest::Policies) => {
                 Some(protocol(Feature::RequestOptions.protocol(), "list bucket policies"))
             }
+            Request::Cluster(ClusterRequest::Plan(_)) => {
+                Some(protocol(Feature::Copies.protocol(), "plan a change of copies"))
+            }
+            Request::Cluster(ClusterRequest::Placement) => {
+                Some(protocol(Feature::Copies.protocol(), "show the copies by zone"))
+            }
             Request::Cluster(ClusterRequest::Change(
                 SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
             )) => Some(switch(Feature::RequestOptions, "store bucket policies")),
@@ -289,16 +295,22 @@ fn question_spec(question: &Question) -> RequestSpec<'_> {
 }
 
 fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
-    let (role, effect) = match request {
-        ClusterRequest::Policies => (RequiredRole::Read, SideEffect::None),
+    let (role, scope, effect) = match request {
+        // Policies name buckets, which a token for other buckets must not learn of. So does the
+        // refusal of copies under which a policy would not work.
+        ClusterRequest::Policies | ClusterRequest::Plan(ChangeSet { copies: Some(_), .. }) => {
+            (RequiredRole::Read, Scope::AllBuckets, SideEffect::None)
+        }
+        ClusterRequest::Plan(_) | ClusterRequest::Placement => {
+            (RequiredRole::Read, Scope::Cluster, SideEffect::None)
+        }
         ClusterRequest::Change(_) | ClusterRequest::Apply { .. } => {
-            (RequiredRole::Admin, SideEffect::Ring)
+            (RequiredRole::Admin, Scope::AllBuckets, SideEffect::Ring)
         }
     };
     RequestSpec {
         role,
-        // Policies name buckets, which a token for other buckets must not learn of.
-        scope: Scope::AllBuckets,
+        scope,
         effect,
         bytes: 0,
         epoch: EpochRule::Ring,
@@ -341,6 +353,7 @@ impl HeaderSpec {
             Kind::Question
             | Kind::Cluster
             | Kind::Policies
+            | Kind::ClusterAnswer
             | Kind::Hello
             | Kind::Welcome
             | Kind::Refused
@@ -441,7 +454,7 @@ impl Response {
                 Answer::Changed(_) => write(RequestOutcome::Ok),
                 Answer::Undecided(_) => write(RequestOutcome::Unknown),
             },
-            Response::Policies(_) => read(false),
+            Response::Policies(_) | Response::ClusterAnswer(_) => read(false),
             Response::Failure(_) => {
                 ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
             }
@@ -500,7 +513,7 @@ impl Payload {
                 Response::PutReply(_) | Response::GetReply(_) | Response::Failure(_) => {
                     LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
                 }
-                Response::Answer(_) | Response::Policies(_) => {
+                Response::Answer(_) | Response::Policies(_) | Response::ClusterAnswer(_) => {
                     LaneSpec::new(None, EpochRule::Ring, Traffic::ClientsOnly)
                 }
             },

@@ -144,7 +144,9 @@ pub(in crate::server) fn audit(
         Request::Put(_)
         | Request::Get(_)
         | Request::Operation(_)
-        | Request::Cluster(ClusterRequest::Policies) => return,
+        | Request::Cluster(
+            ClusterRequest::Policies | ClusterRequest::Plan(_) | ClusterRequest::Placement,
+        ) => return,
     };
     let who = match access.token() {
         Some(number) => format!("token {}", number_text(number)),

@@ -37,7 +37,8 @@ use crate::server::state::driver_context::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{
-    Answer, ClusterRequest, FailureReason, LogStats, PolicyList, ProposedChange, Question, Response,
+    Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LogStats,
+    PolicyList, Question, Response,
 };
 
 /// The most plans that are computed at the same time.
@@ -406,7 +407,10 @@ impl ControlLoop {
                 return self.change_ring(origin, Ask::Change { basis, changes }).await;
             }
             Question::Force { left } => return self.change_ring(origin, Ask::Force { left }).await,
-            Question::Plan { changes } => return self.plan(origin, &changes),
+            Question::Plan { changes } => {
+                let respond = |plan: ChangePlan| Response::Answer(Answer::Plan(plan.info));
+                return self.plan(origin, &changes.into(), respond);
+            }
             Question::Status => {
                 let mut status = self.control.status_part();
                 status.node_log.bytes = key_file_bytes(self.directory.path());
@@ -438,6 +442,14 @@ impl ControlLoop {
             ClusterRequest::Apply { basis, set } => {
                 self.change_ring(origin, Ask::Apply { basis, set }).await;
             }
+            ClusterRequest::Plan(set) => {
+                let respond = |plan| Response::ClusterAnswer(ClusterAnswer::Plan(Box::new(plan)));
+                self.plan(origin, &set, respond);
+            }
+            ClusterRequest::Placement => {
+                let answer = ClusterAnswer::Placement(self.control.placement());
+                self.reply(origin, Response::ClusterAnswer(answer));
+            }
             ClusterRequest::Policies => {
                 let list = self
                     .context
@@ -461,7 +473,7 @@ impl ControlLoop {
     }
 
     /// Computes the plan of a change on another thread, and answers from there.
-    fn plan(&self, origin: Origin, changes: &[ProposedChange]) {
+    fn plan(&self, origin: Origin, changes: &ChangeSet, respond: fn(ChangePlan) -> Response) {
         let (held, context) = (Arc::clone(&self.waiting.plan), Arc::clone(&self.context));
         if Arc::strong_count(&held) > MAX_CONCURRENT_PLANS + 1 {
             return self.reply(origin, Response::Failure(FailureReason::PlannerBusy));
@@ -471,11 +483,7 @@ impl ControlLoop {
         let plan = async move {
             let plan = rt::blocking(|| draft?.work_out()).await;
             drop(held);
-            reply(
-                &context,
-                origin,
-                plan.map_or_else(Response::Failure, |it| Response::Answer(Answer::Plan(it))),
-            );
+            reply(&context, origin, plan.map_or_else(Response::Failure, respond));
         };
         rt::spawn(plan).detach();
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::steps::{Report, Stage};
-use ringdove::ring::{Change, Epoch, MemberNumber, Partition, Ring};
+use ringdove::ring::{Epoch, MemberNumber, Partition, Ring};
 use ringdove::wire::{ChangeOutcome, Finding, ProposedChange};
 
 use super::net::{Net, seconds};
@@ -14,14 +14,8 @@ use super::net::{Net, seconds};
 fn reports(ring: &Ring, me: MemberNumber) -> Vec<Report> {
     let mut reports = Vec::new();
     for partition in &ring.partitions {
-        let stage = match &partition.change {
-            Some(Change::Prepare { incoming, .. }) => (*incoming == me).then_some(Stage::Copied),
-            Some(Change::Settle { incoming, .. }) => (*incoming == me).then_some(Stage::Settled),
-            Some(Change::Cover { .. }) => partition.row.contains(&me).then_some(Stage::Covered),
-            None => None,
-        };
-        // A former replica keeps its copy until the new one has what it needs.
-        let drops = partition.former.contains(&me) && partition.settling().is_none();
+        let stage = ring.duty(partition, me).map(|duty| duty.stage);
+        let drops = partition.former.contains(&me) && !partition.keeps_old_copies();
         let dropped = drops.then_some(Stage::Dropped);
         let (first, since) = (partition.first, partition.since);
         let report = |stage| Report { first, since, by: me, stage };

@@ -33,6 +33,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Operation
         | Kind::Cluster
         | Kind::Policies
+        | Kind::ClusterAnswer
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -281,6 +282,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::Operation,
                         Kind::Cluster,
                         Kind::Policies,
+                        Kind::ClusterAnswer,
                         Kind::Relay,
                         Kind::Relayed
                     ]

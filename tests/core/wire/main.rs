@@ -68,7 +68,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
         Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
-        Kind::Policies => Frame::decode(header, &body).map(Spoken::Response),
+        Kind::Policies | Kind::ClusterAnswer => Frame::decode(header, &body).map(Spoken::Response),
         Kind::Relay | Kind::Relayed => Frame::decode(header, &body).map(Spoken::Payload),
         _ => wire::decode(header, body).map(Spoken::Message),
     }

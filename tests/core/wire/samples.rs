@@ -116,6 +116,21 @@ fn with_policy(kind: Kind) -> Sample {
     Sample { spoken, fields: Vec::new() }
 }
 
+/// The copies and zones of a cluster that is getting a second site.
+fn placement() -> Sample {
+    let Spoken::Message(frame) = sample(Kind::Question).spoken else { panic!("a question") };
+    // Other crates cannot construct these types.
+    let answer = serde_json::json!({"Placement": {
+        "epoch": 9,
+        "copies": {"ByZone": {"east": 3, "west": 1}},
+        "previous": {"Total": 3},
+        "zones": [{"name": "east", "copies": 3, "members": 4, "members_up": 3}],
+        "zone_changes": [{"name": "dee", "id": "d", "from": "east", "to": "west"}],
+    }});
+    let answer = Response::ClusterAnswer(serde_json::from_value(answer).expect("an answer"));
+    Sample { spoken: Spoken::Response(frame.map(|_| answer)), fields: Vec::new() }
+}
+
 /// The forms that only renewals have, each with the name of its vector.
 pub fn with_renewals() -> Vec<(&'static str, Sample)> {
     const RENEWALS: usize = 1 + 1 + 9 + 9 + 1 + 2 + SET;
@@ -244,6 +259,7 @@ pub fn sample(kind: Kind) -> Sample {
         }
         Kind::Operation => operation(),
         Kind::Cluster | Kind::Policies => with_policy(kind),
+        Kind::ClusterAnswer => placement(),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {
             bucket: "cart".to_owned(),

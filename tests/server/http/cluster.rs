@@ -25,6 +25,35 @@ fn a_change_is_planned_and_applied() {
 }
 
 #[test]
+fn copies_are_planned_with_new_nodes_applied_and_shown() {
+    let cluster = Cluster::start(&[1, 1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let mut post = |path: &str, body: Value| {
+        let json_body = ("content-type", "application/json");
+        http.ask(&format!("POST /v1/{path}"), &[json_body], body.to_string().as_bytes())
+    };
+    let zone = |member, zone| json!({"change": "zone", "member": member, "zone": zone});
+    let copies = json!({"change": "copies", "copies": {"east": 2, "west": 1}});
+    let east = [zone("n0", "east"), zone("n1", "east")];
+    let unknown = post("plan", json!({"changes": [east[0], east[1], copies]}));
+    assert_eq!((unknown.status, unknown.code().as_str()), (409, "refused"), "{unknown:?}");
+    let join = json!({"change": "join", "zone": "west"});
+    let plan = post("plan", json!({"changes": [east[0], east[1], join, copies]})).json();
+    assert_eq!((&plan["copies_before"], &plan["copies_after"]), (&json!(3), &copies["copies"]));
+    assert_eq!(plan["warnings"][0]["code"], "quorum-spans-zones");
+
+    let changes = |east_copies: u8| json!([east[0], east[1], {"change": "copies", "copies": {"east": east_copies}}]);
+    let id = post("plan", json!({"changes": changes(2)})).json()["id"].clone();
+    assert_eq!(post("apply", json!({"plan": id, "changes": changes(1)})).code(), "other_plan");
+    assert_eq!(post("apply", json!({"plan": id, "changes": changes(2)})).json()["changed"], true);
+    for path in ["GET /v1/status", "GET /v1/ring"] {
+        let placement = &http.ask(path, &[], b"").json()["placement"];
+        assert_eq!(placement["copies"], json!({"east": 2}));
+        assert_eq!(placement["zones"][0]["members"], 2);
+    }
+}
+
+#[test]
 fn a_node_without_a_cluster_lives_and_is_not_ready() {
     let directory = tempfile::tempdir().unwrap();
     let (addr, absent) = (free_addr(), free_addr());

@@ -36,7 +36,9 @@ pub(crate) fn check(bytes: &[u8]) {
         Kind::Operation | Kind::Cluster => {
             comes_back(header, &body, Frame::<Request>::decode, encode)
         }
-        Kind::Policies => comes_back(header, &body, Frame::<Response>::decode, encode),
+        Kind::Policies | Kind::ClusterAnswer => {
+            comes_back(header, &body, Frame::<Response>::decode, encode)
+        }
         Kind::Relay | Kind::Relayed => {
             check_relay(header, &body);
             comes_back(header, &body, Frame::<Payload>::decode, encode)
@@ -163,6 +165,7 @@ fn is_packed(kind: Kind) -> bool {
             | Kind::Operation
             | Kind::Cluster
             | Kind::Policies
+            | Kind::ClusterAnswer
             | Kind::Summary
             | Kind::SlotHashes
             | Kind::Count

@@ -8,6 +8,7 @@
 mod cgroups;
 mod contexts;
 mod control;
+mod copies;
 mod credentials;
 mod datagrams;
 mod frames;
@@ -37,7 +38,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -51,6 +52,7 @@ pub const TARGETS: [Target; 14] = [
     Target { name: "tokens", check: tokens::check, seeds: seeds::tokens },
     Target { name: "credentials", check: credentials::check, seeds: credentials::seeds },
     Target { name: "text", check: text::check, seeds: text::seeds },
+    Target { name: "copies", check: copies::check, seeds: copies::seeds },
     Target { name: "segments", check: segments::check, seeds: seeds::segments },
 ];
 

@@ -99,7 +99,9 @@ impl Brief for Response {
             Response::Failure(failure) => {
                 format!("failure {:?}: {failure}", failure.code())
             }
-            Response::Answer(_) | Response::Policies(_) => "answer".to_owned(),
+            Response::Answer(_) | Response::Policies(_) | Response::ClusterAnswer(_) => {
+                "answer".to_owned()
+            }
         }
     }
 }

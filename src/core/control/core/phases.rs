@@ -167,6 +167,9 @@ pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
         (true, true) if new.protocol > old.protocol => {
             format!("epoch {}: the cluster has switched to protocol {}", new.epoch, new.protocol)
         }
+        (true, true) if new.copies() != old.copies() => {
+            format!("epoch {}: copies change from {} to {}", new.epoch, old.copies(), new.copies())
+        }
         (true, true) if new.dead.count() > old.dead.count() => {
             let more = new.dead.count() - old.dead.count();
             format!(

@@ -14,6 +14,7 @@ use crate::control::member_names;
 use crate::control::membership::{Membership, RemoteMember};
 use crate::control::register::quorum;
 use crate::control::shares::{has_little, is_staged, shares};
+use crate::control::zones::wanted_by_group;
 use crate::ring::planner::ideal;
 use crate::ring::preview::shares_zone;
 use crate::ring::{Member, MemberNumber, NodeId, Partition, Ring};
@@ -155,13 +156,18 @@ impl Diagnosis<'_> {
         Problem::VotesLost { name: self.name(number), way }.of_member(number)
     }
 
-    /// Partitions with fewer replicas than they should have.
-    pub fn few_replicas(&self) -> Option<Found> {
-        let wanted = self.ring.wanted();
-        let short = self.ring.partitions.iter().filter(|at| at.row.len() < wanted);
+    /// Partitions with fewer replicas than they should have, in all or in each zone.
+    pub fn few_replicas(&self) -> Vec<Found> {
+        let groups = wanted_by_group(self.ring).into_iter();
+        groups.filter_map(|(zone, wanted)| self.few_replicas_in(zone, wanted)).collect()
+    }
+
+    fn few_replicas_in(&self, zone: Option<&str>, wanted: usize) -> Option<Found> {
+        let lacks = |at: &&Partition| self.ring.count_in(&at.row, zone) < wanted;
+        let short = self.ring.partitions.iter().filter(lacks);
         let rests = |at: &&Partition| at.goal.is_none() && at.change.is_none();
         let (count, coming) = (short.clone().count(), !short.clone().any(|at| rests(&at)));
-        let problem = Problem::FewReplicas { count, wanted, coming };
+        let problem = Problem::FewReplicas { count, zone: zone.map(str::to_owned), wanted, coming };
         (count > 0).then(|| problem.of(Subject::Partitions(count as u32, Vec::new())))
     }
 
@@ -173,7 +179,7 @@ impl Diagnosis<'_> {
         let share = |(member, fair): (&Member, f64)| {
             let number = member.number;
             // A member that is down is given nothing, whatever is applied.
-            if !self.is_up(number) || member.leaving {
+            if !self.is_up(number) || !self.ring.may_hold(member) {
                 return None;
             }
             let name = self.name(number);
@@ -202,6 +208,8 @@ impl Diagnosis<'_> {
                 Problem::OneZone { zone: (*zone).to_owned() }
             }
             [] | [_] => return None,
+            // Copies that are counted by zone share zones on purpose.
+            _ if self.ring.counts_by_zone() => return None,
             [_, _, ..] => {
                 let zones = (named.len() < wanted).then_some(named.len());
                 Problem::SharedZones { count: shared, of, zones, wanted }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
-use crate::ring::{Epoch, Feature};
+use crate::ring::{Copies, Epoch, Feature};
 use crate::wire::gossip::DiskState;
 
 /// Something that is wrong, or that takes time. Members are given by their display names.
@@ -130,8 +130,9 @@ pub(in crate::control) enum Problem {
     /// Many actor IDs are out of use, but the ring does not list them yet.
     RetiredActors { count: usize, kept: RetirementBlocker },
 
-    /// Partitions have fewer replicas than they should. `coming` says that more are planned.
-    FewReplicas { count: usize, wanted: usize, coming: bool },
+    /// Partitions have fewer replicas than they should, in all or in one zone. `coming` says that
+    /// more are planned.
+    FewReplicas { count: usize, zone: Option<String>, wanted: usize, coming: bool },
     /// Partitions have a quorum of replicas, but too few that accept writes.
     FewWritable { count: u32 },
     /// Partitions that all wait for the same thing.
@@ -142,6 +143,21 @@ pub(in crate::control) enum Problem {
     OneZone { zone: String },
     /// Replicas of partitions share a zone. `zones` is the number of zones, if there are too few.
     SharedZones { count: usize, of: usize, zones: Option<usize>, wanted: usize },
+
+    /// The replication factor is changing. After an abort both are equal.
+    CopiesChange { from: Copies, to: Copies },
+    /// A member hands over its partitions in order to change its zone.
+    ZoneChange { name: String, to: String },
+    /// A zone, or the cluster, has fewer members than copies. The members could hold `fitting`.
+    FewMembers { zone: Option<String>, members: usize, copies: usize, fitting: Copies },
+    /// Members get no data, because their zone has no copies. `with_zone` would give it some, and
+    /// `example` is one of the members with a zone that has copies.
+    NoCopiesInZone {
+        names: Vec<String>,
+        zone: String,
+        with_zone: Option<Copies>,
+        example: (String, String),
+    },
 }
 
 /// Why the switch to a newer protocol waits. Reasons that need an operator come first.
@@ -241,6 +257,10 @@ impl Problem {
             Problem::OnlyCopy { .. } => "only-copy",
             Problem::OneZone { .. } => "one-zone",
             Problem::SharedZones { .. } => "shared-zones",
+            Problem::CopiesChange { .. } => "changing-copies",
+            Problem::ZoneChange { .. } => "changing-zone",
+            Problem::FewMembers { .. } => "few-members",
+            Problem::NoCopiesInZone { .. } => "zone-without-copies",
         }
     }
 
@@ -260,7 +280,10 @@ impl Problem {
                 kept: RetirementBlocker::Away(_) | RetirementBlocker::Unconfirmed(_),
                 ..
             }
+            | Problem::CopiesChange { .. }
+            | Problem::ZoneChange { .. }
             | Problem::FewReplicas { coming: true, .. } => Severity::Waits,
+            Problem::FewMembers { members: 0, .. } => Severity::Bad,
             Problem::CatchingUp { missed, .. } if missed.is_empty() => Severity::Waits,
             Problem::Restored { next, .. } if next.is_empty() => Severity::Waits,
             Problem::Partitions { stall, .. } => stall.severity(),
@@ -279,6 +302,8 @@ impl Problem {
             | Problem::HalfOpenElsewhere { .. }
             | Problem::TwoSecrets { .. }
             | Problem::OnlyCopy { .. }
+            | Problem::FewMembers { .. }
+            | Problem::NoCopiesInZone { .. }
             | Problem::OneZone { .. }
             | Problem::SharedZones { .. } => Severity::Note,
             Problem::NoCluster(_)
@@ -350,6 +375,8 @@ impl Problem {
                 | Problem::KeysFull { .. }
                 | Problem::CatchingUp { .. }
                 | Problem::MissedWrites { .. }
+                | Problem::ZoneChange { .. }
+                | Problem::NoCopiesInZone { .. }
                 | Problem::Staged { .. }
                 | Problem::LittleData { .. }
         )
@@ -368,6 +395,8 @@ pub(in crate::control) enum Stall {
         down: Vec<String>,
         back: RecoveryAdvice,
     },
+    /// A step needs members that are down. Their zones are named if copies are counted by zone.
+    Blocked { zones: Vec<String>, down: Vec<String>, back: RecoveryAdvice },
     /// Rebalancing is paused.
     Paused,
     /// Extra copies are kept for members that are down.
@@ -376,7 +405,7 @@ pub(in crate::control) enum Stall {
     Copies(String),
     /// The new replica is catching up.
     CatchesUp(String),
-    /// The replicas collect writes that a removed member may have had alone.
+    /// The replicas collect writes that a removed replica may have had alone.
     Collects,
     /// The partitions wait for their turn.
     Turn,
@@ -387,7 +416,9 @@ pub(in crate::control) enum Stall {
 impl Stall {
     fn code(&self) -> &'static str {
         match self {
-            Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } => "rebalancing-stuck",
+            Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } | Stall::Blocked { .. } => {
+                "rebalancing-stuck"
+            }
             Stall::Paused => "paused",
             Stall::KeptFor { .. } | Stall::Deletes { .. } => "old-copies",
             Stall::Copies(_) | Stall::CatchesUp(_) | Stall::Collects | Stall::Turn => "rebalancing",
@@ -396,7 +427,9 @@ impl Stall {
 
     fn severity(&self) -> Severity {
         match self {
-            Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } => Severity::Bad,
+            Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } | Stall::Blocked { .. } => {
+                Severity::Bad
+            }
             _ => Severity::Waits,
         }
     }

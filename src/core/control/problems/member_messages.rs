@@ -1,16 +1,14 @@
 //! The texts of problems about the releases, clocks, addresses and notices of members.
 //!
-//! The texts of all other problems are in `messages`.
+//! The texts of all other problems are in `messages` and `zone_messages`.
 
 use std::time::Duration;
 
 use super::kinds::{Holdback, Problem};
+use crate::control::member_names::listed;
 use crate::ring::Feature;
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;
-
-/// How many names a sentence lists.
-const NAMES_SHOWN: usize = 4;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
@@ -78,14 +76,6 @@ fn switch_waits(why: Holdback, names: &[String], off: &[Feature]) -> [String; 3]
     };
     let effect = Vec::from_iter(off.iter().map(|feature| feature.while_off())).join(" ");
     [fact, effect, remedy]
-}
-
-/// The first few names, and how many more there are.
-fn listed(names: &[String]) -> String {
-    match names.split_at_checked(NAMES_SHOWN) {
-        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
 }
 
 /// `2.5 s`, `10 minutes`, `3 hours`, `400 days`.

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
+use crate::control::member_names::listed;
 use crate::control::membership::two_rings;
 use crate::wire::gossip::DiskState;
 
@@ -132,7 +133,7 @@ impl Problem {
             Problem::Paused => {
                 Words::fact("Rebalancing is paused.").remedy("To continue: `ringdove resume`.")
             }
-            _ => match super::member_messages::words(self) {
+            _ => match super::member_messages::words(self).or_else(|| super::zone_messages::words(self)) {
                 Some([fact, effect, remedy]) => Words { fact, effect, remedy },
                 None => self.words_on_nodes(),
             },
@@ -335,9 +336,12 @@ impl Problem {
     /// The texts of problems about partitions and their replicas.
     fn words_on_partitions(&self) -> Words {
         match self {
-            Problem::FewReplicas { count, wanted, coming } => {
+            Problem::FewReplicas { count, zone, wanted, coming } => {
                 let has = counted(*count as u64, "partition has", "partitions have");
-                let words = Words::fact(format!("{has} fewer than {wanted} replicas."));
+                let place =
+                    zone.as_ref().map(|zone| format!(" in zone {zone}")).unwrap_or_default();
+                let wanted = counted(*wanted as u64, "replica", "replicas");
+                let words = Words::fact(format!("{has} fewer than {wanted}{place}."));
                 if *coming {
                     words
                 } else {
@@ -487,6 +491,21 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
             ))
             .remedy(back.words())
         }
+        Stall::Blocked { zones, down, back } => {
+            let are = are(down);
+            let fact =
+                format!("{partitions} cannot finish rebalancing: {} {are} down.", listed(down));
+            let source = match zones.as_slice() {
+                [] => "enough replicas".to_owned(),
+                [zone] => format!("zone {zone}"),
+                _ => format!("zones {}", listed(zones)),
+            };
+            Words::fact(fact)
+                .effect(format!(
+                    "The step waits for {source}, so that no acknowledged write is left behind."
+                ))
+                .remedy(back.words())
+        }
         Stall::Paused => Words::fact(format!(
             "{partitions} {} because rebalancing is paused.",
             verb("waits", "wait")
@@ -503,7 +522,7 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
         Stall::Copies(name) => Words::fact(format!("{name} is copying {partitions}.")),
         Stall::CatchesUp(name) => Words::fact(format!("{name} is catching up in {partitions}.")),
         Stall::Collects => Words::fact(format!(
-            "Replicas of {partitions} collect writes that a removed member may have had."
+            "Replicas of {partitions} collect writes that a removed replica may have had."
         )),
         Stall::Turn => {
             Words::fact(format!("{partitions} {} to rebalance.", verb("is waiting", "are waiting")))

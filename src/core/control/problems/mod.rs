@@ -1,8 +1,9 @@
 //! The problems of a node and its cluster, as one typed list.
 //!
 //! `status` shows the most severe problems, `doctor` shows all, and `members` shows those that a
-//! member's two-letter state leaves out. They are detected in `find_problems`, with `partitions`
-//! and `leaving` for ring changes. Their texts are in `messages` and `member_messages`.
+//! member's two-letter state leaves out. They are detected in `find_problems`, with `partitions`,
+//! `leaving` and `zones` for ring changes. Their texts are in `messages`, `member_messages` and
+//! `zone_messages`.
 //!
 //! To add a kind of problem, add a variant with its code and severity to `kinds`, its text, and a
 //! line in `find_problems` that detects it.
@@ -18,6 +19,8 @@ mod partitions;
 mod recovery_advice;
 #[cfg(test)]
 mod tests;
+mod zone_messages;
+mod zones;
 
 pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem, RetirementBlocker};

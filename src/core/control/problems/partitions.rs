@@ -22,6 +22,8 @@ enum Wait {
     NewcomerDown(MemberNumber),
     /// Too few of these replicas answer to give the new one every acknowledged write.
     ReplicasDown { newcomer: Option<MemberNumber>, needed: usize, down: Vec<MemberNumber> },
+    /// The step, or the next one, needs some of these members, which are down.
+    Blocked(Vec<MemberNumber>),
     /// Every new replica is down.
     AllNewDown(Vec<MemberNumber>),
     /// Rebalancing is paused.
@@ -32,7 +34,7 @@ enum Wait {
     Copies(MemberNumber),
     /// The new replica is catching up.
     CatchesUp(MemberNumber),
-    /// The replicas collect writes that a removed member may have had alone.
+    /// The replicas collect writes that a removed replica may have had alone.
     Collects,
     /// The partition waits for its turn.
     Turn,
@@ -71,6 +73,13 @@ impl Diagnosis<'_> {
                 let (needed, back) = (*needed, self.recovery_advice(down, true));
                 (Stall::ReplicasDown { newcomer, needed, down: names(down), back }, down.clone())
             }
+            Wait::Blocked(down) => {
+                let zones = down.iter().filter_map(|number| self.ring.group_of(*number));
+                let zones = BTreeSet::from_iter(zones.filter(|zone| !zone.is_empty()));
+                let zones = zones.into_iter().map(str::to_owned).collect();
+                let back = self.recovery_advice(down, true);
+                (Stall::Blocked { zones, down: names(down), back }, down.clone())
+            }
             Wait::Paused => (Stall::Paused, Vec::new()),
             Wait::KeptFor(down) => {
                 let back = self.catch_up_advice(down);
@@ -105,20 +114,61 @@ impl Diagnosis<'_> {
         })
     }
 
+    /// The members that are down, if a partition's step cannot end without some of them.
+    fn blocked(&self, at: &Partition) -> Option<Wait> {
+        let mut down = self.ring.blockers(at, |number| self.is_up(number));
+        // A lost member is named beside the others, but no step waits for it.
+        if down.iter().any(|number| !self.ring.lost.contains(number)) {
+            down.retain(|number| !self.ring.lost.contains(number));
+        }
+        (!down.is_empty()).then_some(Wait::Blocked(down))
+    }
+
+    /// What keeps a member that is up from settling in place of `outgoing`, or in addition.
+    fn cannot_settle(
+        &self,
+        at: &Partition,
+        incoming: MemberNumber,
+        outgoing: Option<MemberNumber>,
+    ) -> Option<Wait> {
+        let before = Vec::from_iter(at.before().iter().chain([&at.row]).cloned());
+        if !self.ring.counts_by_zone() {
+            return before.iter().find_map(|set| self.too_few(Some(incoming), set));
+        }
+        let row = at.row.iter().copied().filter(|it| Some(*it) != outgoing).chain([incoming]);
+        let change = Some(Change::Settle { incoming, before });
+        self.blocked(&Partition { change, ..Partition::settled(at.first, row.collect()) })
+    }
+
+    /// What keeps the replicas that are `going` from being removed, if none of them can be.
+    fn cannot_shrink(&self, at: &Partition, going: &[MemberNumber]) -> Option<Wait> {
+        let waits = going.iter().map(|lost| {
+            let row = at.row.iter().copied().filter(|replica| replica != lost).collect();
+            let change = Some(Change::Cover { lost: *lost, before: at.row.clone() });
+            self.blocked(&Partition { change, ..Partition::settled(at.first, row) })
+        });
+        waits.min().flatten()
+    }
+
     /// What a partition waits for; `None` when it does not change.
     fn waits_for(&self, at: &Partition) -> Option<Wait> {
         match &at.change {
-            Some(Change::Prepare { incoming, .. }) => Some(if !self.is_up(*incoming) {
+            Some(Change::Prepare { incoming, outgoing }) => Some(if !self.is_up(*incoming) {
                 Wait::NewcomerDown(*incoming)
-            } else if let Some(few) = self.too_few(Some(*incoming), &at.row) {
+            } else if let Some(few) = self.cannot_settle(at, *incoming, *outgoing) {
                 few
             } else if self.ring.paused {
                 Wait::Paused
             } else {
                 Wait::Copies(*incoming)
             }),
+            Some(Change::Settle { .. }) if at.settling().is_none() => {
+                Some(self.blocked(at).unwrap_or(Wait::Collects))
+            }
             Some(Change::Settle { incoming, before }) => Some(if !self.is_up(*incoming) {
-                self.passes_on(at, before).unwrap_or(Wait::NewcomerDown(*incoming))
+                self.passes_on(at).unwrap_or(Wait::NewcomerDown(*incoming))
+            } else if self.ring.counts_by_zone() {
+                self.blocked(at).unwrap_or(Wait::CatchesUp(*incoming))
             } else if let Some(few) =
                 before.iter().find_map(|set| self.too_few(Some(*incoming), set))
             {
@@ -126,6 +176,9 @@ impl Diagnosis<'_> {
             } else {
                 Wait::CatchesUp(*incoming)
             }),
+            Some(Change::Cover { .. }) if self.ring.counts_by_zone() => {
+                Some(self.blocked(at).unwrap_or(Wait::Collects))
+            }
             Some(Change::Cover { lost, before }) => {
                 let majority = at.row.len() / 2 + 1;
                 let down = self.down(&at.row);
@@ -143,14 +196,18 @@ impl Diagnosis<'_> {
 
     /// What keeps another member from taking the place of a new replica that is down and leaving.
     /// That member must pull from the current replicas, too.
-    fn passes_on(&self, at: &Partition, before: &[Vec<MemberNumber>]) -> Option<Wait> {
+    fn passes_on(&self, at: &Partition) -> Option<Wait> {
         let (incoming, _) = at.settling()?;
         self.ring.member(incoming).filter(|member| member.leaving)?;
         let could = |it: &&crate::ring::Member| {
-            self.is_up(it.number) && !it.leaving && !at.row.contains(&it.number)
+            let is_near = self.ring.group_of(it.number) == self.ring.group_of(incoming);
+            self.is_up(it.number)
+                && self.ring.may_hold(it)
+                && is_near
+                && !at.row.contains(&it.number)
         };
         let other = self.ring.members.iter().find(could)?.number;
-        before.iter().chain([&at.row]).find_map(|set| self.too_few(Some(other), set))
+        self.cannot_settle(at, other, Some(incoming))
     }
 
     /// What a partition waits for that has no step in progress.
@@ -159,15 +216,22 @@ impl Diagnosis<'_> {
             let coming = |number: &&MemberNumber| !at.row.contains(number);
             let coming: BTreeSet<MemberNumber> = goal.iter().filter(coming).copied().collect();
             let coming: Vec<MemberNumber> = coming.into_iter().collect();
-            let first = coming.iter().copied().find(|number| self.is_up(*number));
+            let going = Vec::from_iter(at.row.iter().copied().filter(|it| !goal.contains(it)));
+            let waits = coming.iter().copied().filter(|it| self.is_up(*it)).map(|incoming| {
+                let is_near =
+                    |it: &&MemberNumber| self.ring.group_of(**it) == self.ring.group_of(incoming);
+                let elsewhere = going.first().filter(|_| at.row.len() >= goal.len());
+                self.cannot_settle(at, incoming, going.iter().find(is_near).or(elsewhere).copied())
+            });
             return Some(if self.ring.paused {
                 Wait::Paused
             } else if coming.is_empty() {
-                Wait::Turn
-            } else if first.is_none() {
-                Wait::AllNewDown(coming)
+                self.cannot_shrink(at, &going).unwrap_or(Wait::Turn)
+            } else if let Some(least) = waits.min() {
+                // One new replica that can begin is enough, and `None` sorts first.
+                least.unwrap_or(Wait::Turn)
             } else {
-                self.too_few(first, &at.row).unwrap_or(Wait::Turn)
+                Wait::AllNewDown(coming)
             });
         }
         let down = self.down(&at.row);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::notice::Severity;
-use crate::ring::{Epoch, Feature, NodeId};
+use crate::ring::{Copies, Epoch, Feature, NodeId};
 use crate::wire::gossip::DiskState;
 
 /// The most words of a fact, an effect and a remedy.
@@ -27,6 +27,8 @@ fn samples() -> Vec<Problem> {
             back: back(true),
         },
         Stall::ReplicasDown { newcomer: None, needed: 2, down: some.clone(), back: back(true) },
+        Stall::Blocked { zones: vec!["west".to_owned()], down: some.clone(), back: back(true) },
+        Stall::Blocked { zones: Vec::new(), down: vec![name.clone(); 9], back: back(true) },
         Stall::Paused,
         Stall::KeptFor { down: some.clone(), back: back(false) },
         Stall::Copies(name.clone()),
@@ -42,7 +44,26 @@ fn samples() -> Vec<Problem> {
         RetirementBlocker::Down(some.clone()),
         RetirementBlocker::Unconfirmed(some.clone()),
     ];
+    let by_zone = Copies::from_words(&["east=3", "west=3"]).expect("valid");
+    let without_copies = |zone: &str, with_zone| Problem::NoCopiesInZone {
+        names: vec![name.clone(); 9],
+        zone: zone.to_owned(),
+        with_zone,
+        example: (name.clone(), "east".to_owned()),
+    };
     let mut samples = vec![
+        Problem::CopiesChange { from: Copies::Total(3), to: by_zone.clone() },
+        Problem::CopiesChange { from: Copies::Total(3), to: Copies::Total(3) },
+        Problem::ZoneChange { name: name.clone(), to: "west".to_owned() },
+        Problem::FewMembers { zone: None, members: 3, copies: 5, fitting: Copies::Total(3) },
+        Problem::FewMembers {
+            zone: Some("north".to_owned()),
+            members: 0,
+            copies: 3,
+            fitting: by_zone.clone(),
+        },
+        without_copies("west", Some(by_zone)),
+        without_copies("", None),
         Problem::NoCluster("waiting for 10.0.0.2:7400 (no answer yet)".to_owned()),
         Problem::LockedOut(
             "waiting for 10.0.0.2:7400 (it does not have the same secret)".to_owned(),
@@ -106,8 +127,8 @@ fn samples() -> Vec<Problem> {
         Problem::LeavingWithHints { name: name.clone(), down: none, back: back(false) },
         Problem::LeavingWithHints { name: name.clone(), down: some.clone(), back: back(false) },
         Problem::LeftWhileDown { name: name.clone(), id: "12345678".to_owned() },
-        Problem::FewReplicas { count: 3, wanted: 3, coming: true },
-        Problem::FewReplicas { count: 3, wanted: 3, coming: false },
+        Problem::FewReplicas { count: 3, zone: Some("west".to_owned()), wanted: 3, coming: true },
+        Problem::FewReplicas { count: 3, zone: None, wanted: 3, coming: false },
         Problem::FewWritable { count: 3 },
         Problem::OnlyCopy { addr },
         Problem::Open { addr },

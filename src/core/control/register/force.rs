@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::{Output, Register, highest};
 use crate::ring::steps::set_goals;
-use crate::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
+use crate::ring::{Epoch, Member, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::control::ControlMessage;
 
 /// How far a forced epoch jumps ahead. The side that was given up never gets that far.
@@ -70,7 +70,7 @@ impl Register {
 }
 
 /// The ring restricted to the members that are `left`. A partition keeps its replicas among them.
-/// One that has none is given to `copies` members.
+/// One that has none is given to as many members as it should have copies.
 pub(super) fn restricted_to(
     ring: &Ring,
     left: &BTreeSet<NodeId>,
@@ -80,7 +80,8 @@ pub(super) fn restricted_to(
     let members: Vec<_> =
         ring.members.iter().filter(|member| left.contains(&member.id)).cloned().collect();
     let here = |number: &MemberNumber| members.iter().any(|member| member.number == *number);
-    let copies = usize::from(ring.settings.copies);
+    let mut placement = ring.placement.clone();
+    placement.next_zones.retain(|number, _| here(number));
     let partition = |(index, old): (usize, &Partition)| {
         let replica_set: Vec<_> = old.row.iter().copied().filter(here).collect();
         // An unaffected partition keeps its epoch, so its requests are not fenced.
@@ -88,10 +89,8 @@ pub(super) fn restricted_to(
             let former = old.former.iter().copied().filter(here).collect();
             return Partition { former, ..old.clone() };
         }
-        let places =
-            (0..members.len()).map(|place| members[(index + place) % members.len()].number);
         let replica_set =
-            if replica_set.is_empty() { places.take(copies).collect() } else { replica_set };
+            if replica_set.is_empty() { fresh_set(ring, &members, index) } else { replica_set };
         // Other members with a full or partial copy become former replicas, so that they keep it
         // until the replicas have pulled it.
         let lingers = |number: &MemberNumber| here(number) && !replica_set.contains(number);
@@ -104,5 +103,23 @@ pub(super) fn restricted_to(
     // The others' disks may turn up after all, with data that only they have.
     let out = ring.left_behind(|member| !left.contains(&member.id));
     let away = ring.away.iter().cloned().chain(out).collect();
-    Ring { epoch, previous, members, partitions, highest, lineage, away, ..ring.clone() }
+    Ring { epoch, previous, members, partitions, highest, lineage, away, placement, ..ring.clone() }
+}
+
+/// A replica set for a partition that has lost all its replicas: the next members from `index` on,
+/// as far as their zones have copies.
+fn fresh_set(ring: &Ring, members: &[Member], index: usize) -> Vec<MemberNumber> {
+    let in_turn = || (0..members.len()).map(|place| &members[(index + place) % members.len()]);
+    let mut set = Vec::new();
+    for member in in_turn() {
+        let copies = ring.placement.by_zone.get(&member.zone).copied().unwrap_or(0);
+        if ring.count_in(&set, Some(&member.zone)) < usize::from(copies) {
+            set.push(member.number);
+        }
+    }
+    // If no zone with copies is left, the partition still needs replicas.
+    if set.is_empty() {
+        set.extend(in_turn().take(ring.settings.copies.into()).map(|member| member.number));
+    }
+    set
 }

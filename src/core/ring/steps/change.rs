@@ -100,7 +100,7 @@ pub fn apply_changes(
     if next.wanted() == 0 && ring.wanted() > 0 {
         return refused(
             format!("no member would be left in the zones with copies ({})", next.copies()),
-            "give another zone copies first, with `ringdove apply copies`",
+            "give another zone copies first: `ringdove apply copies ZONE=NUMBER`",
         );
     }
     // A copy to a member that should hold no data would only have to move again.

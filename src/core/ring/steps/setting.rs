@@ -113,7 +113,7 @@ fn check_copies(ring: &Ring, copies: &Copies) -> Result<(), Refused> {
         if let Err(Refused { what, .. }) = check_policy_under(copies, &policy) {
             return refused(
                 format!("the policy for {:?} would not work: {what}", pattern.as_str()),
-                "change it first with `ringdove bucket set`",
+                "change it first; `ringdove bucket list` shows it",
             );
         }
     }

@@ -37,6 +37,9 @@ pub(super) fn answer_from_other_zone(answer: Response, needed: u8) -> Response {
             Response::PutReply(PutReply { owners: 0, fallbacks: 0, needed, ..reply })
         }
         Response::GetReply(reply) => Response::GetReply(GetReply { answered: 0, needed, ..reply }),
-        Response::Answer(_) | Response::Policies(_) | Response::Failure(_) => answer,
+        Response::Answer(_)
+        | Response::Policies(_)
+        | Response::ClusterAnswer(_)
+        | Response::Failure(_) => answer,
     }
 }

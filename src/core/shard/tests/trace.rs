@@ -119,6 +119,7 @@ fn describe_response(response: &Response) -> String {
         Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code()),
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
+        Response::ClusterAnswer(answer) => format!("{answer:?}"),
     }
 }
 

@@ -16,7 +16,8 @@ use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::wire::{
-    Answer, FailureReason, Options, Question, Request, RequestOutcome, Response, SideEffect,
+    Answer, ClusterAnswer, ClusterRequest, FailureReason, Options, PlacementInfo, Question,
+    Request, RequestOutcome, Response, SideEffect,
 };
 
 /// How long after a request's own timeout the front stops waiting for the shard.
@@ -145,6 +146,15 @@ pub(super) async fn question(
 ) -> Result<Answer, Problem> {
     match ask(context, Request::Question(question)).await {
         Ok(Response::Answer(answer)) => Ok(answer),
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
+    }
+}
+
+/// The copies and the zones; `None` while this node is in no cluster.
+pub(super) async fn placement(context: &RequestContext) -> Result<Option<PlacementInfo>, Problem> {
+    match ask(context, Request::Cluster(ClusterRequest::Placement)).await {
+        Ok(Response::ClusterAnswer(ClusterAnswer::Placement(placement))) => Ok(placement),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 
-use super::ask::{RequestContext, question};
+use super::ask::{RequestContext, placement, question};
 use super::bucket_health;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
@@ -180,7 +180,8 @@ async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse
 
 /// The page of `GET /`: this node's name, the cluster's status, and the other paths.
 pub(super) async fn front(context: &RequestContext) -> Result<FullResponse, Problem> {
-    let status = status_text(&status(context).await?, WIDTH, Paint::Plain);
+    let (status, placement) = (status(context).await?, placement(context).await?);
+    let status = status_text(&status, placement.as_ref(), WIDTH, Paint::Plain);
     let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());
     let node = if *name == addr.to_string() { name.clone() } else { format!("{name} ({addr})") };
     Ok(text(format!("ringdove {version}, node {node}\n\n{status}{PATHS}")))

@@ -12,7 +12,7 @@ use hyper::header::{CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
 
-use super::ask::{RequestContext, ask, question};
+use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
 use super::{batch, health, keys, metrics, policies};
 use crate::http::headers::{bearer, check_type, check_unconditional};
@@ -30,7 +30,7 @@ use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
-use crate::wire::{self, Answer, Denial, Question};
+use crate::wire::{self, Answer, ClusterAnswer, ClusterRequest, Denial, Question};
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;
@@ -263,9 +263,15 @@ async fn cluster(
     query.end()?;
     let body: Bytes = match question(context, asked).await? {
         Answer::Siblings(list) => return Ok(reads::siblings(&list)),
-        Answer::Status(status) => render::json_line(&status).into(),
-        Answer::Members(members) => render::json_line(&members).into(),
-        Answer::Ring(ring) => render::json_line(&ring).into(),
+        Answer::Status(status) => {
+            render::json_with_placement(&status, placement(context).await?.as_ref()).into()
+        }
+        Answer::Members(members) => {
+            render::members_json(&members, placement(context).await?.as_ref()).into()
+        }
+        Answer::Ring(ring) => {
+            render::json_with_placement(&ring, placement(context).await?.as_ref()).into()
+        }
         Answer::Doctor(findings) => render::json_line(&findings).into(),
         _ => return Err(Problem::wrong_answer()),
     };
@@ -273,20 +279,23 @@ async fn cluster(
 }
 
 async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
-    let (asked, changes) = changes::plan(body)?;
-    let Answer::Plan(plan) = question(context, asked).await.map_err(changes::refused)? else {
-        return Err(Problem::wrong_answer());
+    let changes = changes::plan(body)?;
+    let request = wire::Request::Cluster(ClusterRequest::Plan(changes.clone()));
+    let plan = match ask(context, request).await {
+        Ok(wire::Response::ClusterAnswer(ClusterAnswer::Plan(plan))) => plan,
+        Ok(_) => return Err(Problem::wrong_answer()),
+        Err(problem) => return Err(problem.map_or_else(Problem::stopping, changes::refused)),
     };
     let bytes = match question(context, Question::Status).await? {
         Answer::Status(status) => (status.bytes > 0).then_some(status.bytes),
         _ => return Err(Problem::wrong_answer()),
     };
     let volume = Volume { bytes, per_second: render::COPY_RATE };
-    Ok(json(render::plan_json(&plan, &render::plan_id(&plan.basis, &changes.into()), volume)))
+    Ok(json(render::plan_json(&plan, &render::plan_id(&plan.info.basis, &changes), volume)))
 }
 
 async fn apply(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
-    match ask(context, wire::Request::Question(changes::apply(body)?)).await {
+    match ask(context, changes::apply(body)?).await {
         Ok(wire::Response::Answer(Answer::Changed(changed))) => {
             Ok(json(render::json_line(&changed)))
         }
