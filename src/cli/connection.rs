@@ -11,9 +11,10 @@ use super::error::CliError;
 use super::exit::Exit;
 use crate::client::{self, ClientError, ClientOptions, RequestError};
 use crate::key::Key;
+use crate::ring::Policies;
 use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
-use crate::wire::{Answer, FailureCode, Question};
+use crate::wire::{Answer, Consistency, FailureCode, Question};
 
 /// The client that commands use. Its errors have typed reasons.
 pub(crate) type Client = client::Client<RequestError>;
@@ -134,6 +135,26 @@ pub(crate) fn key_error(key: &Key, error: RequestError) -> CliError {
     let mut failure = CliError::from(error);
     failure.next.extend(advice.map(|advice| format!("\n{advice}")));
     failure
+}
+
+/// [`key_error`] for a read. An available read still fails if its node cannot know the key's
+/// values, and then the advice to make it available would mislead.
+pub(crate) async fn read_error(
+    client: &Client,
+    key: &Key,
+    chosen: Consistency,
+    error: RequestError,
+) -> CliError {
+    let mut is_available = chosen.available;
+    if !is_available && chosen.level.is_none() && error.availability_advice().is_some() {
+        // Not every token may list the policies. Without them the advice stays.
+        let mut policies = Policies::default();
+        for (pattern, policy) in client.policies().await.unwrap_or_default() {
+            policies.set(&pattern, Some(policy));
+        }
+        is_available = policies.of(key.bucket()).is_some_and(|policy| policy.available);
+    }
+    if is_available { error.into() } else { key_error(key, error) }
 }
 
 /// How to be served by fewer replicas, if a request was refused for lack of them.

@@ -59,7 +59,7 @@ pub(crate) fn unset(pattern: BucketPattern, body: &[u8]) -> Result<SettingChange
     Ok(SettingChange::UnsetPolicy { pattern })
 }
 
-/// The error for a change whose outcome is unknown. Unlike other ring changes, it is safe to repeat.
+/// The error for a change whose outcome is unknown. Unlike other ring changes, it can be repeated.
 pub(crate) fn undecided(why: String) -> Problem {
     let hint = "repeat the request at a node that reaches a majority of the members, or see in \
                 GET /v1/policies whether it took effect";

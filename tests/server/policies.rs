@@ -216,6 +216,36 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
 }
 
 #[test]
+fn a_read_that_cannot_know_is_advised_to_be_available_only_if_it_is_not() {
+    let cluster = Cluster::start(&[1, 1, 1, 1]);
+    cluster.set_policy("carts", |it| it.available = true);
+    cluster.links.split(&[&cluster.addrs[..1], &cluster.addrs[1..]]);
+    cluster.wait_for_up(0, 1);
+    for (bucket, flag, is_advised) in
+        [("carts", false, false), ("shop", true, false), ("shop", false, true)]
+    {
+        let fails = |name: &String| {
+            cluster.http(0, &format!("GET /v1/kv/{bucket}/{name}?available"), "").status == 503
+        };
+        let name = (0..200).map(|number| format!("k{number}")).find(fails).expect("no replica");
+        let single = cluster.http(0, &format!("GET /v1/kv/{bucket}/{name}?available={flag}"), "");
+        let batch = Http::to(cluster.addrs[0]).ask(
+            &format!("POST /v1/kv/{bucket}?available={flag}"),
+            &[("content-type", "application/x-ndjson")],
+            format!(r#"{{"op":"get","key":"{name}"}}"#).as_bytes(),
+        );
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        command.args(["get", &name, "-b", bucket, "--endpoint", &cluster.addrs[0].to_string()]);
+        let command = command.args(flag.then_some("--available")).output().unwrap();
+        for text in [single.text(), batch.text(), String::from_utf8(command.stderr).unwrap()] {
+            assert!(text.contains("reaches no replica"), "{text}");
+            assert_eq!(text.contains("bucket set"), is_advised, "{text}");
+            assert_eq!(text.contains("bucket set shop --available"), is_advised, "{text}");
+        }
+    }
+}
+
+#[test]
 fn local_requests_count_only_the_zone_of_their_node() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let zone = ProposedChange::Zone { member: "n0".to_owned(), zone: "west".to_owned() };

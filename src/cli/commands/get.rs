@@ -2,7 +2,7 @@
 
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;
-use crate::cli::connection::{Client, connect, context_of, key_error, member_names, named_key};
+use crate::cli::connection::{Client, connect, context_of, member_names, named_key, read_error};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -24,9 +24,11 @@ pub(crate) async fn get(
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let floor = args.floor.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
-    let request = client.get(&key).consistency(args.level.with(args.options));
-    let got =
-        request.floor(floor.unwrap_or_default()).await.map_err(|error| key_error(&key, error))?;
+    let chosen = args.level.with(args.options);
+    let got = match client.get(&key).consistency(chosen).floor(floor.unwrap_or_default()).await {
+        Ok(got) => got,
+        Err(error) => return Err(read_error(&client, &key, chosen, error).await),
+    };
     note_short(&got, output);
     if output.format == Format::Json {
         output.print(render::get_json(&key, &got));

@@ -120,6 +120,7 @@ enum PendingLine {
     /// The line's request is in flight.
     InFlight {
         key: Key,
+        options: wire::Options,
         asked: LineRequest,
         kind: MetricLabel,
         began: Instant,
@@ -262,11 +263,20 @@ impl Batch {
         }
         let (kind, began, deadline) =
             (message.spec().label, Instant::now(), Deadline::of(&message));
+        let options = message.options();
         match LocalClient::start(&self.context, message) {
             Ok(pending) => {
                 self.bytes += bytes;
-                let entry =
-                    PendingLine::InFlight { key, asked, kind, began, bytes, pending, deadline };
+                let entry = PendingLine::InFlight {
+                    key,
+                    options,
+                    asked,
+                    kind,
+                    began,
+                    bytes,
+                    pending,
+                    deadline,
+                };
                 self.in_flight.push_back(entry);
             }
             Err(_stopped) => self.stop(Problem::stopping()),
@@ -322,7 +332,7 @@ impl Batch {
 
     /// The answer line for the reply to the oldest request in flight.
     fn line(&mut self, reply: Result<Result<wire::Response, Stopped>, Problem>) -> Bytes {
-        let Some(PendingLine::InFlight { asked, kind, began, bytes, .. }) =
+        let Some(PendingLine::InFlight { key, options, asked, kind, began, bytes, .. }) =
             self.in_flight.pop_front()
         else {
             return Bytes::new();
@@ -333,6 +343,9 @@ impl Batch {
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);
         let line = match reply {
+            Ok(Ok(wire::Response::Failure(reason))) => {
+                self.context.refusal(&reason, key.bucket(), options).document()
+            }
             Ok(reply) => batch_lines::result(&asked, reply.ok()),
             Err(stalled) => stalled.document(),
         };
