@@ -102,11 +102,6 @@ impl Partition {
         }
     }
 
-    /// The earlier sets of a settle step. Those of a cover step add no member to `former`.
-    fn settles_from(&self) -> &[Vec<MemberNumber>] {
-        if matches!(self.change, Some(Change::Settle { .. })) { self.before() } else { &[] }
-    }
-
     /// Whether former replicas must keep their copies, because the step in progress pulls from
     /// them. A pull from a copy that was dropped would count, and bring nothing.
     pub fn keeps_old_copies(&self) -> bool {
@@ -126,17 +121,15 @@ impl Partition {
     /// Whether a member has a copy, or part of one: whether it is one of the
     /// [`Partition::parties`].
     pub fn is_party(&self, member: MemberNumber) -> bool {
-        let before = self.settles_from();
-        self.is_sent(member)
-            || self.former.contains(&member)
-            || before.iter().any(|set| set.contains(&member))
+        self.is_sent(member) || self.former.contains(&member) || self.relies_on(member)
     }
 
     /// All members with a copy, or part of one, each once: present, new and former replicas.
     pub fn parties(&self) -> Vec<MemberNumber> {
-        let before = self.settles_from();
         let mut parties = self.row.clone();
-        let others = self.incoming().into_iter().chain(before.iter().flatten().copied());
+        // A removed replica with an empty copy leaves `former` at once, but the step may still
+        // have to hear from it.
+        let others = self.incoming().into_iter().chain(self.before().iter().flatten().copied());
         for other in others.chain(self.former.iter().copied()) {
             if !parties.contains(&other) {
                 parties.push(other);
