@@ -22,7 +22,11 @@ impl<D: Disk> Shard<D> {
         let covered = self.outgoing.covered_slots(&self.core, &view);
         self.drop_old_copies(&view, covered);
         let waited_for = self.outgoing.transition_peers(&self.core, &view);
-        let in_turn = self.peer_in_turn(&view, &waited_for);
+        // The round trips to another zone may take longer than the time between two rounds.
+        let must_rest = |shard: &Self, peer: MemberNumber| {
+            waited_for.contains(&peer) && !view.is_near(peer) && shard.may_still_answer(peer)
+        };
+        let in_turn = self.peer_in_turn(&view, &waited_for).filter(|peer| !must_rest(self, *peer));
         let mut others = self.peers_out_of_turn(&view, waited_for);
         others.retain(|peer| Some(*peer) != in_turn);
         for peer in in_turn.into_iter().chain(others) {
@@ -48,15 +52,15 @@ impl<D: Disk> Shard<D> {
             let urgent = self.core.pending_sources(view, |at| at.incoming().is_none());
             waited_for.retain(|peer| urgent.contains(peer));
         }
-        // A new request voids the answer to the last one, so a slow or distant peer that was asked
-        // in every round would never be heard.
-        let (now, timeout) = (self.core.now.elapsed, self.core.config.anti_entropy_interval);
-        waited_for.retain(|peer| {
-            let asked = self.anti_entropy.awaited_since(*peer);
-            let asked = asked.max(self.outgoing.awaited_since(*peer));
-            asked.is_none_or(|at| now >= at + timeout)
-        });
+        waited_for.retain(|peer| !self.may_still_answer(*peer));
         waited_for
+    }
+
+    /// Whether a peer has yet to answer a recent request. A new request voids the answer to the
+    /// last one, so a slow or distant peer that was asked in every round would never be heard.
+    fn may_still_answer(&self, peer: MemberNumber) -> bool {
+        let asked = self.anti_entropy.awaited_since(peer).max(self.outgoing.awaited_since(peer));
+        asked.is_some_and(|at| self.core.now.elapsed < at + self.core.config.anti_entropy_interval)
     }
 
     /// Chooses the peer whose turn it is. Peers that a replica set change waits for come first.
