@@ -218,10 +218,12 @@ impl Ring {
             earlier_sets(partition).any(|set| self.part(zone, set).len() > now)
         };
         let by_all = |zone| {
-            // When a site is given up, most of the set may be lost. Quorums can then consist only
-            // of the others, so it suffices that all of those cover.
+            // When a site is given up, or while there are to be fewer copies, most of the set may
+            // be lost without successors. Quorums can then consist only of the others, so it
+            // suffices that all of those cover.
             let left = row.iter().filter(|replica| !self.lost.contains(replica)).count();
-            let most = if self.counts_by_zone() { left.max(1) } else { row.len() };
+            let may_lose_most = self.counts_by_zone() || self.placement.previous.is_some();
+            let most = if may_lose_most { left.max(1) } else { row.len() };
             Cover { zone, by: row.clone(), needed: majority(row.len()).min(most) }
         };
         let has_shrunk = is_smaller(None);

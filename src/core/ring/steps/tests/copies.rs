@@ -147,6 +147,16 @@ fn a_site_that_is_cut_off_is_removed_only_once_it_is_declared_lost() {
 }
 
 #[test]
+fn a_set_shrinks_to_fewer_copies_although_most_of_it_is_lost() {
+    let (mut ring, down) = (with_copies("aaaaa", "5"), numbers(&[3, 4, 5]));
+    apply(&mut ring, &[copies("2")]);
+    apply(&mut ring, &Vec::from_iter(down.iter().copied().map(RingChange::Lost)));
+    finish(&mut ring, &down);
+    assert_complete(&ring, "2");
+    assert_eq!(ring.members.len(), 2);
+}
+
+#[test]
 fn a_site_that_is_lost_while_it_settles_is_taken_out_again() {
     let (mut ring, down) = (with_copies("aaab", "a=3"), numbers(&[4]));
     apply(&mut ring, &[copies("a=3 b=1")]);
