@@ -57,7 +57,7 @@ pub enum Exercised {
 impl Batch {
     /// Whether this batch, which was run with `options`, exercised all that it must.
     pub fn exercised(&self, options: Options) -> Exercised {
-        let all = matches!(options.profile, Profile::Mixed | Profile::Ring);
+        let all = matches!(options.profile, Profile::Mixed | Profile::Ring | Profile::Sites);
         if !all || options.nodes.is_some() || options.disks_stay {
             return Exercised::Part;
         }
@@ -67,6 +67,10 @@ impl Batch {
         let mut missing = self.counts.missing();
         if self.runs < ENOUGH_FOR_ALL || options.profile != Profile::Mixed {
             missing.retain(|name| !Counts::RARE.contains(name));
+        }
+        if options.profile == Profile::Sites {
+            let never = self.counts.of_sites().into_iter().filter(|(_, count)| *count == 0);
+            missing = never.map(|(name, _)| name).collect();
         }
         if missing.is_empty() { Exercised::All } else { Exercised::Not(missing) }
     }
@@ -137,6 +141,10 @@ mod tests {
         assert_eq!(salvages(ENOUGH_FOR_ALL), Exercised::Not(vec!["of these salvaged"]));
         let named = Counts::default().named();
         assert!(Counts::RARE.iter().all(|seldom| named.iter().any(|(name, _)| name == seldom)));
+        let sites = Options { profile: Profile::Sites, ..mixed };
+        let no_step = without(ENOUGH, |counts| counts.steps_up = 0);
+        assert_eq!(no_step.exercised(sites), Exercised::Not(vec!["replicas added"]));
+        assert_eq!(no_step.exercised(ring), Exercised::All);
         let calm = Options { profile: Profile::Calm, ..mixed };
         assert_eq!(without(ENOUGH, |counts| counts.kills = 0).exercised(calm), Exercised::Part);
     }

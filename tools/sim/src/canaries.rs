@@ -151,6 +151,22 @@ const ZONES: &[Rule] = &[
     Rule::AbsenceIsKnown,
 ];
 
+/// Rules of changes of copies, of quorums within zones, and of relays. They are tested with sites.
+const SITES: &[Rule] = &[
+    Rule::Cover,
+    Rule::ZonePull,
+    Rule::ClusterPull,
+    Rule::ZonesApart,
+    Rule::FirstInZone,
+    Rule::ZoneCover,
+    Rule::MovedCover,
+    Rule::LastInZone,
+    Rule::KeepCopy,
+    Rule::DrainFirst,
+    Rule::RelayCountsOnce,
+    Rule::RelayIsFenced,
+];
+
 /// Rules that random histories hardly ever need. They get only a third of the runs.
 const RARELY_NEEDED: &[Rule] = &[
     Rule::Attempts,
@@ -203,12 +219,13 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
             _ if MOVES.contains(&rule) => Profile::Ring,
             _ if RENEWALS.contains(&rule) => Profile::Renewals,
             _ if ZONES.contains(&rule) => Profile::Zones,
+            _ if SITES.contains(&rule) => Profile::Sites,
             0 => Profile::Still,
             // Half of the runs have disks that go back in time.
             _ => Profile::Restores,
         };
         // The checkers of replica sets can assert less once a disk is rolled back.
-        let disks_stay = MOVES.contains(&rule);
+        let disks_stay = MOVES.contains(&rule) || SITES.contains(&rule);
         let options = Options { broken: Some(rule), profile, disks_stay, ..Options::default() };
         let report = run(seed, options);
         let violation = report.violations.into_iter().next()?;

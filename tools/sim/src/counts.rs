@@ -201,6 +201,70 @@ counts! {
     full_pages "full lists",
     /// Disk reads that completed later.
     later_reads "late disk reads",
+    /// Histories with sites. Only they must reach this counter and all that follow.
+    site_runs "histories with sites",
+    /// Zones that a fault cut off.
+    zone_cuts "zones cut off",
+    /// Zones whose nodes were all destroyed at once.
+    destroyed_zones "zones destroyed",
+    /// Frames with a write that a link lost on purpose.
+    missed_writes "writes that a replica missed",
+    /// Writes that a relay passed on to a replica of its zone.
+    relayed "writes passed on by a relay",
+    /// Requests whose level and options came from a bucket policy.
+    by_policy "requests under a policy",
+    /// Rings with other copies than the ring before.
+    copies_changes "changes of copies",
+    /// Those that began to count copies by zone.
+    switches_to_zones "of these to copies by zone",
+    /// Those that went back to one number.
+    switches_to_total "of these back to one number",
+    /// Those that an abort made.
+    copies_aborts "of these by an abort",
+    /// Rings that paused rebalancing while copies were changing.
+    copies_pauses "pauses while copies change",
+    /// Members that changed their zone while copies were counted by zone.
+    zone_changes "zones changed after a handover",
+    /// Finished steps that replaced a replica by one of its zone.
+    steps_within "replicas moved within a zone",
+    /// Finished steps that replaced a replica by one of another zone.
+    steps_between "replicas moved between zones",
+    /// Finished steps that made a replica set larger.
+    steps_up "replicas added",
+    /// Finished steps that made a replica set smaller.
+    steps_down "replicas removed",
+    /// Steps in which the replica set changed again before it had settled.
+    steps_redirected "steps changed before their end",
+    /// Finished steps that left a replica set with more than six members.
+    large_sets "steps to more than six replicas",
+    /// Zones that got their first replica of a key.
+    first_replicas "first replicas of a zone",
+    /// Zones that lost their last replica of a key in a finished step.
+    last_replicas "last replicas of a zone",
+    /// Zones that lost so many replicas of a key that their promise ended for earlier writes.
+    zones_given_up "zones with too many lost replicas",
+    /// Pairs of a local quorum write and a later local quorum read in its zone.
+    zone_pairs "local write-read pairs",
+    /// Those with a step of the replica set between the write and the read.
+    zone_pairs_apart "of these with a step in between",
+    /// Those whose read was answered while a replica settled or was covered for.
+    zone_pairs_in_step "of these read during a step",
+    /// Those whose read was answered under a replica set that had changed already.
+    zone_pairs_stale "of these read under an old ring",
+    /// Pairs of cluster-wide quorums with a step of the replica set between them.
+    cluster_pairs_apart "cluster-wide pairs with a step in between",
+    /// Pairs of a write and a local read that must show it because of a zone's first replica.
+    first_replica_pairs "pairs owed by a first replica",
+    /// Pairs of a local write and a cluster-wide read after the zone's last replica was removed.
+    last_replica_pairs "pairs owed for a last replica",
+    /// Pairs of a strict local overwrite and an earlier write that it had to replace.
+    zone_overwrites "local overwrites held to what was there before",
+    /// Writes looked for on the disks of a majority of a zone.
+    zone_whole "writes found with a zone's majority",
+    /// Replica sets of which a zone served local reads and writes while it was cut off.
+    served_cut_off "replica sets served while cut off",
+    /// Those that had a replica settling in that zone.
+    served_in_step "of these while a replica settled",
 }
 
 impl Counts {
@@ -221,14 +285,23 @@ impl Counts {
         "nodes that left and came back new",
     ];
 
+    /// The label of the first counter that only runs with sites must reach.
+    const FIRST_OF_SITES: &str = "histories with sites";
+
     /// Exercised only where clients use the options of requests.
     const ZONES: [&str; 3] = ["of these within a zone", "short reads", "short writes"];
+
+    /// The counters that only runs with sites must reach, with their labels.
+    pub fn of_sites(&self) -> Vec<(&'static str, u64)> {
+        self.named().into_iter().skip_while(|(name, _)| *name != Self::FIRST_OF_SITES).collect()
+    }
 
     /// The labels of the counters that are 0 although a batch of mixed runs must reach them. Cases
     /// that hardly occur outside their own profile, or that scrubbing quickly prevents, are exempt.
     pub fn missing(&self) -> Vec<&'static str> {
         let rare = ["slots reset", "actors retired", "values said to be unreadable"];
-        let asked = self.named().into_iter().filter(|(name, _)| !rare.contains(name));
+        let asked = self.named().into_iter().take_while(|(name, _)| *name != Self::FIRST_OF_SITES);
+        let asked = asked.filter(|(name, _)| !rare.contains(name));
         let asked =
             asked.filter(|(name, _)| !Self::LED.contains(name) && !Self::ZONES.contains(name));
         asked.filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()

@@ -71,6 +71,14 @@ fn histories_with_local_and_available_requests_keep_every_promise() {
 }
 
 #[test]
+fn histories_with_sites_keep_every_promise() {
+    let counts = clean(0..300, profile(Profile::Sites)).counts;
+    let never = Vec::from_iter(counts.of_sites().into_iter().filter(|(_, count)| *count == 0));
+    assert!(!count::all() || never.is_empty(), "vacuous: {never:?}");
+    assert!(counts.zone_pairs > 0, "vacuous: no local read was checked");
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringdove::causality::Dot;
 use ringdove::key::Key;
-use ringdove::ring::{Slot, Token};
+use ringdove::ring::{Epoch, Slot, Token};
 use ringdove::wire::{Level, Options, Source};
+
+use crate::promises::{Group, Handover, promised_to};
 
 /// The ID of an operation, which is its index in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,6 +87,20 @@ pub(crate) enum Outcome {
     Unknown,
 }
 
+/// The circumstances of an answer in a run with sites.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Answered {
+    /// The epoch of the last step that the coordinator knew of the key's replica set.
+    pub(crate) since: u32,
+    /// The coordinator's zone, if every ring has counted copies by zone from the one that the
+    /// coordinator had when the request was sent.
+    pub(crate) zone: Option<&'static str>,
+    /// Whether a replica was settling or being covered for in that step.
+    pub(crate) in_step: bool,
+    /// Whether the replica set had taken another step meanwhile.
+    pub(crate) is_stale: bool,
+}
+
 /// One operation of one client.
 #[derive(Debug, Clone)]
 pub(crate) struct Op {
@@ -108,6 +124,10 @@ pub(crate) struct Op {
     /// For a local operation that was answered, the zone of its node and how many replicas of the
     /// key that zone has. `None` if replica sets change in the run.
     pub(crate) zone: Option<(&'static str, usize)>,
+    /// Whether the bucket's policy chose the level and the options.
+    pub(crate) by_policy: bool,
+    /// In a run with sites, under which ring the operation was answered.
+    pub(crate) answered: Answered,
     /// The node asked.
     pub(crate) node: usize,
     /// When the operation was invoked.
@@ -174,6 +194,8 @@ impl Op {
             level,
             options: Options::NONE,
             zone: None,
+            by_policy: false,
+            answered: Answered::default(),
             node,
             invoked,
             returned: None,
@@ -204,8 +226,18 @@ impl Op {
     /// Whether the operation asked for level `quorum` or `all` of the whole replica set, and that
     /// many replicas answered.
     pub(crate) fn is_quorum(&self) -> bool {
-        let quorum = matches!(self.level, Level::Quorum | Level::All);
-        quorum && !self.options.local && self.needed > 0 && self.replicas >= self.needed
+        self.quorum_of() == Some(Group::Cluster)
+    }
+
+    /// The group of which the operation asked for a quorum, and reached one. A local operation has
+    /// none unless copies were counted by zone.
+    pub(crate) fn quorum_of(&self) -> Option<Group> {
+        let asked = matches!(self.level, Level::Quorum | Level::All);
+        let group = match self.options.local {
+            true => self.answered.zone.map(Group::Zone),
+            false => Some(Group::Cluster),
+        };
+        group.filter(|_| asked && self.needed > 0 && self.replicas >= self.needed)
     }
 
     /// Whether the operation is a put.
@@ -221,9 +253,29 @@ pub(crate) struct History {
     pub(crate) keys: Vec<RunKey>,
     /// The operations, by number.
     pub(crate) ops: Vec<Op>,
+    /// The changes of the ring that pass promises on or end them, oldest first.
+    pub(crate) handovers: Vec<Handover>,
 }
 
 impl History {
+    /// The groups whose quorums must have a finished write at the time `until`, under the replica
+    /// set of the epoch `since`.
+    pub(crate) fn promised_to(&self, write: &Op, until: Duration, since: Epoch) -> Vec<Group> {
+        let Some((group, returned)) = write.quorum_of().zip(write.returned) else {
+            return Vec::new();
+        };
+        let slot = self.keys[write.key].slot;
+        let handovers = self.handovers.iter().filter(|it| it.slot == slot && it.at <= until);
+        promised_to(group, write.invoked..returned, since, handovers)
+    }
+
+    /// Whether the quorum of a later operation must have met a finished write.
+    pub(crate) fn must_meet(&self, write: &Op, later: &Op) -> bool {
+        later.quorum_of().zip(later.returned).is_some_and(|(group, returned)| {
+            self.promised_to(write, returned, Epoch(later.answered.since)).contains(&group)
+        })
+    }
+
     /// The operation with this ID.
     pub(crate) fn op(&self, id: OpId) -> &Op {
         &self.ops[id.0 as usize]
@@ -277,7 +329,11 @@ impl History {
                 format!("session {}", op.session)
             },
             op.level,
-            if op.options.local { " local" } else { "" },
+            match op.answered.zone {
+                Some(zone) if op.options.local => format!(" local in {zone}"),
+                None if op.options.local => " local".to_owned(),
+                Some(_) | None => String::new(),
+            },
             if op.options.available { " available" } else { "" },
             op.invoked,
             op.outcome,

@@ -35,6 +35,7 @@ mod network;
 mod node;
 mod nodes;
 mod observer;
+mod promises;
 mod random;
 pub mod register;
 mod renewals;

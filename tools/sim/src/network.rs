@@ -10,7 +10,7 @@
 //!
 //! Not here: the contents of frames, and when the endpoints notice a broken lane (`faults`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::mix::Conditions;
@@ -40,6 +40,12 @@ pub(crate) struct Network {
     breaks: BTreeMap<(usize, usize), u32>,
     /// How the network behaves now.
     pub(crate) conditions: Conditions,
+    /// The zone in which each node stands.
+    pub(crate) zones: Vec<&'static str>,
+    /// The delay that a frame between two zones has on top of the normal one.
+    pub(crate) between_zones: Duration,
+    /// The directed links that lose replicated writes, and carry all other frames.
+    pub(crate) missing_writes: BTreeSet<(usize, usize)>,
 }
 
 fn pair(a: usize, b: usize) -> (usize, usize) {
@@ -47,7 +53,7 @@ fn pair(a: usize, b: usize) -> (usize, usize) {
 }
 
 impl Network {
-    /// A network in which all links work.
+    /// A network of one zone, in which all links work.
     pub(crate) fn new(seed: u64, nodes: usize, conditions: Conditions) -> Self {
         Network {
             rng: SimRng::new(seed, "network"),
@@ -55,7 +61,20 @@ impl Network {
             last: BTreeMap::new(),
             breaks: BTreeMap::new(),
             conditions,
+            zones: vec![""; nodes],
+            between_zones: Duration::ZERO,
+            missing_writes: BTreeSet::new(),
         }
+    }
+
+    /// The nodes that stand in a zone.
+    pub(crate) fn nodes_in(&self, zone: &str) -> Vec<usize> {
+        (0..self.zones.len()).filter(|node| self.zones[*node] == zone).collect()
+    }
+
+    /// Whether frames pass between two nodes in both directions.
+    pub(crate) fn connects(&self, a: usize, b: usize) -> bool {
+        self.open[a][b] && self.open[b][a]
     }
 
     /// Whether frames from one node reach the other.
@@ -106,6 +125,9 @@ impl Network {
             if self.rng.chance(conditions.straggle) {
                 delay += self.rng.around(conditions.straggle_mean);
             }
+            if self.zones[from] != self.zones[to] {
+                delay += self.between_zones;
+            }
             let mut arrival = now + delay;
             if conditions.ordered {
                 let last = self.last.entry(lane).or_default();
@@ -136,6 +158,15 @@ mod tests {
         }
         network.break_lanes(1, 0);
         assert!(!network.arrives(0, 1, 0));
+    }
+
+    #[test]
+    fn only_frames_between_zones_take_the_long_way() {
+        let (zones, between_zones) = (vec!["a", "a", "b"], Duration::from_millis(40));
+        let mut network =
+            Network { zones, between_zones, ..Network::new(1, 3, Conditions::HEALTHY) };
+        let mut arrival = |to| network.delivery(Duration::ZERO, (0, to, 0), false, 1).arrivals[0];
+        assert!(arrival(1) <= Duration::from_millis(1) && arrival(2) > between_zones);
     }
 
     #[test]

@@ -69,6 +69,8 @@ pub(crate) struct Node {
     pub(crate) ring: Arc<Ring>,
     /// The epoch of the newest ring that the node ever knew.
     pub(crate) knew: Epoch,
+    /// In a run with sites, whether the node's next look for a newer ring is scheduled.
+    pub(crate) will_learn: bool,
     /// Whether the node's disks were ever rolled back.
     pub(crate) ever_restored: bool,
 }
@@ -177,6 +179,7 @@ impl Node {
             original: None,
             knew: ring.epoch,
             ring,
+            will_learn: false,
             ever_restored: false,
         }
     }
@@ -302,6 +305,12 @@ impl Node {
     pub(crate) fn recovers(&self) -> bool {
         let mut shards = self.process.iter().flat_map(|process| &process.shards);
         shards.any(|running| running.shard.store().recovering())
+    }
+
+    /// Whether the running process takes a disk for full. A slow node notices late that it is not.
+    pub(crate) fn lacks_space(&self) -> bool {
+        let mut shards = self.process.iter().flat_map(|process| &process.shards);
+        shards.any(|running| running.shard.store().low_space().is_some())
     }
 
     /// Why the node's logs keep live records, by key.

@@ -124,6 +124,7 @@ impl Observer {
         frame: &Frame<Payload>,
     ) {
         counts.frames += 1;
+        counts.relayed += u64::from(matches!(frame.message, Payload::Relayed(_)));
         let slot = frame.slot;
         match &frame.message {
             Payload::Peer(PeerMessage::Store(store))

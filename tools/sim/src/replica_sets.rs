@@ -1,7 +1,7 @@
 //! Checks, while replica sets change, that the right disks have the data at each critical moment.
 //!
 //! - `whole`: whenever no replica is settling, a majority of the replica set has each write that a
-//!   quorum acknowledged.
+//!   quorum acknowledged. So has a majority in each zone that the write is promised to.
 //! - `early drop`: a former replica drops its copy only when all replicas have the data. If it is
 //!   leaving, a majority that includes all replicas that are up suffices.
 //!
@@ -13,6 +13,8 @@
 //! counts as having everything until it is replaced. Once a member keeps its number across a
 //! rollback, nothing more is checked.
 
+use std::time::Duration;
+
 use ringdove::causality::{Dot, DotSet};
 use ringdove::ring::{Change, MemberNumber, Partition, Ring, Slot};
 use ringdove::storage::{Options, Store};
@@ -23,6 +25,7 @@ use crate::history::{History, OpId};
 use crate::mix::Mix;
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::promises::Group;
 
 /// A write that a quorum of replicas has, as its client was told.
 #[derive(Debug, Clone, Copy)]
@@ -91,16 +94,22 @@ impl ReplicaSets {
         }
         let clocks = self.durable_clocks(nodes, slot, replica_set)?;
         for quorum in quorums {
-            let has = |clock: &&Option<DotSet>| {
-                clock.as_ref().is_none_or(|clock| clock.contains(quorum.dot))
+            let lacks = |clock: &Option<DotSet>| {
+                clock.as_ref().is_some_and(|clock| !clock.contains(quorum.dot))
             };
-            let with = clocks.iter().filter(has).count();
-            counts.whole += 1;
-            if with < replica_set.len() / 2 + 1 {
-                let write = history.describe(quorum.op);
-                let what =
-                    format!("{with} of the replicas {replica_set:?} of slot {slot} have {write}");
-                return Some(Violation::new("whole", what));
+            for group in history.promised_to(history.op(quorum.op), Duration::MAX, ring.epoch) {
+                let members = group.part_of(ring, replica_set);
+                let replicas = replica_set.iter().zip(&clocks);
+                let with = replicas.filter(|(it, clock)| members.contains(it) && !lacks(clock));
+                let with = with.count();
+                counts.whole += 1;
+                counts.zone_whole += u64::from(group != Group::Cluster && !members.is_empty());
+                if !members.is_empty() && with < members.len() / 2 + 1 {
+                    let write = history.describe(quorum.op);
+                    let what =
+                        format!("{with} of the replicas {members:?} of slot {slot} have {write}");
+                    return Some(Violation::new("whole", what));
+                }
             }
         }
         None

@@ -1,6 +1,7 @@
 //! The initial state of a run: its keys, its ring, its disks.
 //!
-//! Invariant: the ring is a founding ring as real nodes would compute it.
+//! Invariant: the ring is a founding ring as real nodes would compute it. In a run with sites, it
+//! is the one that they would have after a change of copies on the empty cluster.
 
 use std::sync::Arc;
 
@@ -10,14 +11,17 @@ use std::sync::OnceLock;
 use bytes::BytesMut;
 use ringdove::causality::Secret;
 use ringdove::key::{DEFAULT_BUCKET, Key};
+use ringdove::ring::steps::set_goals;
 use ringdove::ring::{
-    ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, Slot, Token, found,
+    BucketPattern, ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, Slot, Token,
+    found,
 };
 use ringdove::storage::MemoryDisk;
 use ringdove::wire::{Content, Frame, encode};
 
 use crate::history::RunKey;
 use crate::mix::{Mix, Workload};
+use crate::network::Network;
 use crate::node::Node;
 use crate::nodes::Nodes;
 use crate::random::SimRng;
@@ -86,13 +90,31 @@ pub(crate) fn member(
 pub(crate) fn ring(mix: &Mix) -> Ring {
     let founder = |place| member(mix, place, MemberNumber(place as u16 + 1), 1, Epoch(1));
     let members = (0..mix.shards.len()).map(founder).collect();
-    found(
-        ClusterId(1),
-        Secret([7; 16]),
-        members,
-        Settings { copies: mix.copies, ..Settings::default() },
-    )
-    .with_all_features()
+    let settings = Settings { copies: mix.copies, ..Settings::default() };
+    let mut ring = found(ClusterId(1), Secret([7; 16]), members, settings).with_all_features();
+    if let Some(sites) = &mix.sites {
+        // No key is written yet, so partitions can be at their goals from the start.
+        ring.set_copies(&sites.copies);
+        set_goals(&mut ring, |_| true);
+        for partition in &mut ring.partitions {
+            partition.row = partition.goal.take().unwrap_or_else(|| partition.row.clone());
+        }
+        ring.policies.set(&all_buckets(), sites.policy);
+    }
+    ring
+}
+
+/// The pattern of the only policy that a run has.
+pub(crate) fn all_buckets() -> BucketPattern {
+    "*".parse().expect("a pattern")
+}
+
+/// The network, with every link working.
+pub(crate) fn network(seed: u64, mix: &Mix) -> Network {
+    let mut network = Network::new(seed, mix.shards.len(), mix.conditions);
+    network.zones.clone_from(&mix.zones);
+    network.between_zones = mix.between_zones();
+    network
 }
 
 /// The nodes, none of them running, with empty disks.

@@ -71,6 +71,7 @@ pub(super) mod tests {
     pub(in crate::checkers) struct TestHistory {
         pub(in crate::checkers) history: History,
         pub(in crate::checkers) renewals: Observed,
+        pub(in crate::checkers) replica_set: Option<usize>,
         dump: Dump,
         actors: BTreeSet<Actor>,
         retired: RetiredActors,
@@ -103,11 +104,12 @@ pub(super) mod tests {
             let key = Key::new("default", b"k").expect("a key");
             let token = Token::of(&key);
             let place = RunKey { name: "k".into(), token, slot: token.slot(), key };
-            let history = History { keys: vec![place], ops: Vec::new() };
+            let history = History { keys: vec![place], ..History::default() };
             let (dump, actors) = (Dump::default(), BTreeSet::new());
             TestHistory {
                 history,
                 renewals: Observed::default(),
+                replica_set: Some(3),
                 dump,
                 actors,
                 retired: RetiredActors::NONE,
@@ -157,7 +159,8 @@ pub(super) mod tests {
                 final_reads: &[],
                 renewals: &self.renewals,
                 disks_kept: true,
-                replica_set: Some(3),
+                replica_set: self.replica_set,
+                records_losses: false,
             };
             check_all(&evidence, &mut Counts::default()).iter().map(|found| found.checker).collect()
         }

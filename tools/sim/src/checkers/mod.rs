@@ -133,6 +133,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) disks_kept: bool,
     /// How many replicas a slot has, if that never changes.
     pub(crate) replica_set: Option<usize>,
+    /// Whether the history's handovers name every loss that ends a promise.
+    pub(crate) records_losses: bool,
 }
 
 /// Runs every checker.

@@ -8,8 +8,10 @@
 //!
 //! Not here: whether the nodes that a response counts really had the data (`checkers::regular`).
 
-use ringdove::wire::{FailureReason, GetReply, PutReply, Source};
+use ringdove::ring::BucketPolicy;
+use ringdove::wire::{FailureReason, GetReply, Options, PutReply, Source};
 
+use super::Waiting;
 use crate::cluster::Cluster;
 use crate::history::{Kind, Op, OpId};
 
@@ -78,6 +80,23 @@ pub(super) fn check_refusal(cluster: &mut Cluster, id: OpId, reason: &FailureRea
     }
 }
 
+/// Whether a ring that some node may have had justifies the refusal of a strict local write.
+pub(super) fn may_refuse(cluster: &Cluster, waiting: &Waiting, reason: &FailureReason) -> bool {
+    let op = cluster.history.op(waiting.op);
+    let is_by_zone = || waiting.epochs.iter().all(|epoch| cluster.counts_by_zone_since(*epoch));
+    matches!(reason, FailureReason::StrictLocalWrite)
+        && op.strict
+        && op.options.local
+        && !is_by_zone()
+}
+
+/// Makes the checkers hold an operation to the level and the options of a policy.
+pub(super) fn expect_policy(op: &mut Op, policy: BucketPolicy) {
+    op.level = if op.is_write() { policy.write_level } else { policy.read_level };
+    op.strict = op.is_write() && policy.strict;
+    op.options = Options::NONE.with_local(policy.local).with_available(policy.available);
+}
+
 /// The zone of a local operation's node, and how many replicas of the key it has. `None` if the
 /// operation is not local, or if replica sets change.
 pub(super) fn zone_of(cluster: &Cluster, op: &Op) -> Option<(&'static str, usize)> {
@@ -91,7 +110,11 @@ pub(super) fn zone_of(cluster: &Cluster, op: &Op) -> Option<(&'static str, usize
 /// only the coordinator knows these, so an upper bound and its own figure are used.
 fn asked_of(cluster: &Cluster, id: OpId, needed: u8) -> (usize, usize) {
     if cluster.mix.moves.is_some() {
-        return (usize::from(cluster.mix.copies) + 1, usize::from(needed).max(1));
+        let most = match cluster.mix.sites {
+            Some(_) => cluster.nodes.len(),
+            None => usize::from(cluster.mix.copies) + 1,
+        };
+        return (most, usize::from(needed).max(1));
     }
     let op = cluster.history.op(id);
     let all = cluster.ring.replica_set(cluster.history.keys[op.key].slot).len();

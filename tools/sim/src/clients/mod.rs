@@ -5,6 +5,7 @@
 //! Not here: how requests and responses travel, and how responses are checked (`requests`).
 
 mod levels;
+mod probes;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use ringdove::wire::{
     self, Action, Frame, Get, Level, Operation, Options, Put, Renew, Request, Ttl, Write,
 };
 
-use crate::history::{Basis, History, Kind, Op, OpId, Outcome};
+use crate::history::{Answered, Basis, History, Kind, Op, OpId, Outcome};
 use crate::mix::Workload;
 use crate::node::Node;
 use crate::random::SimRng;
@@ -56,6 +57,11 @@ pub(crate) struct Waiting {
     /// The node's wall clock and its skew when the request arrived.
     pub(crate) wall_ms: u64,
     pub(crate) skew_ms: i64,
+    /// The epoch of each node's ring at the time of sending.
+    pub(crate) epochs: Vec<Epoch>,
+    /// Under which ring the request was answered, once it is.
+    pub(crate) answered: Answered,
+    pub(crate) answered_under: Epoch,
 }
 
 /// A write as it was sent, to be retried under the same operation ID.
@@ -149,11 +155,6 @@ impl Clients {
         session.contexts.get(&key)?.last().cloned()
     }
 
-    /// Whether a write counts replicas only. `None` for a read.
-    pub(crate) fn strict(&self, op: OpId) -> Option<bool> {
-        self.sent.get(&op).map(|sent| sent.strict)
-    }
-
     /// The deletes of this key that a node may have coordinated with this context. A stored delete
     /// carries no operation ID, so there may be several candidates. `doing`, the operation of the
     /// current step, takes precedence, and is the only one that may get a second dot.
@@ -206,6 +207,11 @@ impl Clients {
         self.issued >= self.workload.ops
     }
 
+    /// Whether clients have issued three quarters of their operations.
+    pub(crate) fn issued_most(&self) -> bool {
+        self.issued * 4 >= self.workload.ops * 3
+    }
+
     /// Draws a session's next operation. Returns `None` if the chosen node is down, and the session
     /// then prefers another.
     pub(crate) fn next(
@@ -230,8 +236,8 @@ impl Clients {
         let options = Options::NONE
             .with_local(self.options_rng.chance(self.workload.local))
             .with_available(self.options_rng.chance(self.workload.available));
-        // A strict local write is refused.
-        let may_be_strict = !options.local;
+        // A strict local write is refused unless copies are counted by zone.
+        let may_be_strict = !options.local || nodes[node].ring.counts_by_zone();
         let op = Op { options, ..Op::read(history.next_id(), session, key, node, level, now) };
         if self.workload.renewals > 0.0 && self.ttl_rng.chance(self.workload.renewals) {
             let persists = self.ttl_rng.chance(PERSISTS);
@@ -239,6 +245,7 @@ impl Clients {
             let strict = self.ttl_rng.chance(self.workload.strict) && may_be_strict;
             return Some(Op { kind: Kind::Renew((!persists).then_some(deadline)), strict, ..op });
         }
+        let op = Op { by_policy: self.options_rng.chance(self.workload.by_policy), ..op };
         let (basis, sent, seen) = match (kind, saved) {
             (1 | 4, Some(saved)) => {
                 (Basis::Context, wire::Basis::Context(saved.bytes), saved.shown)
@@ -269,7 +276,8 @@ impl Clients {
         let any = self.floor_rng.index(nodes.len());
         let node = if nodes[any].process.is_some() { any } else { read.node };
         self.floors.insert(read.id, floor.bytes);
-        Op { node, level: Level::One, basis: Basis::Context, seen: floor.shown, ..read }
+        let (level, seen) = (Level::One, floor.shown);
+        Op { node, level, by_policy: false, basis: Basis::Context, seen, ..read }
     }
 
     /// Builds the request for an attempt at an operation, and returns it with its timeout.
@@ -277,7 +285,7 @@ impl Clients {
         &mut self,
         history: &History,
         id: OpId,
-        node: &Node,
+        nodes: &[Node],
         healed: bool,
     ) -> (Frame<Request>, Duration) {
         self.requests += 1;
@@ -285,6 +293,10 @@ impl Clients {
         let (low, high) = self.workload.timeout_ms;
         let timeout = if healed { 10_000 } else { self.rng.range(low, high) };
         let run_key = &history.keys[op.key];
+        let (level, options) = match op.by_policy {
+            true => (Level::default(), Options::NONE.with_by_policy(true)),
+            false => (op.level, op.options),
+        };
         let message = match (&op.kind, self.sent.get_mut(&id)) {
             (Kind::Put(_) | Kind::Delete, Some(sent)) => {
                 sent.tries += 1;
@@ -294,8 +306,8 @@ impl Clients {
                     key: run_key.key.clone(),
                     value,
                     basis: sent.basis.clone(),
-                    level: op.level,
-                    strict: sent.strict,
+                    level,
+                    strict: sent.strict && !op.by_policy,
                     operation: History::operation(id),
                     again: sent.tries > 1,
                     writer: format!("session {}", op.session),
@@ -313,15 +325,24 @@ impl Clients {
             _ => Request::from(Get {
                 key: run_key.key.clone(),
                 floor: self.floors.get(&id).cloned().unwrap_or_default(),
-                level: op.level,
+                level,
                 timeout_ms: timeout as u32,
                 forwarded: false,
             }),
         };
-        let message = message.with_options(op.options);
-        let (start, pauses) = (node.starts, node.pauses);
-        let waiting =
-            Waiting { op: id, node: op.node, start, pauses, replica: true, wall_ms: 0, skew_ms: 0 };
+        let message = message.with_options(options);
+        let waiting = Waiting {
+            op: id,
+            node: op.node,
+            start: nodes[op.node].starts,
+            pauses: nodes[op.node].pauses,
+            replica: true,
+            wall_ms: 0,
+            skew_ms: 0,
+            epochs: nodes.iter().map(|node| node.ring.epoch).collect(),
+            answered: Answered::default(),
+            answered_under: Epoch(1),
+        };
         self.waiting.insert(request, waiting);
         let (slot, token) = (run_key.slot, run_key.token);
         let frame = Frame { slot, epoch: Epoch(1), request, token, message };

@@ -8,7 +8,8 @@
 //! Not here: which operations clients choose (`clients`), and whether the results are right
 //! (`checkers`).
 
-use ringdove::ring::Slot;
+use ringdove::key::DEFAULT_BUCKET;
+use ringdove::ring::{Epoch, Slot};
 use ringdove::shard::Origin;
 use ringdove::storage::{DiskCall, MemoryDisk};
 use ringdove::wire;
@@ -19,7 +20,7 @@ use crate::checkers::origin_of;
 use crate::clients::{Clients, SavedContext, Waiting};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
-use crate::history::{Basis, Kind, Op, OpId, Outcome, Shown};
+use crate::history::{Answered, Basis, Kind, Op, OpId, Outcome, Shown};
 
 impl Clients {
     /// Lets a client issue its next operation.
@@ -48,7 +49,7 @@ impl Clients {
         id
     }
 
-    fn invoke(&mut self, cluster: &mut Cluster, op: Op) {
+    pub(super) fn invoke(&mut self, cluster: &mut Cluster, op: Op) {
         let id = op.id;
         cluster.history.ops.push(op);
         self.issue(cluster, id);
@@ -60,7 +61,7 @@ impl Clients {
         op.tries += 1;
         let node = op.node;
         let (history, healed) = (&cluster.history, cluster.healed);
-        let (frame, timeout) = self.request(history, id, &cluster.nodes[node], healed);
+        let (frame, timeout) = self.request(history, id, &cluster.nodes, healed);
         let request = frame.request;
         cluster.trace.line(cluster.now, || format!("invoke {}", cluster.history.describe(id)));
         let Some(process) = &cluster.nodes[node].process else {
@@ -79,7 +80,7 @@ impl Clients {
     /// Records the state of a node at the moment that a client's request arrives.
     pub(crate) fn note_arrival(
         &mut self,
-        cluster: &Cluster,
+        cluster: &mut Cluster,
         node: usize,
         request: u64,
         slot: Slot,
@@ -88,6 +89,26 @@ impl Clients {
         if let Some(waiting) = self.waiting.get_mut(&request) {
             waiting.replica = asked.is_replica(slot);
             (waiting.wall_ms, waiting.skew_ms) = (asked.now(now).wall_ms, asked.wall_skew_ms);
+            let op = cluster.history.op_mut(waiting.op);
+            if op.by_policy {
+                let policy = asked.ring.policies.of(DEFAULT_BUCKET);
+                cluster.counts.by_policy += u64::from(policy.is_some());
+                levels::expect_policy(op, policy.copied().unwrap_or_default());
+            }
+        }
+    }
+
+    /// Records which node has coordinated a request, and under which ring it has answered.
+    pub(crate) fn note_answer(
+        &mut self,
+        cluster: &Cluster,
+        request: u64,
+        (node, epoch): (usize, Epoch),
+    ) {
+        if let Some(waiting) = self.waiting.get_mut(&request) {
+            let slot = cluster.history.keys[cluster.history.op(waiting.op).key].slot;
+            waiting.answered = cluster.answered(slot, node, waiting.epochs[node], epoch);
+            waiting.answered_under = epoch;
         }
     }
 
@@ -139,6 +160,10 @@ impl Clients {
     ) {
         let Some(waiting) = self.waiting.remove(&request) else { return };
         cluster.history.op_mut(op).zone = levels::zone_of(cluster, cluster.history.op(op));
+        // A ring that no longer counts by zone may have been decided while the answer travelled.
+        let zone = waiting.answered.zone;
+        let zone = zone.filter(|_| cluster.counts_by_zone_since(waiting.answered_under));
+        cluster.history.op_mut(op).answered = Answered { zone, ..waiting.answered };
         match frame.message {
             Response::PutReply(reply) if !cluster.history.op(op).is_write() => {
                 self.on_renew_reply(cluster, op, &reply)
@@ -155,6 +180,7 @@ impl Clients {
                 match failure.code() {
                     DiskFull => cluster.counts.full_refusals += 1,
                     Damaged if may_have_corrupt_value(cluster) => cluster.counts.unreadable += 1,
+                    Refused if levels::may_refuse(cluster, &waiting, &failure) => {}
                     Refused | BadContext | Damaged => {
                         let line = cluster.history.describe(op);
                         cluster.violate("refusal", format!("{line}: {failure}"));
@@ -188,7 +214,11 @@ impl Clients {
                 cluster.history.op_mut(id).replicas = reply.owners;
                 cluster.history.op_mut(id).needed = reply.needed;
                 self.ended(cluster, id, Outcome::Ok);
-                if let Some(dot) = reply.dot.filter(|_| cluster.history.op(id).is_quorum()) {
+                if let Some(dot) = reply.dot.filter(|_| reply.is_short()) {
+                    cluster.check_short_write(id, slot, dot);
+                }
+                let quorum = cluster.history.op(id).quorum_of();
+                if let Some(dot) = reply.dot.filter(|_| quorum.is_some()) {
                     cluster.replica_sets.note_quorum(id, slot, dot);
                     cluster.check_whole(slot, true);
                 }

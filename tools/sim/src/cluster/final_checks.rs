@@ -101,6 +101,7 @@ impl Cluster {
             renewals: &self.observer.renewals,
             disks_kept: self.disks_kept(),
             replica_set: self.mix.moves.is_none().then_some(copies),
+            records_losses: self.mix.sites.is_some() && !self.replica_sets.forgot,
         };
         let found = check_all(&evidence, &mut self.counts);
         self.violations.extend(found);

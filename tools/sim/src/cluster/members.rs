@@ -29,6 +29,9 @@ impl Cluster {
         if let Some(why) = self.pending_goal().filter(|_| self.mix.led) {
             return Some(format!("unmoved: {why}"));
         }
+        if let Some(why) = self.wrong_size() {
+            return Some(format!("unmoved: {why}"));
+        }
         let moving = |index: &usize| {
             let partition = &self.ring.partitions[*index];
             partition.change.is_some() || !partition.former.is_empty()

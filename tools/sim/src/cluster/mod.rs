@@ -12,12 +12,14 @@ pub(crate) mod final_checks;
 pub(crate) mod members;
 mod processes;
 mod restores;
+mod short_writes;
+mod sites;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove::ring::{MemberNumber, Ring, Slot};
-use ringdove::wire::{Content, Frame, Payload, SideEffect};
+use ringdove::wire::{Content, ExchangeRole, Frame, Payload, SideEffect};
 
 use crate::checkers::{SilentRestore, Violation};
 use crate::counts::Counts;
@@ -38,6 +40,10 @@ pub(crate) struct Cluster {
     pub(crate) mix: Mix,
     pub(crate) queue: EventQueue,
     pub(crate) ring: Arc<Ring>,
+    /// In a run with sites, every ring so far, oldest first.
+    pub(crate) rings: Vec<Arc<Ring>>,
+    /// The node that led when the newest ring was decided.
+    pub(crate) last_leader: usize,
     pub(crate) nodes: Nodes,
     pub(crate) network: Network,
     pub(crate) history: History,
@@ -49,6 +55,8 @@ pub(crate) struct Cluster {
     pub(crate) silent_restores: Vec<SilentRestore>,
     /// Whether the faults are over.
     pub(crate) healed: bool,
+    /// Whether all zones are cut off from each other, and the leader rests (`world::zone_cut`).
+    pub(crate) zones_are_cut: bool,
     /// The least and the greatest error that any clock ever had, in milliseconds.
     pub(crate) clocks_ms: (i64, i64),
     /// The observed traffic of an idle cluster.
@@ -104,6 +112,15 @@ impl Cluster {
         if self.nodes.is_gone(member) {
             // No node has that number any more.
             return self.counts.lost += 1;
+        }
+        let is_write = || {
+            !matches!(frame.message, Payload::Request(_))
+                && frame.message.kind().part() == ExchangeRole::Brings
+        };
+        if self.network.missing_writes.contains(&(from, to)) && is_write() {
+            self.trace
+                .line(self.now, || format!("n{} ✗ n{} missed {}", from + 1, to + 1, brief(&frame)));
+            return self.counts.missed_writes += 1;
         }
         let shard = frame.slot.shard(self.mix.shards[to]);
         let slowdown = self.nodes[from].slowdown;

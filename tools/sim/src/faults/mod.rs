@@ -6,6 +6,7 @@
 //! Not here: faults that restart a node or roll back its disks (`world::node_faults`).
 
 pub(crate) mod disks;
+pub(crate) mod zones;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -69,6 +70,7 @@ impl Faults {
 
     /// Restores all links. The lanes over links that were cut count as broken.
     pub(crate) fn heal_network(&mut self, cluster: &mut Cluster) {
+        cluster.network.between_zones = cluster.mix.between_zones();
         for (a, b) in cluster.network.cut_pairs() {
             cluster.network.set_open(a, b, true);
             cluster.network.set_open(b, a, true);

@@ -12,6 +12,7 @@
 //! Not here: how nodes learn of the ring (`world::rings`), and how a shard handles the steps
 //! (`ringdove::shard`).
 
+mod operator;
 mod planning;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,11 +42,18 @@ pub(crate) struct Moves {
     reported: BTreeMap<Report, BTreeSet<usize>>,
     /// Since when each member that the leader considers down has been so.
     pub(crate) down: BTreeMap<MemberNumber, Duration>,
+    /// The inputs with which the leader last found no step to take.
+    fruitless: Option<planning::Inputs>,
 }
 
 impl Moves {
     pub(crate) fn new(seed: u64) -> Self {
-        Moves { rng: SimRng::new(seed, "moves"), reported: BTreeMap::new(), down: BTreeMap::new() }
+        Moves {
+            rng: SimRng::new(seed, "moves"),
+            reported: BTreeMap::new(),
+            down: BTreeMap::new(),
+            fruitless: None,
+        }
     }
 
     /// Records that one of a node's `shards` has completed a step.

@@ -10,7 +10,8 @@
 //! speeds up partitions without keys.
 //!
 //! Not here: consensus on a ring (`register`), which node succeeds which member
-//! (`cluster::members`), and runs with random steps (`moves`).
+//! (`cluster::members`), the changes in runs with sites (`operator`), and runs with random steps
+//! (`moves`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use ringdove::ring::steps::{
     Limits, Progress, Report, RingChange, Stage, advance, apply_changes, plan_around, set_goals,
 };
-use ringdove::ring::{MemberNumber, Ring};
+use ringdove::ring::{Epoch, MemberNumber, Ring};
 
 use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;
@@ -33,9 +34,18 @@ const CHANGE_REQUESTED: f64 = 0.2;
 /// How long a member is down before others that can do without it stop waiting for it.
 const MISSING: Duration = Duration::from_secs(5);
 /// The probability that ready nodes are admitted in a round.
-const ADMITTED: f64 = 0.5;
+pub(super) const ADMITTED: f64 = 0.5;
 /// The probability, per round, that an operator gives up lost copies that a partition waits for.
-const GIVEN_UP: f64 = 0.1;
+pub(super) const GIVEN_UP: f64 = 0.1;
+
+/// All that the leader's next step depends on.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Inputs {
+    epoch: Epoch,
+    reports: Vec<Report>,
+    /// For each member, whether it is up and whether it is missing.
+    members: Vec<(bool, bool)>,
+}
 
 impl Moves {
     /// Plans the next step of the ring, if it takes any in this run.
@@ -85,6 +95,9 @@ impl Moves {
         cluster: &mut Cluster,
         is_up: impl Fn(MemberNumber) -> bool,
     ) -> Option<Ring> {
+        if cluster.mix.sites.is_some() {
+            return self.admit_one(cluster, &is_up).or_else(|| self.give_up_lost(cluster, &is_up));
+        }
         let mut next = self.other_members(cluster)?;
         let old = Arc::clone(&cluster.ring);
         if next.members.len() > old.members.len() {
@@ -102,6 +115,8 @@ impl Moves {
         let rng = &mut self.rng;
         let ring_changes = if cluster.healed {
             cluster.ring.paused.then_some(RingChange::Resume)?
+        } else if cluster.mix.sites.is_some() {
+            return self.change_sites(cluster, is_up);
         } else if !rng.chance(CHANGE_REQUESTED) {
             return None;
         } else {
@@ -128,7 +143,7 @@ impl Moves {
     /// Redirects partitions whose next replica is missing, or else takes the steps that members are
     /// ready for.
     pub(crate) fn stepped(
-        &self,
+        &mut self,
         cluster: &Cluster,
         is_up: impl Fn(MemberNumber) -> bool,
     ) -> Option<Ring> {
@@ -141,8 +156,17 @@ impl Moves {
                 progress.miss(*member);
             }
         }
-        plan_around(&cluster.ring, |number| progress.misses(number), &is_up)
-            .or_else(|| advance(&cluster.ring, &progress, &is_up, Limits::default()))
+        let numbers = cluster.ring.members.iter().map(|member| member.number);
+        let members = numbers.map(|number| (is_up(number), progress.misses(number))).collect();
+        let inputs = Some(Inputs { epoch: cluster.ring.epoch, reports: progress.all(), members });
+        // These functions are pure, and repeating them would take a fifth of a run's time.
+        if inputs == self.fruitless {
+            return None;
+        }
+        let next = plan_around(&cluster.ring, |number| progress.misses(number), &is_up)
+            .or_else(|| advance(&cluster.ring, &progress, &is_up, Limits::default()));
+        self.fruitless = inputs.filter(|_| next.is_none());
+        next
     }
 
     /// The next ring, if it has other members: ready nodes are admitted, members without any data

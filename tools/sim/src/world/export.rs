@@ -34,7 +34,7 @@ impl World {
             "format": FORMAT,
             "seed": seed,
             "nodes": self.cluster.nodes.len(),
-            "copies": self.cluster.mix.copies,
+            "copies": self.cluster.ring.settings.copies,
             "keys": keys.collect::<Vec<_>>(),
             "silent_restores": self.cluster.silent_restores.iter().map(|silent| micros(&silent.at)).collect::<Vec<_>>(),
         });
@@ -81,7 +81,7 @@ impl World {
             "basis": basis,
             "seen": ids(&op.seen),
             "level": op.level.to_string(),
-            "strict": self.clients.strict(op.id),
+            "strict": op.is_write().then_some(op.strict),
             "local": op.options.local,
             "available": op.options.available,
             "node": self.cluster.number(op.node).0,

@@ -1,7 +1,7 @@
 //! The event loop of a run, which owns all its parts and dispatches events in virtual time.
 //!
 //! ```text
-//! phases ─▶ world ─▶ node_faults · rings · actor_gc · processes
+//! phases ─▶ zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes
 //! ```
 //!
 //! These modules use `faults`, `moves` and `clients`, which in turn use `cluster`.
@@ -15,6 +15,7 @@ mod node_faults;
 pub(crate) mod phases;
 mod processes;
 mod rings;
+mod zone_cut;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +37,6 @@ use crate::floors::Floors;
 use crate::history::History;
 use crate::mix::Mix;
 use crate::moves::Moves;
-use crate::network::Network;
 use crate::observer::Observer;
 use crate::random::SimRng;
 use crate::replica_sets::ReplicaSets;
@@ -67,12 +67,13 @@ impl World {
         let mix = Mix::draw(seed, options.nodes, options.profile);
         let mix = if options.disks_stay { mix.with_disks_that_stay(options.profile) } else { mix };
         let ring = Arc::new(crate::setup::ring(&mix));
-        let history = History { keys: crate::setup::keys(seed, &mix.workload), ops: Vec::new() };
+        let history =
+            History { keys: crate::setup::keys(seed, &mix.workload), ..History::default() };
         let cluster = Cluster {
             now: Duration::ZERO,
             queue: EventQueue::default(),
             nodes: crate::setup::nodes(seed, &mix, &ring),
-            network: Network::new(seed, mix.shards.len(), mix.conditions),
+            network: crate::setup::network(seed, &mix),
             history,
             observer: Observer::default(),
             counts: Counts::default(),
@@ -80,6 +81,9 @@ impl World {
             violations: Vec::new(),
             silent_restores: Vec::new(),
             healed: false,
+            zones_are_cut: false,
+            rings: Vec::from_iter(mix.sites.as_ref().map(|_| Arc::clone(&ring))),
+            last_leader: 0,
             clocks_ms: (0, 0),
             idle: None,
             disk_rng: SimRng::new(seed, "disks"),
@@ -155,7 +159,7 @@ impl World {
                 let at = (node, &self.cluster.nodes[node]);
                 let ahead = self.floors.note(&self.cluster.ring, at, origin, &frame);
                 self.cluster.counts.floors_ahead += u64::from(ahead);
-                self.clients.note_arrival(&self.cluster, node, origin.request, frame.slot);
+                self.clients.note_arrival(&mut self.cluster, node, origin.request, frame.slot);
                 self.step(node, usize::from(shard), Event::Client(origin, *frame));
             }
             SimEvent::Reply { op, request, frame } => {
@@ -216,6 +220,7 @@ impl World {
         let snapshot = before_mint(&self.cluster.history, it, shard, &event);
         self.floors.note_met(&self.cluster.ring, (node, it));
         let old_copies = self.cluster.replica_sets.old_copies(&self.cluster.history, it, shard);
+        let coordinator = self.cluster.coordinator_of(&event);
         let may_mint_late = may_mint_late(&event);
         let may_write_second = may_write_second(&event);
         let late = if may_mint_late || may_write_second {
@@ -263,7 +268,11 @@ impl World {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Send(member, frame) => self.cluster.send(node, member, frame),
-                Effect::Reply(origin, frame) => self.reply(node, origin, frame),
+                Effect::Reply(origin, frame) => {
+                    let coordinator = coordinator.unwrap_or((node, frame.epoch));
+                    self.clients.note_answer(&self.cluster, origin.request, coordinator);
+                    self.reply(node, origin, frame);
+                }
                 Effect::Gathered(..) => {}
                 Effect::Report(report) => {
                     self.moves.note_report(&mut self.cluster, node, shard, report)

@@ -10,6 +10,7 @@ use ringdove::storage::DiskCall;
 
 use crate::event_queue::SimEvent;
 use crate::faults::isolate;
+use crate::faults::zones::cut_zone;
 use crate::mix::Fault;
 use crate::node::Original;
 use crate::world::World;
@@ -38,6 +39,13 @@ impl World {
         // The restore-detection file remembers where the logs ended.
         let noticed = self.cluster.nodes[node].restore_file.is_some();
         self.note_rollback(node, noticed);
+    }
+
+    /// Destroys a node. A machine with empty disks may start in its place later.
+    fn destroy(&mut self, node: usize) {
+        self.kill(node);
+        self.cluster.restore_backup(node, None);
+        self.reset_identity(node);
     }
 
     /// Repairs logs that are too damaged to open: mostly their intact part is salvaged. Otherwise
@@ -175,6 +183,19 @@ impl World {
             ),
             Fault::BitFlip => self.faults.flip_bit(&mut self.cluster, node),
             Fault::Clone => self.run_copy(node),
+            Fault::CutZone => cut_zone(&mut self.cluster, node),
+            Fault::SlowLinks => self.faults.slow_links(&mut self.cluster),
+            Fault::MissWrites => self.faults.miss_writes(&mut self.cluster),
+            Fault::Destroy => {
+                self.destroy(node);
+                self.cluster.excuse();
+            }
+            Fault::DestroyZone => {
+                let zone = self.cluster.network.zones[node];
+                self.cluster.network.nodes_in(zone).into_iter().for_each(|node| self.destroy(node));
+                self.cluster.counts.destroyed_zones += 1;
+                self.cluster.excuse();
+            }
         }
         self.faults.schedule_next_fault(&mut self.cluster);
     }

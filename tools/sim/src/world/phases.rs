@@ -3,7 +3,8 @@
 //! In the safety phase, clients work while faults are injected. Then everything is healed and
 //! restarted, and the liveness phase requires that the cluster becomes quiet within a bounded
 //! virtual time. Finally every key is read at level `all` through every node, the disks are dumped,
-//! and the checkers run.
+//! and the checkers run. A run with sites has one more phase before it becomes quiet, in which its
+//! zones are cut off from each other (`zone_cut`).
 //!
 //! Invariant: a phase begins only if no promise was broken before.
 //!
@@ -58,8 +59,11 @@ pub struct Report {
 pub(crate) fn run(seed: u64, options: Options) -> Report {
     let mut world = World::new(seed, options);
     world.begin();
-    world.run_until(SAFETY_MAX, |world| world.clients.done());
+    world.run_until(SAFETY_MAX, |world| world.clients.done() || world.is_time_to_cut_zones());
     world.heal_everything();
+    if world.cluster.mix.sites.is_some() {
+        world.cut_zones_and_probe();
+    }
     let healed_at = world.cluster.now;
     world.settle();
     let quiet_after = world.cluster.now - healed_at;
@@ -77,6 +81,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         if world.cluster.has_no_violation() { world.read_everything() } else { Vec::new() };
     (0..world.cluster.nodes.len()).for_each(|node| world.cluster.check_hint_accounting(node));
     world.cluster.check_final_state(&final_reads);
+    world.cluster.counts.site_runs += u64::from(world.cluster.mix.sites.is_some());
     world.cluster.counts.moving_runs += u64::from(world.cluster.counts.settled > 0);
     for disk in world.cluster.nodes.iter().flat_map(|node| &node.disks) {
         world.cluster.counts.failed_appends += disk.failed_calls(DiskCall::Write);
@@ -115,6 +120,7 @@ impl World {
         self.cluster.healed = true;
         self.faults.heal_network(&mut self.cluster);
         self.cluster.network.conditions = Conditions::HEALTHY;
+        self.cluster.network.missing_writes.clear();
         self.cluster.set_clocks();
         for node in 0..self.cluster.nodes.len() {
             self.cluster.nodes[node].false_down.clear();

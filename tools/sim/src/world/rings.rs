@@ -1,7 +1,7 @@
 //! Decides new rings, and delivers them to the nodes.
 //!
 //! Invariant: each ring is the successor of the one before. Each node learns of the newest ring
-//! after its own delay, some much later.
+//! after its own delay, some much later. In a run with sites, no ring crosses a cut.
 //!
 //! Not here: which steps partitions take (`moves`), and which actor IDs are listed (`actor_gc`).
 
@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringdove::ring::steps::replica_sets_follow;
 use ringdove::ring::{Epoch, Member, Partition, Ring, Slot};
 
 use crate::cluster::Cluster;
@@ -19,6 +20,8 @@ use crate::world::World;
 
 /// The probability that a node learns of a ring late.
 const LATE: f64 = 0.2;
+/// The same in a run with sites, where cuts make nodes late, too.
+const LATE_IN_SITES: f64 = 0.05;
 
 impl World {
     /// Runs one round of ring changes.
@@ -62,44 +65,63 @@ impl World {
     /// Makes `ring` the newest ring, and schedules when each node learns of it.
     pub(crate) fn announce(&mut self, ring: Ring) {
         self.cluster.ring = Arc::new(ring);
+        self.cluster.record_ring();
         (0..self.cluster.nodes.len()).for_each(|node| self.schedule_learning(node));
     }
 
     /// Schedules when a node learns of the newest ring.
     pub(crate) fn schedule_learning(&mut self, node: usize) {
-        let late = !self.cluster.healed && self.actor_gc.rng.chance(LATE);
-        let mean = Duration::from_millis(if late { 8_000 } else { 300 });
+        let (usual, late, likely) = match &self.cluster.mix.sites {
+            // A node that is cut off keeps looking, so the looks of many rings would pile up.
+            Some(_) if std::mem::replace(&mut self.cluster.nodes[node].will_learn, true) => return,
+            Some(sites) => (sites.gossip, sites.gossip * 20, LATE_IN_SITES),
+            None => (Duration::from_millis(300), Duration::from_secs(8), LATE),
+        };
+        let is_late = !self.cluster.healed && self.actor_gc.rng.chance(likely);
+        let mean = if is_late { late } else { usual };
         let wait = self.actor_gc.rng.around(mean);
         self.cluster.schedule_in(wait, SimEvent::Learn { node });
     }
 
-    /// Delivers the newest ring to a node, or tries again later if the node is down or paused.
+    /// Delivers the newest ring to a node, or tries again later if the node is down, paused or cut
+    /// off from it.
     pub(crate) fn learn(&mut self, node: usize) {
+        self.cluster.nodes[node].will_learn = false;
         if !self.cluster.nodes[node].answers() {
             return self.schedule_learning(node);
         }
-        let named = self.cluster.ring.member(self.cluster.number(node)).is_some();
+        let ring = self.cluster.newest_ring_in_reach(node);
+        let (epoch, is_newest) = (ring.epoch, ring.epoch == self.cluster.ring.epoch);
+        if !is_newest {
+            self.schedule_learning(node);
+        }
+        let named = ring.member(self.cluster.number(node)).is_some();
         // A node adopts only a ring that names it. A joining node waits until it is admitted.
-        if self.cluster.nodes[node].ring.epoch < self.cluster.ring.epoch && named {
-            let epoch = self.cluster.ring.epoch;
+        if self.cluster.nodes[node].ring.epoch < epoch && named {
             let it = &mut self.cluster.nodes[node];
-            (it.ring, it.knew, it.joined) = (Arc::clone(&self.cluster.ring), epoch, true);
+            (it.ring, it.knew, it.joined) = (ring, it.knew.max(epoch), true);
             self.cluster.track_members(node);
-            self.cluster.note_newest_ring(node);
+            if is_newest {
+                self.cluster.note_newest_ring(node);
+            }
             self.cluster
                 .trace
                 .line(self.cluster.now, || format!("n{} hears of ring {epoch}", node + 1));
             self.publish_view(node);
         }
-        if !named && self.cluster.nodes[node].joined && self.cluster.mix.led {
+        if !named && is_newest && self.cluster.nodes[node].joined && self.cluster.mix.led {
             self.restart_removed(node);
         }
     }
 
     /// Runs one round of the leader, which decides the next ring if there is something to change.
     pub(crate) fn lead(&mut self) {
+        if self.cluster.zones_are_cut {
+            return;
+        }
         let next = match self.cluster.leads() {
             Some(leader) => {
+                self.cluster.last_leader = leader;
                 let up = self.moves.seen_by(&self.cluster, leader);
                 let is_up = |number| up.contains(&number);
                 let next = self
@@ -120,6 +142,12 @@ impl World {
     }
 
     fn lead_to(&mut self, mut next: Ring) {
+        // In runs without sites, the simulator itself admits members and gives them up.
+        if self.cluster.mix.sites.is_some()
+            && let Err(why) = replica_sets_follow(&next, &self.cluster.ring)
+        {
+            return self.cluster.violate("ring", why.to_string());
+        }
         let slots: Vec<Slot> = self.cluster.history.keys.iter().map(|place| place.slot).collect();
         let busy: Vec<usize> = slots.iter().map(|slot| next.partition_index(*slot)).collect();
         let epoch = next.epoch;
@@ -132,7 +160,11 @@ impl World {
         }
         let settles = |ring: &Ring, slot: &Slot| ring.partition(*slot).change.is_some();
         let ends = |slot: &Slot| settles(&self.cluster.ring, slot) && !settles(&next, slot);
-        let mut whole: Vec<Slot> = slots.into_iter().filter(ends).collect();
+        let changes_zone = |member: &Member| {
+            self.cluster.ring.group_of(member.number).is_some_and(|zone| zone != member.zone)
+        };
+        let zones_change = next.members.iter().any(changes_zone);
+        let mut whole = Vec::from_iter(slots.into_iter().filter(|it| zones_change || ends(it)));
         whole.dedup();
         let stays = |member: &&Member| next.member(member.number).is_none();
         let gone = self.cluster.ring.members.iter().filter(stays);

@@ -5,13 +5,22 @@
 //!
 //! Invariant: a mix depends only on the seed, the profile and the requested number of nodes.
 
+mod faults;
+mod sites;
+mod workload;
+
 use std::time::Duration;
 
 use clap::ValueEnum;
 use ringdove::shard::ShardConfig;
 use ringdove::wire::Level;
 
+use self::faults::draw_faults;
 use crate::random::SimRng;
+
+pub(crate) use faults::Fault;
+pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
+pub(crate) use workload::Workload;
 
 /// Replicas per key in every run.
 const COPIES: usize = 3;
@@ -37,6 +46,8 @@ pub enum Profile {
     Renewals,
     /// Like `mixed`, but the nodes are in zones, and requests may be local or available.
     Zones,
+    /// Two or three distant zones, whose copies a real leader changes, among cuts and lost sites.
+    Sites,
     /// Crashes and power failures; the network works.
     Crashes,
     /// Disks wiped or restored from old copies, among other crashes.
@@ -49,128 +60,6 @@ pub enum Profile {
     /// Like `ring`, but a real leader decides the changes: members leave, join and change their
     /// weights.
     Led,
-}
-
-/// Kinds of faults, in the order of [`Mix::faults`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
-    /// Two groups that cannot reach each other.
-    Split,
-    /// Some directed links fail.
-    OneWay,
-    /// One node cannot hear any other.
-    Isolate,
-    /// All links work again.
-    Heal,
-    /// kill -9: memory is gone, the page cache stays.
-    Kill,
-    /// A machine loses power, and may lose what was not fsynced.
-    Power,
-    /// All machines lose power together.
-    Blackout,
-    /// A node that is down starts.
-    Restart,
-    /// SIGSTOP for a while.
-    Pause,
-    /// A node does everything slowly for a while.
-    Slow,
-    /// The lanes between two nodes break.
-    Lanes,
-    /// A wall clock jumps.
-    Clock,
-    /// A node wrongly considers another one down for a while.
-    FalseDown,
-    /// The next fsync at a node fails.
-    SyncFails,
-    /// A copy of a node's disks is kept.
-    BackUp,
-    /// An old copy replaces a node's disks, or empty ones do.
-    Restore,
-    /// A link fails and works again, many times.
-    Flap,
-    /// A node's disks are full for a while.
-    Full,
-    /// The next append, read, or making of a segment at a node fails.
-    Io,
-    /// A bit on a node's disks flips.
-    BitFlip,
-    /// A copy of a node's directory is started: first on the same machine, then on another one
-    /// instead of the node.
-    Clone,
-}
-
-impl Fault {
-    /// Every kind of fault. Those from index [`Fault::FIRST_STREAM`] on are drawn from a second
-    /// random stream, so that they do not change the other draws of a recorded seed.
-    pub(crate) const ALL: [Fault; 21] = [
-        Fault::Split,
-        Fault::OneWay,
-        Fault::Isolate,
-        Fault::Heal,
-        Fault::Kill,
-        Fault::Power,
-        Fault::Blackout,
-        Fault::Restart,
-        Fault::Pause,
-        Fault::Slow,
-        Fault::Lanes,
-        Fault::Clock,
-        Fault::FalseDown,
-        Fault::SyncFails,
-        Fault::BackUp,
-        Fault::Restore,
-        Fault::Flap,
-        Fault::Full,
-        Fault::Io,
-        Fault::BitFlip,
-        Fault::Clone,
-    ];
-    /// How many of [`Fault::ALL`] are drawn from the mix's first random stream.
-    const FIRST_STREAM: usize = 16;
-
-    fn typical_weight(self) -> f64 {
-        match self {
-            Fault::Split | Fault::Isolate | Fault::Kill | Fault::Power => 2.0,
-            Fault::Heal => 3.0,
-            Fault::Restart => 5.0,
-            Fault::OneWay | Fault::Pause | Fault::Lanes | Fault::FalseDown => 1.0,
-            Fault::Blackout | Fault::Slow | Fault::Clock => 0.5,
-            Fault::SyncFails | Fault::Restore | Fault::BitFlip | Fault::Clone => 0.3,
-            Fault::BackUp | Fault::Flap | Fault::Full | Fault::Io => 1.0,
-        }
-    }
-
-    fn of_network(self) -> bool {
-        match self {
-            Fault::Split | Fault::OneWay | Fault::Isolate | Fault::Lanes | Fault::FalseDown => true,
-            Fault::Flap => true,
-            Fault::Kill | Fault::Power | Fault::Blackout | Fault::SyncFails => false,
-            Fault::BackUp | Fault::Restore | Fault::BitFlip | Fault::Clone => false,
-            Fault::Full | Fault::Io => false,
-            Fault::Heal | Fault::Restart | Fault::Pause | Fault::Slow | Fault::Clock => false,
-        }
-    }
-
-    fn of_nodes(self) -> bool {
-        let crashes =
-            matches!(self, Fault::Kill | Fault::Power | Fault::Blackout | Fault::SyncFails);
-        crashes || matches!(self, Fault::Full | Fault::Io) || self.of_disks()
-    }
-
-    /// Whether a disk may afterwards hold less than it did after its last fsync.
-    fn of_disks(self) -> bool {
-        matches!(self, Fault::BackUp | Fault::Restore | Fault::BitFlip | Fault::Clone)
-    }
-
-    /// Whether the fault belongs to those that replace a whole disk by another.
-    fn goes_back(self) -> bool {
-        self.of_disks() && self != Fault::BitFlip
-    }
-
-    /// Whether this repairs a fault. Repairs are never left out of a mix at random.
-    fn cures(self) -> bool {
-        matches!(self, Fault::Heal | Fault::Restart)
-    }
 }
 
 /// How the network behaves apart from splits.
@@ -188,50 +77,6 @@ pub(crate) struct Conditions {
     pub(crate) straggle: f64,
     /// The mean extra delay of a very late frame.
     pub(crate) straggle_mean: Duration,
-}
-
-/// What the clients do.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Workload {
-    /// Slots that the keys lie in.
-    pub(crate) slots: usize,
-    /// The number of keys in each slot.
-    pub(crate) keys_per_slot: usize,
-    /// How many clients.
-    pub(crate) sessions: usize,
-    /// The total number of operations of all clients.
-    pub(crate) ops: usize,
-    /// The mean think time of a client between two operations.
-    pub(crate) think: Duration,
-    /// The weights of: get, put with a context, blind put, overwrite, delete with a context, and
-    /// delete without one.
-    pub(crate) kinds: [f64; 6],
-    /// The levels to choose from.
-    pub(crate) levels: Vec<Level>,
-    /// How likely a write is strict.
-    pub(crate) strict: f64,
-    /// How likely an older context is sent instead of the last one.
-    pub(crate) stale: f64,
-    /// How likely another session's context is sent.
-    pub(crate) borrowed: f64,
-    /// How likely a client stays with its node.
-    pub(crate) sticky: f64,
-    /// How likely a write with an unknown outcome is retried under its operation ID.
-    pub(crate) retry: f64,
-    /// The fraction of clients that read with a floor.
-    pub(crate) floors: f64,
-    /// How likely a put has a TTL. If this is above 0, the nodes' clocks are skewed, too.
-    pub(crate) ttls: f64,
-    /// How likely an operation changes a key's TTL instead.
-    pub(crate) renewals: f64,
-    /// How likely an operation is local.
-    pub(crate) local: f64,
-    /// How likely an operation is available.
-    pub(crate) available: f64,
-    /// The longest value.
-    pub(crate) value_len: usize,
-    /// The least and greatest request timeout, in milliseconds.
-    pub(crate) timeout_ms: (u64, u64),
 }
 
 /// How the disks behave.
@@ -283,6 +128,8 @@ pub(crate) struct Mix {
     pub(crate) takes_new_id: bool,
     /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
+    /// The distances and copies of the zones, if the run has sites.
+    pub(crate) sites: Option<Sites>,
     /// The limits and intervals of every shard.
     pub(crate) config: ShardConfig,
 }
@@ -290,9 +137,11 @@ pub(crate) struct Mix {
 impl Mix {
     /// Draws the mix of a seed.
     pub(crate) fn draw(seed: u64, nodes: Option<usize>, profile: Profile) -> Mix {
+        let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
         let rng = &mut SimRng::new(seed, "mix");
         let nodes = nodes.unwrap_or_else(|| match profile {
             Profile::Ring | Profile::Led => rng.pick(&[4, 4, 5, 5, 6]),
+            Profile::Sites => rng.pick(&[4, 5, 5, 6, 6, 6, 7, 7, 8, 10]),
             _ => rng.pick(&[3, 3, 4, 5, 5, 6]),
         });
         let odd_shards = rng.chance(0.1);
@@ -316,7 +165,8 @@ impl Mix {
             retirement: draw_retirement(seed, profile),
             moves: draw_moves(seed, profile, nodes),
             takes_new_id: false,
-            led: profile == Profile::Led,
+            led: matches!(profile, Profile::Led | Profile::Sites),
+            sites: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
@@ -325,6 +175,9 @@ impl Mix {
         mix.workload.add_renewals(&mut SimRng::new(seed, "renewals mix"), profile);
         if profile == Profile::Zones {
             mix.add_zones(&mut SimRng::new(seed, "zones mix"));
+        }
+        if profile == Profile::Sites {
+            mix.add_sites(&mut SimRng::new(seed, "sites mix"));
         }
         let lopsided = &mut SimRng::new(seed, "lopsided");
         if profile == Profile::Ring && lopsided.chance(0.5) {
@@ -355,7 +208,8 @@ impl Mix {
             return;
         }
         for (fault, weight) in Fault::ALL.iter().zip(&mut self.faults) {
-            if fault.of_disks() && (*fault == Fault::Restore || rng.chance(0.6)) {
+            let is_drawn = fault.of_disks() && fault.typical_weight() > 0.0;
+            if is_drawn && (*fault == Fault::Restore || rng.chance(0.6)) {
                 *weight = fault.typical_weight() * rng.pick(&[1.0, 3.0]);
             }
         }
@@ -363,7 +217,7 @@ impl Mix {
 
     /// This mix without the faults that replace a disk, if replica sets change in it.
     pub(crate) fn with_disks_that_stay(mut self, profile: Profile) -> Mix {
-        let ring = matches!(profile, Profile::Ring | Profile::Led);
+        let ring = matches!(profile, Profile::Ring | Profile::Led | Profile::Sites);
         let taken = |fault: &Fault| fault.goes_back() || ring && fault.of_disks();
         if self.moves.is_some() {
             let weights = Fault::ALL.iter().zip(&mut self.faults);
@@ -387,41 +241,10 @@ impl Mix {
     }
 }
 
-fn draw_faults(rng: &mut SimRng, more: &mut SimRng, profile: Profile) -> [f64; Fault::ALL.len()] {
-    let some_more = more.chance(0.7);
-    let mut place = 0;
-    let mut weights = Fault::ALL.map(|fault| {
-        place += 1;
-        let older = place <= Fault::FIRST_STREAM;
-        let rng = if older { &mut *rng } else { &mut *more };
-        let allowed = match profile {
-            Profile::Mixed | Profile::Still | Profile::Lanes | Profile::Zones => older || some_more,
-            Profile::Calm => false,
-            Profile::Splits | Profile::Renewals => !fault.of_nodes(),
-            Profile::Crashes => !fault.of_network() && !fault.of_disks(),
-            Profile::Restores => older || some_more,
-            Profile::Closings => !fault.of_network() && (older || some_more),
-            Profile::Ring | Profile::Led => !fault.of_disks() && (older || some_more),
-        };
-        let drawn = fault.cures() || rng.chance(if older { 0.6 } else { 0.4 });
-        let restores = matches!(profile, Profile::Restores | Profile::Closings);
-        let drawn = drawn || (restores && fault.of_disks() && older);
-        let often = match profile {
-            Profile::Restores if fault.of_disks() => 3.0,
-            Profile::Closings if fault == Fault::Restart => 10.0,
-            Profile::Closings if fault.of_disks() => 5.0,
-            _ => 1.0,
-        };
-        if allowed && drawn {
-            often * fault.typical_weight() * rng.pick(&[0.3, 1.0, 1.0, 3.0])
-        } else {
-            0.0
-        }
-    });
-    if matches!(profile, Profile::Mixed | Profile::Still) && rng.chance(0.04) {
-        weights = [0.0; Fault::ALL.len()];
-    }
-    weights
+/// Whether a mixed run has sites, as one in ten does. No recorded mixed seed ends in 3, so each
+/// still replays the history that it stands for.
+fn is_mixed_with_sites(seed: u64, profile: Profile) -> bool {
+    profile == Profile::Mixed && seed % 10 == 3
 }
 
 /// Draws the interval of retirement from a separate stream, so that the rest of a mix is unchanged.
@@ -431,6 +254,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
+        Profile::Sites => 0.15,
         Profile::Restores => 0.7,
         Profile::Closings => 1.0,
     };
@@ -444,7 +268,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
 fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
     let every = SimRng::new(seed, "moves mix").micros(50_000, 1_500_000);
     let moves = match profile {
-        Profile::Ring | Profile::Led => true,
+        Profile::Ring | Profile::Led | Profile::Sites => true,
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
@@ -502,7 +326,7 @@ impl Conditions {
             | Profile::Closings
             | Profile::Ring
             | Profile::Led => rng.chance(0.6),
-            Profile::Splits | Profile::Renewals => rng.chance(0.5),
+            Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };
         let slowest = rng.pick(&[1_000, 5_000, 50_000]);
@@ -516,57 +340,6 @@ impl Conditions {
             duplicate: rng.pick(&[0.0, 0.05, 0.3]),
             straggle: rng.pick(&[0.0, 0.02, 0.1]),
             straggle_mean: rng.micros(50_000, 4_000_000),
-        }
-    }
-}
-
-impl Workload {
-    /// Adds renewals to most runs with TTLs. The profile `renewals` mostly uses strict quorums,
-    /// because the promises are strongest there.
-    fn add_renewals(&mut self, rng: &mut SimRng, profile: Profile) {
-        if profile == Profile::Renewals {
-            (self.ttls, self.renewals, self.strict) = (0.8, rng.pick(&[0.3, 0.6]), 1.0);
-            self.levels = vec![Level::One, Level::Quorum, Level::Quorum];
-            (self.slots, self.ops) = (1, 2 * self.ops);
-        } else if self.ttls > 0.0 {
-            self.renewals = rng.pick(&[0.0, 0.15, 0.4, 0.4]);
-        }
-    }
-
-    fn draw(rng: &mut SimRng, floors: &mut SimRng, profile: Profile) -> Workload {
-        let mut kinds = [3.0, 3.0, 1.0, 1.0, 1.0, 0.1];
-        for weight in &mut kinds {
-            *weight *= rng.pick(&[0.2, 1.0, 1.0, 3.0]);
-        }
-        let levels = match rng.index(4) {
-            0 => vec![Level::Quorum],
-            1 => vec![Level::One, Level::Quorum],
-            2 => vec![Level::One],
-            _ => vec![Level::One, Level::Quorum, Level::Quorum, Level::All, Level::Count(2)],
-        };
-        Workload {
-            slots: rng.pick(&[1, 1, 2, 4]),
-            keys_per_slot: rng.pick(&[1, 2, 3]),
-            sessions: rng.pick(&[1, 2, 3, 5]),
-            ops: rng.range(20, 120) as usize,
-            think: rng.micros(2_000, 150_000),
-            kinds,
-            levels,
-            strict: rng.pick(&[0.0, 0.5, 1.0]),
-            stale: rng.pick(&[0.0, 0.1, 0.4]),
-            borrowed: rng.pick(&[0.0, 0.1]),
-            sticky: rng.pick(&[0.0, 0.8, 1.0]),
-            retry: rng.pick(&[0.0, 0.0, 0.5]),
-            floors: floors.pick(&[0.0, 0.0, 0.4, 1.0]),
-            ttls: 0.0,
-            renewals: 0.0,
-            local: 0.0,
-            available: 0.0,
-            value_len: rng.pick(&[0, 60, 400]),
-            timeout_ms: match (profile, rng.pick(&[(200, 800), (1_000, 3_000), (5_000, 5_000)])) {
-                (Profile::Calm, _) => (10_000, 10_000),
-                (_, timeout) => timeout,
-            },
         }
     }
 }
@@ -596,6 +369,11 @@ mod tests {
     fn replica_set_changes_leave_the_rest_of_a_mix_unchanged() {
         let (mut moving, mut renewing) = (0, 0);
         for seed in 0..1000 {
+            if is_mixed_with_sites(seed, Profile::Mixed) {
+                let sites = Mix::draw(seed, None, Profile::Sites);
+                assert_eq!(Mix::draw(seed, None, Profile::Mixed), sites);
+                continue;
+            }
             let mixed = Mix::draw(seed, None, Profile::Mixed);
             let still = Mix::draw(seed, None, Profile::Still);
             assert_eq!(still.moves, None);
@@ -613,8 +391,8 @@ mod tests {
             }
         }
         assert!(
-            (450..=550).contains(&moving),
-            "replica sets change in {moving} of 1000 mixed runs"
+            (400..=500).contains(&moving),
+            "replica sets change in {moving} of 900 mixed runs without sites"
         );
         assert!(renewing * 2 >= moving, "disks go back in {renewing} of {moving} of these");
     }
