@@ -3,7 +3,8 @@
 //! Invariants: the quotas add up to all copies of all slots. No member's quota exceeds one copy of
 //! everything, and no zone's exceeds the replicas that a set may have there. The others share the
 //! excess by weight. A down member's quota is at most what it has. If the zones have no room for
-//! the rest, the quotas add up to less. If copies are counted by zone, each zone shares out its own.
+//! the rest, the quotas add up to less. If copies are counted by zone, each zone shares out its
+//! own.
 
 use std::collections::BTreeMap;
 
