@@ -80,7 +80,7 @@ pub(crate) struct StartArgs {
     /// Zone of the node: a rack, a room, a site
     #[arg(long, value_name = "ZONE", env = "RINGDOVE_ZONE", hide_env = true)]
     pub zone: Option<String>,
-    /// Number of replicas of all data; fixed when the cluster is created [default: 3]
+    /// Number of replicas in a new cluster; `apply copies` changes it later [default: 3]
     #[arg(
         long,
         value_name = "N",

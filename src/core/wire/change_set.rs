@@ -61,3 +61,24 @@ impl From<Copies> for ChangeSet {
         ChangeSet::default().with_copies(copies)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{RequiredRole, Scope, SideEffect};
+
+    #[test]
+    fn copies_are_changed_by_an_admin_and_planned_by_a_reader_of_all_buckets() {
+        let (copies, pause) =
+            (ChangeSet::from(Copies::Total(5)), ChangeSet::from(ProposedChange::Pause));
+        for set in [&copies, &pause] {
+            let request = set.clone().into_request(String::new());
+            let spec = request.spec();
+            assert_eq!((spec.role, spec.effect), (RequiredRole::Admin, SideEffect::Ring));
+            assert_eq!(request.requirement().is_some(), set.copies.is_some());
+            let plan = Request::Cluster(ClusterRequest::Plan(set.clone()));
+            assert_eq!(plan.spec().role, RequiredRole::Read);
+            assert_eq!(matches!(plan.spec().scope, Scope::AllBuckets), set.copies.is_some());
+        }
+    }
+}
