@@ -1,10 +1,10 @@
 //! The writes that each relay has yet to answer. They tell which replica of a zone should be the
 //! relay, and when a relayed write is overdue.
 //!
-//! A lane delivers in order, so a write waits behind earlier ones. A relay is therefore judged by
-//! its oldest unanswered write, and that write's time runs from the relay's last answer. A long
-//! queue on a slow link is not overdue as long as it moves: sending its values again would only
-//! slow the link further.
+//! A lane delivers in order, so a write waits behind earlier ones. It therefore gets time for their
+//! bytes as well as its own, and a short stall makes only the front of a queue overdue. After that
+//! time it is still not overdue as long as the queue moves: sending values again would only slow
+//! the link further.
 //!
 //! Invariant: this only decides routes and timers, and never which answers count. Not here: what is
 //! done about an overdue write (`put::routes`).
@@ -40,6 +40,8 @@ struct RelayState {
     round_trip: Option<Duration>,
     /// The writes without an answer, by ascending request ID.
     unanswered: VecDeque<SentWrite>,
+    /// The sum of their bytes.
+    unanswered_bytes: u64,
     /// When the relay last answered one of those writes.
     answered_at: Duration,
     /// Whether a write has waited for the relay in vain since its last answer.
@@ -63,6 +65,17 @@ fn patience(round_trip: Option<Duration>, bytes: u32) -> Duration {
 }
 
 impl RelayState {
+    fn new(member: MemberNumber, now: Duration) -> Self {
+        RelayState {
+            member,
+            round_trip: None,
+            unanswered: VecDeque::new(),
+            unanswered_bytes: 0,
+            answered_at: now,
+            is_late: false,
+        }
+    }
+
     /// When the oldest unanswered write is overdue.
     fn overdue_at(&self) -> Option<Duration> {
         let oldest = self.unanswered.front()?;
@@ -93,24 +106,26 @@ impl Relays {
         *answering.unwrap_or(&replicas[0])
     }
 
-    /// Records that a write of this many bytes was sent to a relay.
+    /// Records that a write of this many bytes was sent to a relay. Returns the earliest time at
+    /// which it is overdue.
     pub(in crate::shard) fn on_sent(
         &mut self,
         member: MemberNumber,
         id: u64,
         bytes: u32,
         now: Duration,
-    ) {
-        if self.get(member).is_none() {
-            let (unanswered, answered_at) = (VecDeque::new(), now);
-            let relay =
-                RelayState { member, round_trip: None, unanswered, answered_at, is_late: false };
-            self.0.push(relay);
-        }
-        if let Some(relay) = self.get_mut(member).filter(|it| it.unanswered.len() < UNANSWERED_MAX)
-        {
+    ) -> Duration {
+        let index = self.0.iter().position(|relay| relay.member == member).unwrap_or_else(|| {
+            self.0.push(RelayState::new(member, now));
+            self.0.len() - 1
+        });
+        let relay = &mut self.0[index];
+        let queued = relay.unanswered_bytes + u64::from(bytes);
+        if relay.unanswered.len() < UNANSWERED_MAX {
             relay.unanswered.push_back(SentWrite { id, at: now, bytes });
+            relay.unanswered_bytes = queued;
         }
+        now + patience(relay.round_trip, u32::try_from(queued).unwrap_or(u32::MAX))
     }
 
     /// Records a member's answer to a write, whether or not that write still waits for it.
@@ -126,9 +141,12 @@ impl Relays {
         let Some(relay) = self.get_mut(member) else { return };
         relay.is_late = false;
         // Earlier writes have arrived too, or are lost for good.
-        while relay.unanswered.front().is_some_and(|sent| is_at_most(sent.id, id)) {
+        while relay.unanswered.front().is_some_and(|sent| is_at_most(sent.id, id))
+            && let Some(sent) = relay.unanswered.pop_front()
+        {
             relay.answered_at = now;
-            if let Some(sent) = relay.unanswered.pop_front().filter(|sent| sent.id == id) {
+            relay.unanswered_bytes -= u64::from(sent.bytes);
+            if sent.id == id {
                 let took = now.saturating_sub(sent.at);
                 let smoothed = |usual: Duration| (usual * (SMOOTHING - 1) + took) / SMOOTHING;
                 relay.round_trip = Some(relay.round_trip.map_or(took, smoothed));
@@ -191,6 +209,15 @@ mod tests {
         assert_eq!(relays.overdue_at(P, small), Some(ms(100 + 80 + 1_000)));
         relays.on_answer(P, large, ms(460));
         assert_eq!(relays.overdue_at(P, small), Some(ms(460 + 2 * 80)));
+    }
+
+    #[test]
+    fn a_write_gets_time_for_the_bytes_that_are_ahead_of_it() {
+        let mut relays = Relays::default();
+        let due = [1, 2, 3].map(|id| relays.on_sent(P, id, 100_000, ms(0)));
+        assert_eq!(due, [300, 400, 500].map(ms));
+        relays.on_answer(P, 2, ms(40));
+        assert_eq!(relays.on_sent(P, 4, 0, ms(40)), ms(40 + 80 + 100));
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Routes {
         for zone in 0..zones {
             let group = &core.replicas.relay_groups(slot)[zone];
             let relay = core.relays.choose(&group.replicas, now);
-            let due = (now + core.relays.patience(relay, bytes)).min(resend_by);
+            let due = core.relays.on_sent(relay, id, bytes, now).min(resend_by);
             let mut recipients = Vec::with_capacity(group.replicas.len());
             for recipient in group.replicas.iter().copied().filter(|replica| *replica != relay) {
                 legs.push(Leg { recipient, relay, stage: Stage::Crossing, due });
@@ -84,7 +84,6 @@ impl Routes {
             let incoming = group.incoming;
             recipients
                 .extend(incoming.map(|member| Recipient { member, request: core.ids.draw() }));
-            core.relays.on_sent(relay, id, bytes, now);
             core.metrics.relayed_writes += 1;
             send(core, relay, recipients);
         }

@@ -134,6 +134,17 @@ fn a_pipeline_that_queues_for_many_round_trips_crosses_once() {
 }
 
 #[test]
+fn a_short_stall_does_not_send_a_whole_pipeline_again() {
+    let (mut sites, write) = (Sites::new(true), (Level::Quorum, Options::NONE));
+    sites.put(1, key(0), 10, write);
+    sites.run(100);
+    (0..96).for_each(|turn| sites.put(1, key(turn % KEYS), MEDIUM, write));
+    // Nothing crosses for two round trips.
+    sites.cluster.wait(Duration::from_millis(80));
+    assert_once(sites);
+}
+
+#[test]
 fn reads_that_overtake_a_write_do_not_send_it_again() {
     let mut sites = Sites::new(true);
     for turn in 0..24 {
