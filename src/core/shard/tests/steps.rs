@@ -57,7 +57,8 @@ pub(super) fn step(
             partition.change = Some(Change::Cover { lost, before: replica_set });
         }
         (["finish"], Some(_)) => {}
-        (["forget", former], None) => {
+        (["forget", former], change) => {
+            partition.change = change;
             let former = member(former)?;
             partition.former.retain(|other| *other != former);
             return Ok(());
