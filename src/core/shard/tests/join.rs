@@ -178,11 +178,13 @@ fn peers_that_have_not_answered_are_asked_only_in_turn() {
 
 #[test]
 fn a_step_ends_although_another_zone_answers_more_slowly_than_rounds_begin() {
-    let mut join = Join::begin(1, 0, ShardConfig::default());
+    let mut join = Join::begin(2, 0, ShardConfig::default());
     join.change(RingChange::Zone(member(join.newcomer).number, "far".to_owned()));
     join.cluster.held_kind = Some("SlotHashes".to_owned());
     for _ in 0..10 {
         join.run(RING_INTERVAL * 3);
+        // One answer of each founder arrives.
+        join.cluster.deliver_held();
         join.cluster.deliver_held();
         join.cluster.settle();
     }
