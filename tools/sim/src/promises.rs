@@ -1,10 +1,10 @@
 //! Which quorums must have which writes while copies and zones change.
 //!
 //! A *group* is a whole replica set, or its members in one zone. A write that a quorum of a group
-//! has acknowledged is promised to that group. A zone's first replica takes over the promises of the
-//! whole set, and its last replica hands the zone's promises to the whole set. A group's promises
-//! end only if too many of its members are lost, or, for a zone, if copies are no longer counted by
-//! zone.
+//! has acknowledged is promised to that group. A zone's first replica takes over the promises of
+//! the whole set, and its last replica hands the zone's promises to the whole set. A group's
+//! promises end only if too many of its members are lost, or, for a zone, if copies are no longer
+//! counted by zone.
 //!
 //! Invariant: this reads only the decided rings. It does not use `Ring::duty` or `Ring::covers`,
 //! which it is meant to check.

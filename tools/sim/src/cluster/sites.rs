@@ -98,8 +98,8 @@ impl Cluster {
         }
     }
 
-    /// In a run with sites, describes a change of copies or zones that is not complete, or a replica
-    /// set that does not have its wanted size in each zone.
+    /// In a run with sites, describes a change of copies or zones that is not complete, or a
+    /// replica set that does not have its wanted size in each zone.
     pub(crate) fn wrong_size(&self) -> Option<String> {
         self.mix.sites.as_ref()?;
         let ring = &self.ring;

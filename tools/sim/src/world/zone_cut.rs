@@ -72,7 +72,7 @@ impl World {
                 return self
                     .run_until(self.cluster.now + RETRY_AFTER, |world| world.clients.idle());
             }
-            // The repair after a read may fill a small queue, so what has succeeded is not repeated.
+            // The repair after a read may fill a small queue, so a success is not repeated.
             while requests.last().is_some_and(|(key, writes)| self.serves(*key, node, *writes)) {
                 requests.pop();
             }
