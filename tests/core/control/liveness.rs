@@ -129,6 +129,25 @@ fn splits_heal() {
     }
 }
 
+/// Each side has declared the other down, and tells it so when the split ends.
+#[test]
+fn a_healing_split_takes_no_member_from_the_view_of_its_own_side() {
+    for seed in 0..5 {
+        let mut net = Net::cluster(seed, 5);
+        assert!(net.run_until(seconds(10.0), Net::settled));
+        for (a, b) in [(0, 2), (0, 3), (0, 4), (1, 2), (1, 3), (1, 4)] {
+            net.cut.extend([(a, b), (b, a)]);
+        }
+        net.run(30.0);
+        net.nodes.iter_mut().for_each(|node| node.said.clear());
+        net.cut.clear();
+        net.run(5.0);
+        assert!(net.settled(), "seed {seed}");
+        let mut said = net.nodes.iter().flat_map(|node| &node.said);
+        assert_eq!(said.find(|line| line.contains("is down")), None, "seed {seed}");
+    }
+}
+
 /// Every node marks the leader, or says that there is none.
 #[test]
 fn no_member_is_marked_as_leader_while_none_leads() {

@@ -103,6 +103,7 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         self.detector.suspicions.remove(&of);
+        self.update_dispute(now, of, before, effects);
         match claim.state {
             MemberState::Alive => {
                 // Doubts about the process before a restart say nothing about the new one.

@@ -41,7 +41,7 @@ pub(super) const COMMITTEE_SIZE: usize = 5;
 /// How many of the members that only relays reach are probed directly each second.
 const MAX_UNREACHABLE_RETRIES: usize = 4;
 /// The shortest suspicion timeout, on a network without loss.
-const MIN_SUSPICION_TIMEOUT: Duration = Duration::from_millis(2500);
+pub(super) const MIN_SUSPICION_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The longest suspicion timeout, as a multiple of the shortest.
 const MAX_SUSPICION_FACTOR: u32 = 6;
 /// The worst local health score.
@@ -243,6 +243,7 @@ impl Membership {
     /// Runs the timers of the failure detector and of gossip.
     pub fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.expire_probes(now, effects);
+        self.expire_disputes(now);
         let due =
             self.detector.inquiries.iter().filter(|(_, inquiry)| inquiry.next_deadline() <= now);
         for (of, over) in Vec::from_iter(due.map(|(of, inquiry)| (*of, inquiry.is_late(now)))) {
@@ -299,6 +300,7 @@ impl Membership {
             .chain(next)
             .chain(self.details_due())
             .chain(self.next_comparison())
+            .chain(self.disputes.values().copied())
             .chain(self.publish_due());
         condemned.chain(inquiries).chain(errands).chain(rest).min()
     }

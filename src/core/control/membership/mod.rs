@@ -6,6 +6,7 @@
 //! | `remote_member` | what is known of one other member |
 //! | `local_member` | this node's own gossip state, and the datagrams that it sends |
 //! | `claims` | merges and refutes the states alive, suspect, down and left |
+//! | `disputes` | keeps using a member while it refutes an outdated claim |
 //! | `detector` | probes, confirmations and suspicion timeouts |
 //! | `inquiry` | indirect probes of a member that does not answer |
 //! | `rumours` | the queue of updates that must still be gossiped |
@@ -25,6 +26,7 @@
 
 mod claims;
 mod detector;
+mod disputes;
 mod fingerprints;
 mod inquiry;
 mod local_member;
@@ -106,6 +108,8 @@ pub(super) struct Membership {
     numbers: BTreeMap<NodeId, MemberNumber>,
     pub local: LocalMember,
     detector: Detector,
+    /// Members that count as up in spite of their claims, each until some time.
+    disputes: BTreeMap<MemberNumber, Now>,
     rumours: Rumours,
     next_rumours: Now,
     reconciliation: Reconciliation,
@@ -151,6 +155,7 @@ impl Membership {
             numbers: BTreeMap::new(),
             local: voice,
             detector: Detector::new(now),
+            disputes: BTreeMap::new(),
             rumours: Rumours::default(),
             next_rumours: now,
             reconciliation: Reconciliation::new(now),

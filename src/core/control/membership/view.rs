@@ -3,7 +3,8 @@
 //! A member is up *for the data plane* if it is claimed to be alive, this node does not doubt it,
 //! it answers this node directly, and its data lanes are not known to be broken. So a coordinator
 //! stops picking a silent replica a second or so before all agree that it is down, and a broken
-//! link affects only the two nodes at its ends.
+//! link affects only the two nodes at its ends. A member also stays up for a moment if this node
+//! disputes the claim about it (`disputes`).
 //!
 //! Invariant: a view is published only when something in it has changed. `detector` and `claims`
 //! decide which members are up.
@@ -113,7 +114,8 @@ impl Membership {
         }
         (self.changed, self.next_publish) = (false, now + MIN_PUBLISH_INTERVAL);
         for (number, known) in &mut self.others {
-            let up = known.answers();
+            let is_disputed = self.disputes.contains_key(number) && !known.doubted;
+            let up = known.answers() || is_disputed;
             if up != known.up {
                 (known.up, known.since) = (up, now);
                 // The rings of down members are not compared, so one that comes up is compared now.

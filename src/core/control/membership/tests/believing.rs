@@ -48,3 +48,33 @@ fn no_member_acks_for_another() {
         assert_eq!(world.try_hear(from, Datagram::Ack(beat)), heard);
     }
 }
+
+/// Whether member 2, which has just been heard, is up this many seconds after member 4 has accused
+/// it. It does not refute.
+fn is_up_after(state: MemberState, by_zone: bool, accuser: u16, seconds: f64) -> bool {
+    let of = MemberNumber(2);
+    let mut world = World::new(4, &["a", "a", "a", "b"]);
+    if by_zone {
+        let mut ring = Ring::clone(&world.members.ring);
+        ring.set_copies(&crate::ring::Copies::from_words(&["a=2", "b=1"]).expect("copies"));
+        world.members.adopt(Arc::new(ring), world.now);
+    }
+    world.run(3.0, |_| false);
+    world.silent.insert(of);
+    let (claim, accusers) = (Claim::alive(1, 0).with_state(state), vec![MemberNumber(accuser)]);
+    let news = News { of, claim, accusers, contact: None, details: None };
+    world.tells(MemberNumber(4), vec![news], false);
+    assert_eq!(world.rank(of), Some(state), "the claim is merged all the same");
+    world.run(seconds, |_| false);
+    world.members.is_up(of)
+}
+
+#[test]
+fn a_member_that_was_just_heard_has_a_second_to_refute_an_unlikely_claim() {
+    assert!(is_up_after(MemberState::Down, false, 4, 0.5));
+    assert!(!is_up_after(MemberState::Down, false, 4, 1.1));
+    assert!(!is_up_after(MemberState::Left, false, 4, 0.1));
+    assert!(is_up_after(MemberState::Suspect, true, 4, 0.5), "only another site suspects it");
+    assert!(!is_up_after(MemberState::Suspect, true, 3, 0.1));
+    assert!(!is_up_after(MemberState::Suspect, false, 4, 0.1));
+}
