@@ -111,6 +111,18 @@ impl MemberLanes {
     }
 }
 
+/// Waits for a datagram or another input. If both are ready, the kind that did not come last wins.
+///
+/// A change of all replica sets brings hundreds of reports at once. If acks waited behind them
+/// while the timers ran, this node would take all members for down.
+async fn take_turns<T>(
+    datagram: impl Future<Output = T>,
+    other: impl Future<Output = T>,
+    was_datagram: bool,
+) -> T {
+    if was_datagram { other.or(datagram).await } else { datagram.or(other).await }
+}
+
 impl ControlLoop {
     /// Runs until the node stops.
     pub(in crate::server) fn run(mut self) {
@@ -118,8 +130,10 @@ impl ControlLoop {
             let mut positions = Vec::new();
             self.control.set_secrecy(self.datagrams.secrecy());
             self.step(Event::Tick).await;
+            let mut was_datagram = false;
             loop {
-                let next = self.next().await;
+                let next = self.next(was_datagram).await;
+                was_datagram = matches!(next, Input::Datagram(_));
                 // Notices are passed on before the input is handled, so that an answer includes
                 // every notice that was set before its question.
                 if let Some(notices) = self.context.notices.take_changed() {
@@ -228,7 +242,7 @@ impl ControlLoop {
         self.control.set_request_frames(frames.sum());
     }
 
-    async fn next(&self) -> Input {
+    async fn next(&self, was_datagram: bool) -> Input {
         let wait = self.control.next_deadline().saturating_sub(self.clock.now().elapsed);
         let time = async {
             rt::sleep(wait).await;
@@ -255,7 +269,7 @@ impl ControlLoop {
             }
         };
         // The timer has priority, so that the machine keeps its deadlines however much comes in.
-        time.or(event.or(message.or(datagram.or(ask)))).await
+        time.or(take_turns(datagram, event.or(message), was_datagram).or(ask)).await
     }
 
     async fn on_event(&mut self, event: ControlEvent) {
@@ -504,4 +518,18 @@ fn reaches_quorums(view: &View) -> bool {
         replica_set.iter().filter(|replica| view.is_up(**replica)).count()
     };
     view.ring.partitions.iter().all(|partition| up(&partition.row) > partition.row.len() / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[test]
+    fn neither_datagrams_nor_other_inputs_can_starve() {
+        let both = |was_datagram| take_turns(ready("datagram"), ready("other"), was_datagram);
+        assert_eq!([false, true].map(both).map(rt::block_on), ["datagram", "other"]);
+        assert_eq!(rt::block_on(take_turns(ready("datagram"), pending(), true)), "datagram");
+    }
 }
