@@ -20,7 +20,8 @@
 //! writes in flight cause no traffic. A node that has missed writes in many slots pulls all slots
 //! that differ, without further comparison.
 //!
-//! While a replica set change waits for peers, a round goes to those as well.
+//! While a replica set change waits for peers, a round goes to those as well. After another zone
+//! was unreachable, the rounds are closer together for a while (`healing`).
 //!
 //! Two nodes may have different numbers of shards. So a round covers one *class* of slots, which
 //! lies within one shard on both nodes.
@@ -33,6 +34,7 @@ mod apply;
 mod bursts;
 mod compare;
 mod delete_log;
+mod healing;
 mod nearest;
 mod page;
 mod pull;
@@ -56,6 +58,7 @@ use crate::storage::Disk;
 
 use bursts::BurstLimiter;
 use delete_log::PeerClocks;
+use healing::Healing;
 use nearest::Detours;
 use page::Exchange;
 use queue::PullQueue;
@@ -101,6 +104,7 @@ pub(super) struct AntiEntropy {
     /// The slots that are being pulled.
     in_flight: BTreeSet<Slot>,
     detours: Detours,
+    healing: Healing,
     /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
     /// The exchange of each slot in `in_flight`.
@@ -214,6 +218,7 @@ impl AntiEntropy {
             let frames = core.request_frames();
             self.recent_frames = frames - std::mem::replace(&mut self.frames, frames);
             self.next_round = None;
+            self.healing.on_round();
             self.schedule(core, outgoing);
         }
         due
@@ -273,8 +278,12 @@ impl AntiEntropy {
     pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, outgoing: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
         self.update_shared(&view);
+        let has_healed = self.healing.on_view(&view, self.shared.keys().copied());
         // A replica set change should not wait for the next ordinary round.
-        if self.next_round.is_none() || !outgoing.transition_peers(core, &view).is_empty() {
+        if self.next_round.is_none()
+            || has_healed
+            || !outgoing.transition_peers(core, &view).is_empty()
+        {
             self.schedule(core, outgoing);
         }
     }
@@ -288,7 +297,7 @@ impl AntiEntropy {
         let interval = match (waits, self.recent_frames >= SLOW_TRANSITION_FRAMES) {
             (true, false) => core.config.transition_interval,
             (true, true) => core.config.transition_interval * TRANSITION_SLOWDOWN,
-            (false, _) => core.config.anti_entropy_interval,
+            (false, _) => self.healing.interval(core.config.anti_entropy_interval),
         };
         self.schedule_within(core, interval);
     }
