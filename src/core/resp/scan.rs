@@ -7,7 +7,7 @@ use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Options, Settings, Step, StepResult, number, refusal, syntax};
 use crate::key::Key;
-use crate::ring::Token;
+use crate::ring::{Level, MemberNumber, Partition, Token};
 use crate::wire::{Answer, KeyPage, Question, Request, Response};
 
 /// The number of a token's low bits that a cursor leaves out. JavaScript clients keep a cursor as a
@@ -60,7 +60,7 @@ impl Scan {
         let page = page(settings, &self.pattern, after, self.limit);
         Ok(Step::Ask(
             page,
-            Box::new(move |answer, settings| self.on_page(settings, listed(answer)?)),
+            Box::new(move |answer, settings| self.on_page(settings, listed(answer, settings)?)),
         ))
     }
 
@@ -95,7 +95,7 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
     Ok(Step::Ask(
         page(settings, &pattern, after, KEYS_PAGE),
         Box::new(move |answer, settings| {
-            let KeyPage { keys, next, .. } = listed(answer)?;
+            let KeyPage { keys, next, .. } = listed(answer, settings)?;
             let keys = keys.into_iter().filter(|line| glob::matches(&pattern, &line.key));
             found.extend(keys.map(|line| Reply::Bulk(line.key.into())));
             if found.len() > KEYS_MAX {
@@ -116,13 +116,85 @@ fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Reque
     Request::Question(Question::Keys { bucket, prefix, after, limit })
 }
 
-fn listed(answer: Response) -> Result<KeyPage, Reply> {
+fn listed(answer: Response, settings: &Settings) -> Result<KeyPage, Reply> {
     match answer {
-        Response::Answer(Answer::Keys(page)) if page.missing.is_empty() => Ok(page),
+        Response::Answer(Answer::Keys(page))
+            if page.missing.is_empty() || can_do_without(&page.missing, settings) =>
+        {
+            Ok(page)
+        }
         Response::Answer(Answer::Keys(page)) => Err(Reply::Error(format!(
             "NOREPLICAS keys may be missing, because these members did not answer: {}",
             page.missing.join(", ")
         ))),
         other => Err(refusal(other)),
+    }
+}
+
+/// Whether the connection's reads are local or available, and need none of these members. A list
+/// then has every key that such a read is sure to find, although it lacks a cluster-wide quorum.
+fn can_do_without(missing: &[String], settings: &Settings) -> bool {
+    let Some((ring, me)) = &settings.switched_ring else { return false };
+    let chosen = settings.reading();
+    let policy = if chosen.level.is_none() { settings.policy() } else { Default::default() };
+    let (local, available) = (chosen.local || policy.local, chosen.available || policy.available);
+    let has_answered = |number: &&MemberNumber| {
+        ring.member(**number).is_some_and(|it| !missing.contains(&it.name))
+    };
+    let is_served = |partition: &Partition| {
+        if available {
+            return partition.row.iter().any(|replica| has_answered(&replica));
+        }
+        let near = ring.part(ring.zone_of(*me), &partition.row);
+        near.iter().filter(has_answered).count() >= Level::Quorum.needed(near.len()).max(1)
+    };
+    // A name that this ring lacks is from another ring, so it could stand for any replica.
+    let is_known = |name: &String| ring.members.iter().any(|member| member.name == *name);
+    (local || available) && missing.iter().all(is_known) && ring.partitions.iter().all(is_served)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::ring::{BucketPolicy, Slot};
+    use crate::rings::{member, ring_of};
+
+    /// A connection to member 1. Members 1 to 3 are in one zone, and 4 to 6 in another.
+    fn connection(local: bool, available: bool) -> Settings {
+        let mut ring = ring_of((1..=6).map(member));
+        for (member, zone) in ring.members.iter_mut().zip("aaabbb".chars()) {
+            member.zone = zone.into();
+        }
+        let replicas = (1..=6).map(MemberNumber).collect();
+        ring.partitions = vec![Partition::settled(Slot::FIRST, replicas)];
+        let policy = BucketPolicy { local, available, ..BucketPolicy::default() };
+        ring.policies.set(&"default".parse().expect("a bucket"), Some(policy));
+        Settings { switched_ring: Some((Arc::new(ring), MemberNumber(1))), ..Settings::new(1, 0) }
+    }
+
+    fn lists_without(settings: &Settings, missing: std::ops::RangeInclusive<u16>) -> bool {
+        let missing = missing.map(|number| member(number).name).collect();
+        let page = KeyPage { keys: Vec::new(), next: String::new(), missing };
+        listed(Response::Answer(Answer::Keys(page)), settings).is_ok()
+    }
+
+    #[test]
+    fn a_list_without_a_quorum_is_returned_if_reads_would_be_answered() {
+        assert!(!lists_without(&connection(false, false), 4..=6));
+
+        let local = connection(true, false);
+        assert!(lists_without(&local, 3..=6));
+        assert!(!lists_without(&local, 2..=4), "the other zone does not count");
+        assert!(!lists_without(&local, 4..=7), "a member of another ring");
+
+        let mut available = connection(false, true);
+        assert!(lists_without(&available, 1..=5));
+        assert!(!lists_without(&available, 1..=6), "no list is better than an empty one");
+        available.read = Some(Level::Quorum);
+        assert!(!lists_without(&available, 4..=6), "a named level gets nothing of the policy");
+        available.write.local = true;
+        assert!(lists_without(&available, 4..=6));
     }
 }
