@@ -32,6 +32,7 @@ pages! {
     operating: "operating.md",
     security: "security.md",
     members: "members.md",
+    sites: "sites.md",
     settings: "settings.md",
     limits: "limits.md",
     formats: "formats.md",

@@ -94,6 +94,7 @@ pages! {
     #[ignore = "needs curl and redis-cli"]
     security_runs: "src/docs/security.md",
     members_runs: "src/docs/members.md",
+    sites_runs: "src/docs/sites.md",
     settings_runs: "src/docs/settings.md",
     limits_runs: "src/docs/limits.md",
     formats_runs: "src/docs/formats.md",

@@ -5,9 +5,11 @@
 //! two nodes. This needs root, as network namespaces do: `cargo test --test server -- --ignored
 //! split`. All of it is inside namespaces that the test creates and removes.
 
+mod sites;
+
 use std::io::Write;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
@@ -69,22 +71,30 @@ impl Town {
     }
 
     fn start(&mut self, node: usize, data: &Path) {
+        self.start_with(node, data, &[]);
+    }
+
+    fn start_with(&mut self, node: usize, data: &Path, flags: &[&str]) {
         let seeds: Vec<String> = (0..3).map(|seed| format!("{}:7400", Town::addr(seed))).collect();
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.node(node), env!("CARGO_BIN_EXE_ringdove"), "start"]);
         command.args(["--name", &format!("n{node}"), "--seeds", &seeds.join(",")]);
         command.args(["--listen", &format!("{}:7400", Town::addr(node))]);
         command.arg("--data").arg(data.join(format!("n{node}"))).arg("--pages").arg(data);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.args(flags).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         self.nodes[node] = Some(command.spawn().unwrap());
+    }
+
+    fn output(&self, node: usize, words: &[&str]) -> Output {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.node(node), env!("CARGO_BIN_EXE_ringdove")]);
+        command.args(words).arg("--endpoint").arg(format!("{}:7400", Town::addr(node)));
+        command.stdin(Stdio::null()).output().unwrap()
     }
 
     /// The output of a command run at a node.
     fn run(&self, node: usize, words: &[&str]) -> Result<String, String> {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.node(node), env!("CARGO_BIN_EXE_ringdove")]);
-        command.args(words).arg("--endpoint").arg(format!("{}:7400", Town::addr(node)));
-        let output = command.stdin(Stdio::null()).output().unwrap();
+        let output = self.output(node, words);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
