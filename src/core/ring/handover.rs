@@ -127,8 +127,12 @@ impl Ring {
     /// Whether no step of this zone, or of the whole set, waits for a member. A zone also gives up
     /// a member that was wiped and has rejoined, or a zone with one replica would wait for ever.
     pub fn is_lost_in(&self, zone: Option<&str>, number: MemberNumber) -> bool {
-        let is_reborn = || self.member(number).is_some_and(|member| self.is_reborn(member));
-        self.lost.contains(&number) || zone.is_some() && is_reborn()
+        if zone.is_some() { self.never_answers(number) } else { self.lost.contains(&number) }
+    }
+
+    /// Whether a member is lost, or has rejoined under a new node ID.
+    fn never_answers(&self, number: MemberNumber) -> bool {
+        self.lost.contains(&number) || self.member(number).is_some_and(|it| self.is_reborn(it))
     }
 
     /// The pulls that a partition's step requires of a member, if it requires any.
@@ -221,7 +225,7 @@ impl Ring {
             // When a site is given up, or while there are to be fewer copies, most of the set may
             // be lost without successors. Quorums can then consist only of the others, so it
             // suffices that all of those cover.
-            let left = row.iter().filter(|replica| !self.lost.contains(replica)).count();
+            let left = row.iter().filter(|replica| !self.never_answers(**replica)).count();
             let may_lose_most = self.counts_by_zone() || self.placement.previous.is_some();
             let most = if may_lose_most { left.max(1) } else { row.len() };
             Cover { zone, by: row.clone(), needed: majority(row.len()).min(most) }

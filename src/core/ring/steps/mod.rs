@@ -67,7 +67,9 @@ impl Report {
         let awaited = match self.stage {
             Stage::Copied => at.incoming() == Some(self.by),
             Stage::Settled => at.settling().is_some_and(|(incoming, _)| incoming == self.by),
-            Stage::Covered => ring.covers(at).iter().any(|cover| cover.by.contains(&self.by)),
+            // Kept even while no cover needs it. A change of copies can bring a cover back within
+            // the same step, and a member reports only once.
+            Stage::Covered => !at.before().is_empty() && at.row.contains(&self.by),
             Stage::Dropped => at.former.contains(&self.by),
             Stage::Delivered => ring.member(self.by).is_some_and(|member| member.leaving),
         };

@@ -183,6 +183,40 @@ fn the_only_replica_of_a_zone_is_replaced_after_a_wipe() {
     assert!(ring.partitions.iter().all(|at| same_members(&at.row, &numbers(&[2, 3, 4]))));
 }
 
+/// A ring in which every partition's replica in zone a is being replaced by one in zone b.
+fn moving_to_b() -> Ring {
+    let mut ring = with_copies("abb", "a=1 b=1");
+    apply(&mut ring, &[copies("b=2")]);
+    while ring.partitions.iter().any(|at| at.settling().is_none()) {
+        assert!(step(&mut ring, &[]));
+    }
+    ring
+}
+
+#[test]
+fn a_cover_does_not_wait_for_a_replica_that_was_wiped() {
+    let (mut ring, old) = (moving_to_b(), MemberNumber(2));
+    let new = Newcomer { zone: "b".into(), ..newcomer(4) };
+    apply(&mut ring, &[RingChange::Succeed { old, new }]);
+    finish(&mut ring, &[old]);
+    assert_complete(&ring, "wiped");
+}
+
+#[test]
+fn a_report_of_a_cover_outlasts_changes_of_copies_within_its_step() {
+    let mut ring = moving_to_b();
+    let mut progress = Progress::default();
+    let reported = reports(&ring, &numbers(&[1, 2, 3]));
+    assert!(reported.iter().any(|report| report.stage == Stage::Covered));
+    reported.into_iter().for_each(|report| progress.note(&ring, report));
+    for words in ["2", "b=2"] {
+        apply(&mut ring, &[copies(words)]);
+        progress.keep(|report| report.is_awaited(&ring));
+    }
+    let is_done = |at: &Partition| ring.is_step_done(at, |by, stage| progress.has(at, by, stage));
+    assert!(ring.partitions.iter().all(is_done));
+}
+
 #[test]
 fn a_member_hands_over_before_it_changes_its_zone() {
     let (mut ring, moved) = (with_copies("aaabb", "a=2 b=2"), MemberNumber(1));
