@@ -145,8 +145,11 @@ impl Ring {
                 if Some(member) == incoming { Stage::Settled } else { Stage::Covered },
             )
         };
+        // What a member has pulled is lost with it, so its report no longer counts.
+        let has_covered =
+            |member: &&MemberNumber| is_done(**member) && !self.never_answers(**member);
         let is_covered =
-            |cover: &Cover<'_>| cover.by.iter().filter(|it| is_done(**it)).count() >= cover.needed;
+            |cover: &Cover<'_>| cover.by.iter().filter(has_covered).count() >= cover.needed;
         incoming.is_none_or(is_done) && self.covers(partition).iter().all(is_covered)
     }
 }

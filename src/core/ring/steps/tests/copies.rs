@@ -218,6 +218,19 @@ fn a_report_of_a_cover_outlasts_changes_of_copies_within_its_step() {
 }
 
 #[test]
+fn a_member_that_is_lost_after_it_has_covered_does_not_count() {
+    let mut ring = with_copies("abb", "a=1 b=2");
+    apply(&mut ring, &[copies("b=2")]);
+    assert!(step(&mut ring, &[]));
+    apply(&mut ring, &[RingChange::Lost(MemberNumber(2))]);
+    let is_done_after = |reporter| {
+        let has_reported = |by, stage| (by, stage) == (MemberNumber(reporter), Stage::Covered);
+        ring.is_step_done(&ring.partitions[0], has_reported)
+    };
+    assert_eq!([2, 3].map(is_done_after), [false, true]);
+}
+
+#[test]
 fn a_member_hands_over_before_it_changes_its_zone() {
     let (mut ring, moved) = (with_copies("aaabb", "a=2 b=2"), MemberNumber(1));
     let mut at_once = ring.clone();
