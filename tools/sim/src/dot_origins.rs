@@ -116,6 +116,8 @@ impl Observer {
             if history.op(op).attempts.iter().all(|(noted, _)| *noted != dot) {
                 self.note_seen(history, slot, dot, op, &context);
             }
+            // Another overwrite may replace this value before the response names its dot.
+            self.minted(history, slot, dot, op);
         }
     }
 

@@ -13,10 +13,11 @@
 //! counts as having everything until it is replaced. Once a member keeps its number across a
 //! rollback, nothing more is checked.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringdove::causality::{Dot, DotSet};
-use ringdove::ring::{Change, MemberNumber, Partition, Ring, Slot};
+use ringdove::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 use ringdove::storage::{Options, Store};
 
 use crate::checkers::Violation;
@@ -42,6 +43,8 @@ pub(crate) struct ReplicaSets {
     change: bool,
     options: Options,
     quorums: Vec<Quorum>,
+    /// The epoch of the ring under which each member last dropped its copy of a slot.
+    dropped: BTreeMap<(Slot, MemberNumber), Epoch>,
     /// Whether a member that keeps its number has lost fsynced data, or an operator gave up copies.
     pub(crate) forgot: bool,
 }
@@ -50,6 +53,8 @@ pub(crate) struct ReplicaSets {
 pub(crate) struct OldCopy {
     slot: Slot,
     clock: DotSet,
+    /// The epoch of the node's ring, and the replicas in it.
+    epoch: Epoch,
     replicas: Vec<MemberNumber>,
     /// Replicas that the node need not wait for, as long as a majority has the copy: the node is
     /// leaving, and they are down.
@@ -61,7 +66,8 @@ pub(crate) struct OldCopy {
 impl ReplicaSets {
     pub(crate) fn new(mix: &Mix) -> Self {
         let options = Options { segment_bytes: mix.disks.segment_bytes, last_actor_nonce: None };
-        ReplicaSets { change: mix.moves.is_some(), options, quorums: Vec::new(), forgot: false }
+        let (quorums, dropped) = (Vec::new(), BTreeMap::new());
+        ReplicaSets { change: mix.moves.is_some(), options, quorums, dropped, forgot: false }
     }
 
     /// Records a write whose client was told that a quorum of replicas has it.
@@ -159,26 +165,42 @@ impl ReplicaSets {
                 .copied()
                 .filter(|replica| node.peer_is_up.get(replica) != Some(&true));
             let excused = if leaves { down.collect() } else { Vec::new() };
-            old.then(|| OldCopy { slot, clock: clock.clone(), replicas, excused, slots_reset })
+            let epoch = node.ring.epoch;
+            old.then(|| OldCopy {
+                slot,
+                clock: clock.clone(),
+                epoch,
+                replicas,
+                excused,
+                slots_reset,
+            })
         });
         old.collect()
     }
 
     /// Checks that the replicas durably have the data of each copy that the last step dropped.
     pub(crate) fn check_drops(
-        &self,
+        &mut self,
         nodes: &Nodes,
         counts: &mut Counts,
         (node, shard): (usize, usize),
         before: Vec<OldCopy>,
     ) -> Option<Violation> {
         let running = &nodes[node].process.as_ref()?.shards[shard].shard;
-        for OldCopy { slot, clock, replicas, excused, slots_reset } in before {
+        for OldCopy { slot, clock, epoch, replicas, excused, slots_reset } in before {
             let over = running.metrics().slots_started_over > slots_reset;
             if over || !running.store().clock(slot).is_empty() {
                 continue;
             }
-            let Some(clocks) = self.durable_clocks(nodes, slot, &replicas) else { continue };
+            self.dropped.insert((slot, nodes[node].number), epoch);
+            let Some(mut clocks) = self.durable_clocks(nodes, slot, &replicas) else { continue };
+            // Under a newer ring, a replica may have confirmed the data and then handed it on.
+            // That drop has been checked, too.
+            for (replica, has) in replicas.iter().zip(&mut clocks) {
+                if self.dropped.get(&(slot, *replica)).is_some_and(|at| *at > epoch) {
+                    *has = None;
+                }
+            }
             counts.drops_checked += 1;
             let lacks =
                 |has: &Option<DotSet>| has.as_ref().is_some_and(|has| !clock.is_within(has));
