@@ -174,6 +174,10 @@ fn after_a_cut_a_replica_copies_from_a_neighbour_that_has_caught_up() {
     sites.cluster.split(&[1, 2, 3], &[4, 5, 6]);
     (0..KEYS * 4).for_each(|number| sites.put(1, key(number), LARGE, (Level::Quorum, LOCAL)));
     sites.run(2_000);
+    // Replicas that return together pull at the same time, each across the link. Here n4 is first.
+    sites.cluster.heal();
+    sites.cluster.split(&[1, 2, 3, 4], &[5, 6]);
+    sites.run(8_000);
     sites.cluster.heal();
     assert_once(sites);
 }
