@@ -5,7 +5,7 @@
 //! load. The leader goes by the load of its own node, because all nodes serve alike.
 //!
 //! A partition that is being copied sends its writes to one more node, which takes them on the slow
-//! path. So under high load only a small part of the keys is being copied at any time.
+//! path. So under high load a member copies only a part of the keys at any time.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// large cluster gets many small ones, and each further batch would cost two more rings.
 const IDLE_COPIES: usize = 256;
 /// While the node is busy, a member copies at most the number of partitions divided by this.
-const BUSY_COPIES_DIVISOR: usize = 16;
+const BUSY_COPIES_DIVISOR: usize = 4;
 /// The least that this limit can be.
 const BUSY_COPIES_MIN: usize = 4;
 
@@ -95,8 +95,8 @@ mod tests {
             [32, 64, 400, 4_000].map(|partitions| pacing.copies(partitions))
         };
         assert_eq!(copies(86_400_000, 50_000), [256; 4]);
-        assert_eq!(copies(86_401_000, 2_000), [4, 4, 25, 64], "an idle day does not count");
-        assert_eq!(copies(86_401_250, 0), [4, 4, 25, 64], "nor does a short lull");
+        assert_eq!(copies(86_401_000, 2_000), [8, 16, 64, 64], "an idle day does not count");
+        assert_eq!(copies(86_401_250, 0), [8, 16, 64, 64], "nor does a short lull");
         assert_eq!(copies(86_402_000, 1_999), [256; 4]);
     }
 }
