@@ -523,6 +523,12 @@ impl Gets {
                 Readiness::Unavailable(_) => fetch_from_next(core, id, &mut get),
             }
         }
+        // A retry asks one replica at a time, but several may have declined under another ring.
+        if get.reply_to.is_some() && get.pending.is_empty() && core.now.elapsed < get.deadline {
+            for _ in get.counted()..get.needed {
+                fetch_from_next(core, id, &mut get);
+            }
+        }
         // An answered read stays until its last answer arrives, so that read repair sees it.
         if !get.pending.is_empty() || get.reply_to.is_some() && !get.to_retry.is_empty() {
             return self.waiting.restore(id, get);
