@@ -1,5 +1,6 @@
 //! `plan copies` and `apply copies`, with nodes in processes of their own.
 
+use std::io::{BufRead, BufReader};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -10,7 +11,7 @@ use ringdove::rt;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::process::{Ended, Peer, directory, run};
+use super::process::{Ended, Peer, directory, ringdove, run};
 use super::tools::free_addr;
 
 /// Nodes that are named after their zones and their order: `east0`, `east1`, `west2`.
@@ -192,6 +193,21 @@ fn a_second_site_is_added_and_removed_under_writes_in_both() {
     cluster.run("apply leave west3 west4 --wait 2m");
     cluster.peers.truncate(3);
     cluster.assert_held(&all, 3, "east");
+}
+
+#[test]
+fn a_change_that_a_later_one_undoes_is_not_reported_as_done() {
+    let cluster = Cluster::found("east", 4);
+    // The fourth copy cannot be made, so the first change lasts until the second one.
+    cluster.peers[3].freeze();
+    let first = ["apply", "copies", "4", "--wait", "2m", "--endpoint", &cluster.peers[0].addr];
+    let mut first = ringdove(&first).spawn().expect("it runs");
+    let decided = BufReader::new(first.stdout.as_mut().expect("a pipe")).lines().next();
+    assert!(decided.is_some(), "it prints the outcome before it waits");
+    cluster.run("abort");
+    let told = Ended::of(first.wait_with_output().expect("it ends")).with(8);
+    let said = "a later change has undone this one: the copies are 3, not 4\n";
+    assert!(told.err.ends_with(said), "{}", told.err);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What the commands that change the ring share: `plan`, `apply` and its relatives, and
 //! `token revoke`.
 
+mod overruled;
 pub(super) mod parse;
 pub(super) mod send;

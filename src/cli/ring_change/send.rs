@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::overruled::{Outcome, overruled};
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::Client;
 use crate::cli::connection::connect;
@@ -14,7 +15,9 @@ use crate::cli::output::Output;
 use crate::cli::render::{self, RemainingWork};
 use crate::client::RequestError;
 use crate::rt;
-use crate::wire::{Answer, ChangeOutcome, ChangeSet, ProposedChange, Question, RingInfo};
+use crate::wire::{
+    Answer, ChangeOutcome, ChangeSet, MemberInfo, PlacementInfo, ProposedChange, Question, RingInfo,
+};
 
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,16 +36,24 @@ pub(crate) async fn change(
         Some(ProposedChange::Abort) => client.placement().await?.and_then(|it| it.previous),
         _ => None,
     };
-    let changed = client.apply_on(&basis, set).await?;
+    let before = match wait {
+        Some(_) => members(&client).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let changed = client.apply_on(&basis, set.clone()).await?;
     match previous.filter(|_| changed.changed && output.format == Format::Table) {
         Some(copies) => output.advise(&render::aborted_copies_text(&copies, &changed)),
         None => print(first.as_ref(), &changed, output),
     }
     match wait {
         Some(wait) => {
-            let all = connect(&with_members(common, &client).await).await?;
+            // The node that was asked may be the one that leaves.
+            let mut common = common.clone();
+            common.endpoint.extend(before.iter().map(|member| member.addr.clone()));
+            let all = connect(&common).await?;
+            let awaited = Awaited { set, before, epoch: changed.epoch };
             let exit =
-                follow_progress(&all, &client, changed.epoch, Instant::now() + wait, output).await;
+                follow_progress(&all, &client, &awaited, Instant::now() + wait, output).await;
             if let Some(left) = has_left(&client).await {
                 output.say(&left);
             }
@@ -69,21 +80,28 @@ pub(crate) fn print(asked: Option<&ProposedChange>, changed: &ChangeOutcome, out
     output.flush();
 }
 
-/// Adds the addresses of all members to the endpoints, because the node that was asked may be the
-/// one that leaves.
-async fn with_members(common: &Common, client: &Client) -> Common {
-    let mut common = common.clone();
-    if let Ok(Answer::Members(members)) = client.ask(Question::Members).await {
-        common.endpoint.extend(members.into_iter().map(|member| member.addr));
+/// The members, if the node answers.
+async fn members(client: &Client) -> Option<Vec<MemberInfo>> {
+    match client.ask(Question::Members).await {
+        Ok(Answer::Members(members)) => Some(members),
+        Ok(_) | Err(_) => None,
     }
-    common
+}
+
+/// A change that has been decided, and whose rebalancing is awaited.
+struct Awaited {
+    set: ChangeSet,
+    /// The members before the change.
+    before: Vec<MemberInfo>,
+    /// The epoch of the first ring with the change.
+    epoch: u32,
 }
 
 /// Shows progress until no data moves and no member is leaving.
 async fn follow_progress(
     client: &Client,
     asked: &Client,
-    epoch: u32,
+    awaited: &Awaited,
     until: Instant,
     output: &mut Output,
 ) -> Exit {
@@ -98,14 +116,27 @@ async fn follow_progress(
             output.say("no member is reachable from here, so progress is unknown\n");
             return Exit::Degraded;
         }
-        if let Some(ring) = ring.filter(|ring| ring.epoch >= epoch) {
+        if let Some(ring) = ring.filter(|ring| ring.epoch >= awaited.epoch) {
             let ahead = RemainingWork::of(&ring);
             all.widen(&ahead);
             drawn = draw(&all, &ahead, &ring, drawn, output);
-            moved = ahead.is_finished() && placement_rests(client, ring.epoch).await;
-            if moved && no_member_is_leaving(client).await {
-                output.say("done: rebalancing is complete\n");
-                return Exit::Ok;
+            let placement = match ahead.is_finished() {
+                true => placement_at_rest(client, ring.epoch).await,
+                false => None,
+            };
+            moved = placement.is_some();
+            if let Some(placement) = placement
+                && let Some(members) = members(client).await
+                && members.iter().all(|member| !member.state.ends_with('L'))
+            {
+                let copies = placement.as_ref().map(|placement| &placement.copies);
+                let end = Outcome { members: &members, copies };
+                let Some(instead) = overruled(&awaited.set, &awaited.before, &end) else {
+                    output.say("done: rebalancing is complete\n");
+                    return Exit::Ok;
+                };
+                output.say(&format!("a later change has undone this one: {instead}\n"));
+                return Exit::Degraded;
             }
             if ring.paused {
                 output.say(
@@ -128,19 +159,12 @@ async fn follow_progress(
     }
 }
 
-/// Whether the node answers, and its ring of this epoch has no unfinished change of copies or
-/// zones. Between the two phases of a zone change no data moves.
-async fn placement_rests(client: &Client, epoch: u32) -> bool {
-    let placement = client.placement().await;
-    placement.is_ok_and(|it| it.is_none_or(|it| it.epoch == epoch && !it.is_changing()))
-}
-
-/// Whether the node answers, and reports no member as leaving.
-async fn no_member_is_leaving(client: &Client) -> bool {
-    match client.ask(Question::Members).await {
-        Ok(Answer::Members(members)) => members.iter().all(|member| !member.state.ends_with('L')),
-        Ok(_) | Err(_) => false,
-    }
+/// The node's placement, if it answers and its ring of this epoch has no unfinished change of
+/// copies or zones. Between the two phases of a zone change no data moves.
+async fn placement_at_rest(client: &Client, epoch: u32) -> Option<Option<PlacementInfo>> {
+    let placement = client.placement().await.ok()?;
+    let rests = placement.as_ref().is_none_or(|it| it.epoch == epoch && !it.is_changing());
+    rests.then_some(placement)
 }
 
 /// If the node that was asked has left the cluster, its status line, which says whether it can be
