@@ -37,7 +37,7 @@ impl<D: Disk> Shard<D> {
             Some(view) if !view.is_member() => return Err(FailureReason::LeftCluster),
             Some(_) => {}
         }
-        let (requests, held) = self.in_flight();
+        let (requests, held) = self.admitted();
         let unsynced = self.core.unsynced.len();
         // These limits bound memory and always apply. The adaptive limit below bounds the queueing
         // delay, and applies only during an overload.
@@ -59,6 +59,14 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
+    /// How many requests count against the limits, and the bytes in flight. Removals of expired
+    /// values have their own limit. They may wait long for a majority, and must not keep clients
+    /// out meanwhile.
+    fn admitted(&self) -> (usize, u64) {
+        let (requests, bytes) = self.in_flight();
+        (requests.saturating_sub(self.removals.count()), bytes)
+    }
+
     /// Whether load shedding admits one more request when this many are in flight.
     fn is_below_request_limit(&mut self, requests: usize) -> bool {
         let Metrics { puts, gets, forwards, .. } = self.core.metrics;
@@ -69,7 +77,7 @@ impl<D: Disk> Shard<D> {
     pub fn is_full(&mut self, now: Now) -> bool {
         self.is_overloaded() && {
             self.core.now = now;
-            !self.is_below_request_limit(self.in_flight().0)
+            !self.is_below_request_limit(self.admitted().0)
         }
     }
 

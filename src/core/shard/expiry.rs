@@ -154,9 +154,9 @@ impl Removals {
         );
     }
 
-    /// Whether removals are in flight.
-    pub(super) fn is_busy(&self) -> bool {
-        self.removal_count > 0
+    /// How many removals are in flight.
+    pub(super) fn count(&self) -> usize {
+        self.removal_count
     }
 
     /// Deletes the expired values that a read hides, at a quorum of the replicas that the read

@@ -74,7 +74,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.run_ready();
-        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.is_busy();
+        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.count() > 0;
         effects.append(&mut self.core.effects);
     }
 

@@ -7,7 +7,7 @@ use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::ring::{Epoch, Token};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{MemoryDisk, Options, Store};
-use crate::wire::{Basis, FailureCode, Frame, Level, Put, Question, Request, Response};
+use crate::wire::{Basis, FailureCode, Frame, Level, Put, Question, Request, Response, Ttl, Write};
 
 fn put(key: &str, bytes: usize) -> Put {
     Put {
@@ -91,6 +91,28 @@ fn too_much_in_flight_is_refused_before_any_effect() {
     let shard = cluster.shard(1, Token::of(&put("k", 1).key).slot());
     assert_eq!((shard.metrics().requests, shard.metrics().request_bytes), (0, 0));
     assert_eq!(shard.metrics().unknowns, 3);
+}
+
+#[test]
+fn removals_of_expired_values_leave_room_for_clients() {
+    let mut plan = Plan::default();
+    plan.config.requests_max = 2;
+    let mut cluster = Cluster::new(plan);
+    for request in 1..=4 {
+        let put = put(&format!("k{request}"), 1);
+        let message = Request::Put(Write::from(put.clone()).with_ttl(Ttl::of_ms(1_000)));
+        cluster.client(1, Frame { message, ..frame(request, put) });
+        cluster.settle();
+    }
+    // The answers of other nodes are lost, so that the removals stay in flight.
+    cluster.cut.extend((2..=5).map(|node| (node, 1)));
+    cluster.wait(Duration::from_secs(2));
+    assert!(cluster.shard(1, Token::of(&put("k", 1).key).slot()).metrics().requests >= 4);
+    for request in 5..=7 {
+        cluster.client(1, frame(request, put("k", 1)));
+    }
+    let codes = [5, 6, 7].map(|request| code(&cluster, request));
+    assert_eq!(codes, [None, None, Some(FailureCode::Overloaded)]);
 }
 
 #[test]
