@@ -4,7 +4,12 @@
 //! a replica has no fallbacks. A pull needs two comparisons with the same peer, so at the usual
 //! pace the sites would differ for up to two seconds for each peer.
 //!
-//! Invariant: only the time between rounds changes, and only for a bounded number of rounds.
+//! All replicas of a zone then lack the same writes. So while the quick rounds last, only one of
+//! them pulls a slot across the link, and the others pull from that one (`nearest`). The rounds go
+//! on for as long as such pulls bring data.
+//!
+//! Invariant: the number of quick rounds after a cut is bounded, so a neighbour that cannot reach
+//! the other zone only delays the others.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,14 +21,21 @@ const SPEEDUP: u32 = 5;
 /// The quick rounds for each peer: two comparisons, and two more in case its connection was not
 /// ready.
 const ROUNDS_PER_PEER: usize = 4;
-/// The limit on quick rounds in a row. In a large cluster they reach some peers of each zone, and
-/// ordinary rounds do the rest.
-const ROUNDS_MAX: usize = 64;
+/// The limit on quick rounds in a row that bring no data. In a large cluster they reach some peers
+/// of each zone, and ordinary rounds do the rest.
+const IDLE_ROUNDS_MAX: usize = 64;
+/// The limit on all quick rounds after a cut: ten minutes at the default interval.
+const ROUNDS_MAX: usize = 3_000;
 
 /// The peers in other zones that are down, and the quick rounds that are left.
 #[derive(Debug, Default)]
 pub(super) struct Healing {
     down: BTreeSet<MemberNumber>,
+    /// How many quick rounds follow the end of a cut, and each page that brings data.
+    idle_rounds: usize,
+    /// How many of those are left.
+    idle_rounds_left: usize,
+    /// How many quick rounds are left, whatever they bring.
     rounds_left: usize,
 }
 
@@ -36,7 +48,8 @@ impl Healing {
     ) -> bool {
         let has_healed = self.down.iter().any(|peer| view.is_up(*peer));
         if has_healed {
-            self.rounds_left = (peers.len() * ROUNDS_PER_PEER).min(ROUNDS_MAX);
+            self.idle_rounds = (peers.len() * ROUNDS_PER_PEER).min(IDLE_ROUNDS_MAX);
+            (self.idle_rounds_left, self.rounds_left) = (self.idle_rounds, ROUNDS_MAX);
         }
         self.down = peers.filter(|peer| !view.is_near(*peer) && !view.is_up(*peer)).collect();
         has_healed
@@ -44,11 +57,24 @@ impl Healing {
 
     /// Counts a round that begins.
     pub(super) fn on_round(&mut self) {
+        self.idle_rounds_left = self.idle_rounds_left.saturating_sub(1);
         self.rounds_left = self.rounds_left.saturating_sub(1);
+    }
+
+    /// Notes that a page has brought data, so more may be missing.
+    pub(super) fn on_data(&mut self) {
+        if self.is_active() {
+            self.idle_rounds_left = self.idle_rounds;
+        }
+    }
+
+    /// Whether the zone is catching up after a cut.
+    pub(super) fn is_active(&self) -> bool {
+        self.idle_rounds_left > 0 && self.rounds_left > 0
     }
 
     /// The mean time until the next round.
     pub(super) fn interval(&self, usual: Duration) -> Duration {
-        if self.rounds_left > 0 { usual / SPEEDUP } else { usual }
+        if self.is_active() { usual / SPEEDUP } else { usual }
     }
 }

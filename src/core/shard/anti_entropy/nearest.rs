@@ -1,8 +1,12 @@
 //! Copies from the own zone first. Before a slot is pulled from another zone, it is pulled from a
 //! replica in this one, so that only what the whole zone lacks crosses the link.
 //!
-//! Invariant: the pull from the other zone always follows, and only that one shows that the slot
-//! has caught up. So a neighbour that is behind or recovering costs time, but no data.
+//! After a cut, the whole zone lacks the same writes. While it catches up (`healing`), only a
+//! slot's first live replica in the zone pulls across the link.
+//!
+//! Invariant: a pull from a neighbour never shows that the slot has caught up with the other zone.
+//! The pull from there follows at once, or in a later round. So a neighbour that is behind or
+//! recovering costs time, but no data.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +25,7 @@ impl Detours {
         core: &Core<D>,
         slot: Slot,
         peer: MemberNumber,
+        is_healing: bool,
     ) -> MemberNumber {
         let is_second_pull = self.0.remove(&slot).is_some();
         let Some(view) = core.view.as_ref().filter(|view| !is_second_pull && !view.is_near(peer))
@@ -35,7 +40,12 @@ impl Detours {
         let Some(neighbour) = replicas.find(|it| view.is_near(*it) && answers(*it)) else {
             return peer;
         };
-        self.0.insert(slot, peer);
+        let position = |member| partition.row.iter().position(|it| *it == member);
+        // A step and a recovery wait for particular sources, so they must reach those.
+        let may_wait = is_healing && partition.change.is_none() && !core.is_recovering_slot(slot);
+        if !(may_wait && position(neighbour) < position(view.me)) {
+            self.0.insert(slot, peer);
+        }
         neighbour
     }
 

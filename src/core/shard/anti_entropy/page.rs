@@ -129,11 +129,18 @@ impl AntiEntropy {
         let bytes = page_size(&page);
         // An invalid page used the network as well, so it counts for pacing.
         core.pacer.record_pulled(core.now.elapsed, bytes);
-        self.note_page_size(bytes);
+        // A neighbour often has nothing new. Its empty pages would let so many pulls from the other
+        // zone begin at once that they time out in the link's queue.
+        if self.detours.next_source(head.slot).is_none() {
+            self.note_page_size(bytes);
+        }
         core.metrics.bytes_copied += bytes;
         if is_valid {
             apply_page(core, head.slot, &page);
             core.metrics.pages += 1;
+            if !page.entries.is_empty() {
+                self.healing.on_data();
+            }
         }
         let Some(mut exchange) = asked else { return };
         // The exchange adopts the clock of its first page, so that page's epoch decides whether it

@@ -124,7 +124,7 @@ impl AntiEntropy {
                 continue;
             }
             self.in_flight.insert(slot);
-            let peer = self.detours.source(core, slot, peer);
+            let peer = self.detours.source(core, slot, peer, self.healing.is_active());
             // Random, so that a page for an earlier process cannot match this exchange.
             let nonce = core.rng.random();
             let exchange = Exchange { peer, slot, nonce, after: None, began: None, epoch: None };

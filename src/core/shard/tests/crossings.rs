@@ -168,13 +168,40 @@ fn a_read_takes_a_value_from_its_own_zone_when_it_has_arrived_there() {
     assert_once(sites);
 }
 
-#[test]
-fn after_a_cut_a_replica_copies_from_a_neighbour_that_has_caught_up() {
+/// Two zones that are cut off from each other, of which the first has taken writes.
+fn cut_with_writes(keys: u64, bytes: usize) -> Sites {
     let mut sites = Sites::new(true);
     sites.cluster.split(&[1, 2, 3], &[4, 5, 6]);
-    (0..KEYS * 4).for_each(|number| sites.put(1, key(number), LARGE, (Level::Quorum, LOCAL)));
+    (0..keys).for_each(|number| sites.put(1, key(number), bytes, (Level::Quorum, LOCAL)));
     sites.run(2_000);
-    // Replicas that return together pull at the same time, each across the link. Here n4 is first.
+    sites
+}
+
+#[test]
+fn the_writes_of_a_cut_cross_once() {
+    // The second backlog keeps the link busy for longer than a pull may wait, and than quick rounds
+    // last without data.
+    for (keys, bytes) in [(KEYS * 4, LARGE), (200, 8 * LARGE)] {
+        let mut sites = cut_with_writes(keys, bytes);
+        sites.link = ZoneLink::new(6_000_000);
+        sites.cluster.heal();
+        sites.run(8_000);
+        assert_once(sites);
+    }
+}
+
+#[test]
+fn a_zone_catches_up_although_its_first_replica_stays_cut_off_from_the_other() {
+    let mut sites = cut_with_writes(KEYS * 4, LARGE);
+    sites.cluster.heal();
+    sites.cluster.split(&[1, 2, 3], &[4]);
+    sites.run(20_000);
+    assert!(sites.crossings() < 2.2, "at most once for each of n5 and n6");
+}
+
+#[test]
+fn after_a_cut_a_replica_copies_from_a_neighbour_that_has_caught_up() {
+    let mut sites = cut_with_writes(KEYS * 4, LARGE);
     sites.cluster.heal();
     sites.cluster.split(&[1, 2, 3, 4], &[5, 6]);
     sites.run(8_000);
