@@ -45,6 +45,9 @@ pub(crate) struct ReplicaSets {
     quorums: Vec<Quorum>,
     /// The epoch of the ring under which each member last dropped its copy of a slot.
     dropped: BTreeMap<(Slot, MemberNumber), Epoch>,
+    /// The clocks of copies that were dropped although a replica had been lost since it confirmed
+    /// them. Such a copy may have been the last one.
+    pub(crate) dropped_after_loss: Vec<(Slot, DotSet)>,
     /// Whether a member that keeps its number has lost fsynced data, or an operator gave up copies.
     pub(crate) forgot: bool,
 }
@@ -66,8 +69,14 @@ pub(crate) struct OldCopy {
 impl ReplicaSets {
     pub(crate) fn new(mix: &Mix) -> Self {
         let options = Options { segment_bytes: mix.disks.segment_bytes, last_actor_nonce: None };
-        let (quorums, dropped) = (Vec::new(), BTreeMap::new());
-        ReplicaSets { change: mix.moves.is_some(), options, quorums, dropped, forgot: false }
+        ReplicaSets {
+            change: mix.moves.is_some(),
+            options,
+            quorums: Vec::new(),
+            dropped: BTreeMap::new(),
+            dropped_after_loss: Vec::new(),
+            forgot: false,
+        }
     }
 
     /// Records a write whose client was told that a quorum of replicas has it.
@@ -194,6 +203,9 @@ impl ReplicaSets {
             }
             self.dropped.insert((slot, nodes[node].number), epoch);
             let Some(mut clocks) = self.durable_clocks(nodes, slot, &replicas) else { continue };
+            if clocks.contains(&None) {
+                self.dropped_after_loss.push((slot, clock.clone()));
+            }
             // Under a newer ring, a replica may have confirmed the data and then handed it on.
             // That drop has been checked, too.
             for (replica, has) in replicas.iter().zip(&mut clocks) {

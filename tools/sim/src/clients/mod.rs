@@ -168,9 +168,11 @@ impl Clients {
         doing: Option<OpId>,
     ) -> Vec<OpId> {
         let fits = |op: &&Op| {
-            let waits = matches!(op.outcome, Outcome::Pending | Outcome::Unknown);
             let run_key = &history.keys[op.key];
-            let same = op.kind == Kind::Delete && run_key.key == *key && op.node == node;
+            // An earlier attempt may reach its node after a retry through another one has ended.
+            let is_here = doing == Some(op.id)
+                || op.node == node && matches!(op.outcome, Outcome::Pending | Outcome::Unknown);
+            let same = op.kind == Kind::Delete && run_key.key == *key;
             let sent = self.sent.get(&op.id).map(|sent| &sent.basis);
             let seen = match sent {
                 Some(wire::Basis::Context(saved)) => {
@@ -181,7 +183,7 @@ impl Clients {
                 Some(wire::Basis::Overwrite) => true,
                 None => false,
             };
-            waits && same && (op.dots.is_empty() || doing == Some(op.id)) && seen
+            is_here && same && (op.dots.is_empty() || doing == Some(op.id)) && seen
         };
         let may_be: Vec<OpId> = history.ops.iter().filter(fits).map(|op| op.id).collect();
         doing.filter(|op| may_be.contains(op)).map_or(may_be, |op| vec![op])

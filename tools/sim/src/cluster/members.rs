@@ -95,8 +95,10 @@ impl Cluster {
     /// or by a member that is recovering lost data.
     pub(crate) fn awaited_lost_members(&self) -> Vec<MemberNumber> {
         let mut lost = Vec::new();
-        for at in &self.history.keys {
-            let partition = self.ring.partition(at.slot);
+        let with_keys = self.history.keys.iter().map(|at| self.ring.partition(at.slot));
+        // A partition without keys takes real steps, too, if it was split off during one.
+        let is_in_step = |partition: &&Partition| self.healed && partition.change.is_some();
+        for partition in with_keys.chain(self.ring.partitions.iter().filter(is_in_step)) {
             let (newcomer, sets) = self.pulls(partition);
             for set in &sets {
                 let others = set.iter().copied().filter(|replica| Some(*replica) != newcomer);

@@ -100,6 +100,11 @@ impl Cluster {
 
     /// Excuses the writes that no disk has any more.
     pub(crate) fn excuse(&mut self) {
+        self.excuse_among(|_, _| true);
+    }
+
+    /// Excuses the writes with these dots, if no disk has them any more.
+    pub(crate) fn excuse_among(&mut self, is_meant: impl Fn(Slot, Dot) -> bool) {
         let mut durable: BTreeSet<(Slot, Dot)> = BTreeSet::new();
         let minted: Vec<(Slot, Dot)> = self.observer.dots().collect();
         for (node, shard) in
@@ -123,7 +128,7 @@ impl Cluster {
         }
         for op in &mut self.history.ops {
             let slot = self.history.keys[op.key].slot;
-            let gone = |dot: &Dot| !durable.contains(&(slot, *dot));
+            let gone = |dot: &Dot| is_meant(slot, *dot) && !durable.contains(&(slot, *dot));
             if !op.excused && !op.dots.is_empty() && op.dots.iter().all(gone) {
                 op.excused = true;
                 self.counts.excused += 1;

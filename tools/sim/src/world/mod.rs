@@ -265,6 +265,9 @@ impl World {
             at,
             old_copies,
         ));
+        for (slot, clock) in std::mem::take(&mut self.cluster.replica_sets.dropped_after_loss) {
+            self.cluster.excuse_among(|of, dot| of == slot && clock.contains(dot));
+        }
         for effect in effects.drain(..) {
             match effect {
                 Effect::Send(member, frame) => self.cluster.send(node, member, frame),
