@@ -3,7 +3,8 @@
 //!
 //! A browser lets any page send requests to `http://127.0.0.1:7400`. It hides the responses from
 //! the page, but a write would have happened. Such a request names the page's site in `Origin`, so
-//! a foreign one is refused.
+//! a foreign one is refused. A page that embeds a value as an image or a script sends no `Origin`,
+//! but its browser reports the foreign site in `Sec-Fetch-Site`.
 //!
 //! *DNS rebinding* gets around that check. `evil.example` first resolves to the attacker's server,
 //! which sends the page, and a moment later to the node. To the browser both are the same site, so
@@ -15,12 +16,17 @@
 
 use std::net::IpAddr;
 
-use hyper::header::{HOST, ORIGIN};
+use hyper::header::{HOST, HeaderName, ORIGIN};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, StatusCode, Uri, Version};
 
 use super::headers::one;
 use super::problem::Problem;
+
+/// How the page that causes a browser's request is related to this node.
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// What a browser does with the response.
+const FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 
 /// Refuses a request that names this node by a foreign name, or that comes from a page of another
 /// site.
@@ -58,10 +64,13 @@ pub(crate) fn check(
             "use its IP address, or add the name to its setting `hosts`",
         ));
     }
-    let Some(origin) = one(headers, &ORIGIN)? else { return Ok(()) };
-    let site = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-    let own =
-        site.zip(host).is_some_and(|((_, site), host)| site.eq_ignore_ascii_case(host.as_str()));
+    let own = match one(headers, &ORIGIN)? {
+        Some(origin) => {
+            let site = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+            site.zip(host).is_some_and(|((_, site), host)| site.eq_ignore_ascii_case(host.as_str()))
+        }
+        None => !is_embedded_elsewhere(headers),
+    };
     if own {
         return Ok(());
     }
@@ -71,6 +80,14 @@ pub(crate) fn check(
         "web pages of other sites may not use this node; nothing was done",
         "send the request from a program, or without the header origin",
     ))
+}
+
+/// Whether a browser loads the response into a page of another origin. A link from such a page is
+/// harmless, because the response replaces that page.
+fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
+    // Another port of the same host counts as `same-site`, and may belong to another user.
+    headers.get(FETCH_SITE).is_some_and(|site| site != "same-origin" && site != "none")
+        && headers.get(FETCH_DEST).is_none_or(|dest| dest != "document")
 }
 
 /// Whether the port consists of digits, as HTTP demands. `Authority` accepts any text after the
@@ -132,6 +149,22 @@ mod tests {
         }
         assert_eq!(refused("/", &[]), Some(400));
         assert_eq!(refused("/", &[own, ("host", "127.0.0.2")]), Some(400));
+    }
+
+    #[test]
+    fn another_site_may_link_to_a_node_but_not_embed_its_responses() {
+        let fetch = |site, dest| {
+            let headers =
+                [("host", "localhost"), ("sec-fetch-site", site), ("sec-fetch-dest", dest)];
+            refused("/v1/kv/b/k", &headers)
+        };
+        for site in ["cross-site", "same-site"] {
+            for dest in ["image", "script", "style", "iframe", "empty"] {
+                assert_eq!(fetch(site, dest), Some(403), "{site} {dest}");
+            }
+            assert_eq!(fetch(site, "document"), None);
+        }
+        assert_eq!((fetch("same-origin", "empty"), fetch("none", "document")), (None, None));
     }
 
     #[test]
