@@ -94,19 +94,15 @@ impl Route {
             _ => {}
         }
         if let Some(rest) = path.strip_prefix("/v1/kv/") {
-            return match rest.split_once('/') {
+            return match bucket_and_key(rest) {
                 Some((bucket, key)) => Ok(Route::Key(key_of(bucket, key)?)),
                 None => bucket_of(rest).map(Route::Bucket),
             };
         }
-        if let Some((bucket, key)) =
-            path.strip_prefix("/v1/explain/").and_then(|rest| rest.split_once('/'))
-        {
+        if let Some((bucket, key)) = path.strip_prefix("/v1/explain/").and_then(bucket_and_key) {
             return Ok(Route::Explain(key_of(bucket, key)?));
         }
-        if let Some((bucket, key)) =
-            path.strip_prefix("/v1/ttl/").and_then(|rest| rest.split_once('/'))
-        {
+        if let Some((bucket, key)) = path.strip_prefix("/v1/ttl/").and_then(bucket_and_key) {
             return Ok(Route::Ttl(key_of(bucket, key)?));
         }
         if let Some(pattern) = path.strip_prefix("/v1/policies/") {
@@ -152,6 +148,15 @@ impl Route {
     }
 }
 
+/// Splits a path at the slash after its bucket. Browsers remove the segments `.` and `..`, even
+/// percent-encoded ones, so such a key can only be named with `%2F` in place of that slash.
+fn bucket_and_key(path: &str) -> Option<(&str, &str)> {
+    path.split_once('/').or_else(|| {
+        let (bucket, key) = path.rsplit_once("%2F").or_else(|| path.rsplit_once("%2f"))?;
+        matches!(key, "." | "..").then_some((bucket, key))
+    })
+}
+
 fn decoded(text: &str) -> Result<Vec<u8>, Problem> {
     percent::decode(text.as_bytes()).ok_or_else(|| {
         Problem::invalid("the path has a % without two hexadecimal digits", "write % as %25")
@@ -194,6 +199,15 @@ mod tests {
         assert_eq!(key("/v1/kv/b/.."), b"..");
         assert_eq!(key("/v1/kv/b/%FF%00"), [255, 0]);
         assert_eq!(key("/v1/kv/b/käse"), "käse".as_bytes());
+    }
+
+    #[test]
+    fn a_key_of_dots_has_a_path_that_browsers_leave_alone() {
+        assert_eq!((key("/v1/kv/b%2F."), key("/v1/kv/b%2f..")), (b".".to_vec(), b"..".to_vec()));
+        let dots = || Key::new("b", b"..").unwrap();
+        assert_eq!(Route::of("/v1/explain/b%2F.."), Ok(Route::Explain(dots())));
+        assert_eq!(Route::of("/v1/ttl/b%2F.."), Ok(Route::Ttl(dots())));
+        assert!(Route::of("/v1/kv/b%2Fk").unwrap_err().message.contains("not a bucket name"));
     }
 
     #[test]
