@@ -33,6 +33,8 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
             written_at: time(entry.shown.written_at_ms),
             expires_at: entry.shown.expires_at_ms.map(time),
             saw: entry.saw.iter().map(|at| history.values[*at].shown.dot.clone()).collect(),
+            parents: entry.parents.iter().map(|at| history.values[*at].shown.dot.clone()).collect(),
+            earlier: (!entry.earlier.is_empty()).then(|| history.named(&entry.earlier)),
             context: entry.shown.context.clone(),
             held_by: nodes(&|replica| replica.values.iter().any(|held| held.dot == *dot)),
             replaced_at: nodes(&|replica| replica.replaced.contains(dot)),
@@ -105,6 +107,9 @@ struct ValueJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
     saw: Vec<String>,
+    parents: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    earlier: Option<String>,
     context: String,
     held_by: Vec<String>,
     replaced_at: Vec<String>,
