@@ -21,6 +21,10 @@ pub(crate) enum Route {
     Ttl(Key),
     /// The keys of a bucket.
     Bucket(String),
+    /// The buckets that have keys.
+    Buckets,
+    /// The rights of the client.
+    Access,
     /// The history of a key.
     Explain(Key),
     /// A question about the cluster.
@@ -83,6 +87,8 @@ impl Route {
             "/v1/ring" => return view(View::Ring),
             "/v1/doctor" => return view(View::Doctor),
             "/v1/policies" => return Ok(Route::Policies),
+            "/v1/buckets" => return Ok(Route::Buckets),
+            "/v1/access" => return Ok(Route::Access),
             "/v1/plan" => return Ok(Route::Plan),
             "/v1/apply" => return Ok(Route::Apply),
             "/health/live" => return health(Health::Live),
@@ -127,18 +133,22 @@ impl Route {
             | Route::Explain(_)
             | Route::Cluster(_)
             | Route::Policies
+            | Route::Buckets
+            | Route::Access
             | Route::Health(_)
             | Route::Metrics
             | Route::OpenApi => "GET, HEAD",
         }
     }
 
-    /// Whether the route needs no token. Probes, and programs that read the API description, have
-    /// none.
+    /// Whether the route needs no token. Probes, programs that read the API description, and clients
+    /// that ask whether they need a token have none.
     pub(crate) fn is_public(&self) -> bool {
         matches!(
             self,
-            Route::Health(Health::Live | Health::Ready | Health::Buckets) | Route::OpenApi
+            Route::Health(Health::Live | Health::Ready | Health::Buckets)
+                | Route::OpenApi
+                | Route::Access
         )
     }
 

@@ -206,6 +206,33 @@ fn over_redis(
 }
 
 #[test]
+fn an_http_client_learns_what_its_token_allows() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[1], &secret);
+    let get = |path, token| answer(tls(cluster.addrs[0], &secret), &http("GET", path, token, ""));
+    let rights = |token| -> serde_json::Value {
+        let answer = get("/v1/access", token);
+        assert_eq!(status(&answer), 200, "{answer}");
+        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
+    };
+    // The expiry time is in minutes since 1970.
+    let grant = Grant::new(Role::Read, "cart*".parse().unwrap(), Some(68_374_080));
+    let reader = Token::new(&secret, &grant);
+    let expected = serde_json::json!({
+        "role": "read", "buckets": "cart*", "token": number_text(grant.number),
+        "expires_at": "2100-01-01T00:00:00.000Z", "problem": null,
+    });
+    assert_eq!(rights(Some(&reader)), expected);
+    let foreign = token(&ClusterSecret::random(), Role::Admin, "*");
+    for refused in [rights(None), rights(Some(&foreign))] {
+        assert!(refused["role"].is_null() && refused["problem"].is_string(), "{refused}");
+    }
+    // The names of other buckets are not for this token.
+    let buckets = [None, Some(&reader)].map(|token| status(&get("/v1/buckets", token)));
+    assert_eq!(buckets, [401, 403]);
+}
+
+#[test]
 fn each_role_may_do_what_the_table_says_over_each_front() {
     let secret = ClusterSecret::random();
     let cluster = safe(&[2], &secret);

@@ -1,4 +1,6 @@
-//! Lists of the keys of one bucket.
+//! Lists of buckets, and of the keys of one bucket.
+
+use std::collections::BTreeMap;
 
 use ringdove::key::Key;
 use ringdove::ring::Token;
@@ -26,4 +28,29 @@ fn a_page_has_the_only_key_of_a_bucket_although_many_others_come_first() {
     // Cursors of all lengths are taken.
     let rest = http.ask("GET /v1/kv/tiny?after=18446744073709551615", &[], b"").json();
     assert_eq!(rest, json!({"keys": [], "next": "", "missing": []}));
+}
+
+#[test]
+fn buckets_are_counted_across_pages_and_without_deleted_keys() {
+    let cluster = Cluster::start(&[1, 2]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let line = |number| format!("{{\"op\":\"put\",\"key\":\"k{number}\",\"value\":\"v\"}}\n");
+    let lines: String = (0..6_000).map(line).collect();
+    let ndjson = ("content-type", "application/x-ndjson");
+    assert_eq!(http.ask("POST /v1/kv/many", &[ndjson], lines.as_bytes()).status, 200);
+    for request in ["PUT /v1/kv/tiny%2F..", "PUT /v1/kv/gone/k", "DELETE /v1/kv/gone/k"] {
+        assert_eq!(http.ask(request, &[], b"").status, 200, "{request}");
+    }
+    let (mut counts, mut after) = (BTreeMap::new(), String::new());
+    let is_complete = (0..100).any(|_| {
+        let part = http.ask(&format!("GET /v1/buckets?after={after}"), &[], b"").json();
+        for (bucket, keys) in part["buckets"].as_object().unwrap() {
+            *counts.entry(bucket.clone()).or_insert(0) += keys.as_u64().unwrap();
+        }
+        after = part["next"].as_str().unwrap().to_owned();
+        after.is_empty()
+    });
+    assert!(is_complete);
+    assert_eq!(json!(counts), json!({"many": 6_000, "tiny": 1}));
+    assert_eq!(http.ask("GET /v1/buckets?after=x", &[], b"").status, 400);
 }

@@ -1,4 +1,4 @@
-//! Key listing: one response is filled from several of the node's pages.
+//! Lists of keys and of buckets: one response is filled from several of the node's pages.
 //!
 //! A page ends after a bounded number of steps. So it may contain few of the wanted keys, or none,
 //! if keys of other buckets lie between them. A client that lists one bucket still expects to get
@@ -7,7 +7,10 @@
 //! Invariant: the time for a response is bounded, however sparse the wanted keys are. Not here: the
 //! content of a page (`shard`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+
+use serde::Serialize;
 
 use super::ask::{RequestContext, question};
 use crate::http::problem::Problem;
@@ -16,6 +19,8 @@ use crate::wire::{Answer, KeyPage, Question};
 
 /// After this time the keys found so far are returned.
 const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
+/// How many keys are asked for at a time while buckets are counted.
+const COUNTED_KEYS_PER_PAGE: u32 = 5_000;
 
 /// The keys that a client asks for, from as many pages as it takes.
 pub(super) async fn list(context: &RequestContext, asked: Question) -> Result<KeyPage, Problem> {
@@ -30,6 +35,44 @@ pub(super) async fn list(context: &RequestContext, asked: Question) -> Result<Ke
         list.append(more);
     }
     Ok(list)
+}
+
+/// The buckets in one part of the ring.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct BucketCounts {
+    /// How many keys each bucket has in this part.
+    buckets: BTreeMap<String, u64>,
+    /// The cursor of the next part; empty after the last.
+    next: String,
+    missing: BTreeSet<String>,
+}
+
+/// Counts keys by bucket, from a cursor on. No node has a list of buckets, because a bucket is only
+/// a part of its keys' names.
+pub(super) async fn buckets(
+    context: &RequestContext,
+    after: String,
+) -> Result<BucketCounts, Problem> {
+    let began = Instant::now();
+    let asked = |after| Question::Keys {
+        bucket: None,
+        prefix: Vec::new(),
+        after,
+        limit: COUNTED_KEYS_PER_PAGE,
+    };
+    let mut counts = BucketCounts::default();
+    let mut keys = page(context, asked(after)).await?;
+    loop {
+        keys.keys.into_iter().for_each(|key| *counts.buckets.entry(key.bucket).or_default() += 1);
+        counts.missing.extend(keys.missing);
+        counts.next = keys.next;
+        if counts.next.is_empty() || began.elapsed() >= LIST_TIME_BUDGET {
+            return Ok(counts);
+        }
+        // As in `list`, a lasting problem shows when the client goes on from the cursor.
+        let Ok(more) = page(context, asked(counts.next.clone())).await else { return Ok(counts) };
+        keys = more;
+    }
 }
 
 async fn page(context: &RequestContext, asked: Question) -> Result<KeyPage, Problem> {

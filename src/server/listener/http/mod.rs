@@ -25,6 +25,7 @@
 //! Invariant: no task of this front outlives its node. Not here: what requests mean
 //! ([`crate::http`]).
 
+mod access;
 mod ask;
 mod batch;
 mod body;

@@ -14,7 +14,7 @@ use hyper::{Method, Request, Response};
 
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
-use super::{batch, health, keys, metrics, policies};
+use super::{access, batch, health, keys, metrics, policies};
 use crate::http::headers::{bearer, check_type, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
@@ -149,6 +149,16 @@ async fn handle_route(
             };
             let (body, _reservation) = read_body(context, body, MAX_POLICY_BYTES).await?;
             policies::change(context, parse(pattern, &body)?).await
+        }
+        Route::Buckets => {
+            let mut query = query;
+            let after = query.take("after").unwrap_or_default();
+            query.end()?;
+            Ok(json(render::json_line(&keys::buckets(context, after).await?)))
+        }
+        Route::Access => {
+            query.end()?;
+            access::answer(context, &head.headers)
         }
         Route::Front => {
             query.end()?;
