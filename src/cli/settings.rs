@@ -40,6 +40,7 @@ pub(crate) struct Settings {
     pub tls_key: Option<PathBuf>,
     pub pages: Option<PathBuf>,
     pub hold_protocol: bool,
+    pub no_console: bool,
     pub restored: bool,
     pub keep_id: bool,
     pub salvage: bool,
@@ -77,6 +78,8 @@ struct File {
     pages: Option<PathBuf>,
     #[serde(rename = "hold-protocol")]
     hold_protocol: Option<bool>,
+    #[serde(rename = "no-console")]
+    no_console: Option<bool>,
     #[serde(default)]
     limits: FileLimits,
 }
@@ -127,6 +130,7 @@ impl Settings {
             tls_key: args.tls_key.or(file.tls_key).map(path).transpose()?,
             pages: args.pages.or(file.pages).map(path).transpose()?,
             hold_protocol: args.hold_protocol.or(file.hold_protocol).unwrap_or(false),
+            no_console: args.no_console.or(file.no_console).unwrap_or(false),
             restored: args.restored,
             keep_id: args.keep_id,
             salvage: args.salvage,
@@ -261,6 +265,7 @@ mod tests {
             tls-key = "k"
             pages = "p"
             hold-protocol = true
+            no-console = true
             [limits]
             requests = 7
             request-bytes = 8
@@ -284,6 +289,7 @@ mod tests {
             tls_key: Some("k".into()),
             pages: Some("p".into()),
             hold_protocol: true,
+            no_console: true,
             restored: false,
             keep_id: false,
             salvage: false,

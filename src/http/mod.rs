@@ -17,6 +17,7 @@
 //! | `batch_lines` | requests in a batch, one per line |
 //! | `changes` | plans and changes of the ring |
 //! | `policies` | changes of bucket policies |
+//! | `console` | the files of the browser console |
 //! | `problem` | the common form of all errors |
 //! | `exposition` | the text format of Prometheus |
 //! | `openapi` | the OpenAPI description of the front |
@@ -27,6 +28,7 @@
 
 pub(crate) mod batch_lines;
 pub(crate) mod changes;
+pub(crate) mod console;
 pub(crate) mod content;
 pub(crate) mod exposition;
 pub(crate) mod guard;

@@ -1,10 +1,12 @@
 //! The routes of the HTTP front, and the methods that each one supports.
 //!
-//! Invariant: the routes are exactly the paths in the OpenAPI description. A test compares them.
+//! Invariant: the routes are exactly the paths in the OpenAPI description, and the files of the
+//! console. A test compares them.
 
 use hyper::Method;
 use hyper::StatusCode;
 
+use super::console::Resource;
 use super::percent;
 use super::problem::Problem;
 use crate::key::Key;
@@ -15,6 +17,8 @@ use crate::ring::{BadPattern, BucketPattern};
 pub(crate) enum Route {
     /// The front page, with this node's name and the cluster's status.
     Front,
+    /// A file of the browser console.
+    Console(Resource),
     /// One key.
     Key(Key),
     /// The TTL of one key.
@@ -114,6 +118,9 @@ impl Route {
         if let Some(pattern) = path.strip_prefix("/v1/policies/") {
             return pattern_of(pattern).map(Route::Policy);
         }
+        if let Some(resource) = Resource::of(path) {
+            return Ok(Route::Console(resource));
+        }
         Err(Problem::new(
             StatusCode::NOT_FOUND,
             "unknown_path",
@@ -130,6 +137,7 @@ impl Route {
             Route::Bucket(_) => "GET, HEAD, POST",
             Route::Plan | Route::Apply => "POST",
             Route::Front
+            | Route::Console(_)
             | Route::Explain(_)
             | Route::Cluster(_)
             | Route::Policies
@@ -149,6 +157,7 @@ impl Route {
             Route::Health(Health::Live | Health::Ready | Health::Buckets)
                 | Route::OpenApi
                 | Route::Access
+                | Route::Console(_)
         )
     }
 

@@ -9,6 +9,7 @@ mod backup;
 mod bench;
 mod bucket;
 mod changes;
+mod console;
 mod copies;
 mod descriptors;
 mod failover;

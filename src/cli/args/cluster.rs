@@ -146,6 +146,19 @@ pub(crate) struct StartArgs {
         value_parser = switch()
     )]
     pub hold_protocol: Option<bool>,
+    /// Do not serve the browser console at /console
+    #[arg(
+        long,
+        value_name = "yes|no",
+        env = "RINGDOVE_NO_CONSOLE",
+        hide_env = true,
+        hide_possible_values = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        value_parser = switch()
+    )]
+    pub no_console: Option<bool>,
     /// The data was restored from a backup, or partly lost: rejoin with a new node ID, and keep the
     /// data. Nodes that notice do this by themselves
     #[arg(long)]

@@ -20,6 +20,8 @@ pub struct NodeOptions {
     /// Whether this node keeps its cluster from switching to a newer protocol, so that members can
     /// go back to the release that they ran before.
     pub hold_protocol: bool,
+    /// Whether the node does not serve the browser console at `/console`.
+    pub no_console: bool,
     /// Whether a node with restored or copied data joins its cluster although the member that the
     /// data came from may still be running. Meant for a single start.
     pub rejoin: bool,

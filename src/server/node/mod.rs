@@ -179,7 +179,7 @@ impl Node {
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
-            http: super::state::http_state::HttpState::of(&config),
+            http: super::state::http_state::HttpState::of(&config, &options),
             connections: TaskConnections::new(),
             control: control_mailbox,
             clients: Arc::new(AtomicUsize::new(0)),

@@ -166,6 +166,7 @@ fn options_of(settings: &Settings) -> NodeOptions {
         rejoin: settings.rejoin,
         replica_wait: Some(REPLICA_WAIT),
         hold_protocol: settings.hold_protocol,
+        no_console: settings.no_console,
     }
 }
 

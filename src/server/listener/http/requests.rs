@@ -22,7 +22,7 @@ use crate::http::reads::{self, Form};
 use crate::http::route::{Route, View};
 use crate::http::writes::{self, WriteSummary};
 use crate::http::{
-    self, FullResponse, changes, content, guard, json, negotiation, openapi, renewals,
+    self, FullResponse, changes, console, content, guard, json, negotiation, openapi, renewals,
 };
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
@@ -64,7 +64,18 @@ async fn respond(
     head: &Parts,
     body: &mut Upload,
 ) -> Result<Response<Content>, Problem> {
-    let route = route_and_authenticate(context, head)?;
+    let route = route(context, head)?;
+    // This comes before authentication, because it is the console that asks for a token.
+    if route == Route::Front
+        && context.http.has_console
+        && route.allows_method(&head.method)
+        && let Some(redirect) = console::lead_browser(&head.headers)
+    {
+        return Ok(body::sized(&context.http.body_budget, redirect));
+    }
+    if context.access.is_unauthenticated() && !route.is_public() {
+        context.access = granted(context, bearer(&head.headers)?)?;
+    }
     let budget = &context.http.body_budget;
     if !route.allows_method(&head.method) {
         return Ok(body::sized(budget, wrong_method(&head.method, route.allow_header())));
@@ -82,17 +93,14 @@ async fn respond(
     Ok(body::sized(budget, response))
 }
 
-/// Determines a request's route and its client's rights, before any of the body is read.
-fn route_and_authenticate(context: &mut RequestContext, head: &Parts) -> Result<Route, Problem> {
+/// Determines a request's route, unless it came in a way that this node does not accept.
+fn route(context: &RequestContext, head: &Parts) -> Result<Route, Problem> {
     guard::check((&head.uri, head.version, &head.headers), &context.http.names)?;
     check_method(&head.method)?;
     let route = Route::of(head.uri.path())?;
     // The connection may have been opened before plaintext was turned off.
     if matches!(context.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
         return Err(Problem::forbidden(NEEDS_TLS));
-    }
-    if context.access.is_unauthenticated() && !route.is_public() {
-        context.access = granted(context, bearer(&head.headers)?)?;
     }
     Ok(route)
 }
@@ -150,6 +158,8 @@ async fn handle_route(
             let (body, _reservation) = read_body(context, body, MAX_POLICY_BYTES).await?;
             policies::change(context, parse(pattern, &body)?).await
         }
+        Route::Console(resource) if context.http.has_console => Ok(resource.response()),
+        Route::Console(_) => Err(console::turned_off()),
         Route::Buckets => {
             let mut query = query;
             let after = query.take("after").unwrap_or_default();

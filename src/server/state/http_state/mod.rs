@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use crate::server::data::config::NodeConfig;
+use crate::server::data::options::NodeOptions;
 use crate::server::metrics::timings::Timings;
 
 pub(in crate::server) use body_budget::{BodyBudget, Reservation};
@@ -18,6 +19,8 @@ pub(in crate::server) use body_budget::{BodyBudget, Reservation};
 pub(in crate::server) struct HttpState {
     /// The names by which clients may call the node, beside its addresses and `localhost`.
     pub(in crate::server) names: Vec<String>,
+    /// Whether the browser console is served.
+    pub(in crate::server) has_console: bool,
     /// The data directory.
     data: PathBuf,
     /// How many threads are measuring the data directory for `/metrics`.
@@ -30,9 +33,10 @@ pub(in crate::server) struct HttpState {
 
 impl HttpState {
     /// The initial state for a node with this configuration.
-    pub(in crate::server) fn of(config: &NodeConfig) -> Self {
+    pub(in crate::server) fn of(config: &NodeConfig, options: &NodeOptions) -> Self {
         HttpState {
             names: config.hosts.clone(),
+            has_console: !options.no_console,
             data: config.data.clone(),
             disk_probes: Arc::default(),
             body_budget: BodyBudget::new(config.limits.request_bytes),

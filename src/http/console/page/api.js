@@ -1,0 +1,85 @@
+// The node's HTTP API. The token is kept only in this module's memory.
+
+import { hex, percentEncoded } from './bytes.js';
+
+/**
+ * @typedef {import('./bytes.js').Bytes} Bytes
+ * @typedef {{bucket: string, key: Bytes}} Key
+ * @typedef {{role: string | null, buckets: string | null, token: string | null, problem: string | null}} Rights
+ * @typedef {{value?: string, value_base64?: string, dot: string, written_by: string, written_at: string, expires_at?: string}} Value
+ * @typedef {{context: string, values: Value[], omitted: number, short?: boolean}} Read
+ * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
+ * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[]}} Explanation
+ * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number}} Listed
+ */
+
+let token = '';
+
+/** @type {(error: {message: string, hint: string}) => Error} */
+const problem = ({ message, hint }) => new Error(`${message}. Next: ${hint}.`);
+
+/** @type {(path: string, options?: RequestInit & {headers?: Record<string, string>}) => Promise<Response>} */
+async function request(path, options = {}) {
+  const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
+  const response = await fetch(path, { ...options, headers }).catch(() => {
+    throw new Error(`The node does not answer.${options.method === 'PUT' ? ' The write may have taken effect.' : ''}`);
+  });
+  if (response.ok) return response;
+  // A proxy in between may answer with something other than the node's JSON.
+  const body = await response.json().catch(() => null);
+  throw body?.error ? problem(body.error) : new Error(`The request failed with status ${response.status}.`);
+}
+
+/**
+ * A browser would remove the keys `.` and `..` from a path if a plain slash came before them.
+ * @type {(key: Key) => string}
+ */
+function pathOf({ bucket, key }) {
+  const name = percentEncoded(key);
+  return encodeURIComponent(bucket) + (/^\.\.?$/.test(name) ? '%2F' : '/') + name;
+}
+
+/** @type {(text: string) => Promise<Rights>} */
+export async function signIn(text) {
+  if (/[^!-~]/.test(text)) throw new Error('This is not a token: it has spaces or other characters that no token has.');
+  token = text;
+  return (await request('v1/access')).json();
+}
+
+/** @type {(bucket: string, limit: number) => Promise<{keys: Listed[], more: boolean, missing: string}>} */
+export async function conflicts(bucket, limit) {
+  const response = await request(`v1/siblings?${new URLSearchParams({ limit: String(limit), ...(bucket && { bucket }) })}`);
+  const missing = decodeURIComponent(response.headers.get('ringdove-missing') ?? '');
+  return { keys: await response.json(), more: response.headers.get('ringdove-more') === 'true', missing };
+}
+
+/**
+ * Reads through a batch, which gives a key without a value the same form as any other.
+ * @type {(key: Key) => Promise<Read>}
+ */
+export async function read({ bucket, key }) {
+  const body = JSON.stringify({ op: 'get', key_base64: btoa(String.fromCharCode(...key)) });
+  const headers = { 'content-type': 'application/x-ndjson' };
+  const line = await (await request(`v1/kv/${encodeURIComponent(bucket)}`, { method: 'POST', headers, body })).json();
+  if (line.error) throw problem(line.error);
+  return line;
+}
+
+/** @type {(key: Key) => Promise<Explanation>} */
+export const explain = async (key) => (await request(`v1/explain/${pathOf(key)}`)).json();
+
+/**
+ * Replaces exactly the values that `seen` has, and returns the dot of the new value.
+ * @type {(key: Key, seen: Read, body: Bytes, options: {level: string, expiresAt?: string}) => Promise<string | null>}
+ */
+export async function write(key, seen, body, { level, expiresAt }) {
+  const headers = {
+    'ringdove-context': seen.context,
+    'ringdove-writer': 'console',
+    // A browser may send a PUT again by itself when a connection breaks.
+    'idempotency-key': hex(crypto.getRandomValues(new Uint8Array(16))),
+    ...(expiresAt && { 'ringdove-expires-at': expiresAt }),
+  };
+  const response = await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'PUT', headers, body });
+  return (await response.json()).dot;
+}

@@ -1,0 +1,46 @@
+// The list of keys with conflicting values.
+
+import * as api from './api.js';
+import { bytesOf, keyText, percentEncoded } from './bytes.js';
+import { counted, heading, html, notice } from './dom.js';
+
+/** The most keys that a node lists. */
+const LISTED_MAX = 10_000;
+const PAGE_ROWS = 100;
+
+/** @type {(listed: api.Listed) => HTMLElement} */
+function row({ bucket, key, key_base64, siblings }) {
+  const bytes = bytesOf(key, key_base64);
+  const link = html('a', { href: `#/key/${bucket}/${percentEncoded(bytes)}` }, keyText(bytes));
+  return html('tr', {}, html('td', {}, link), html('td', {}, bucket), html('td', {}, String(siblings)));
+}
+
+/** @type {(view: HTMLElement, query: URLSearchParams, rights: api.Rights) => Promise<void>} */
+export async function showConflicts(view, query, rights) {
+  const covered = rights.buckets ?? '';
+  const bucket = query.get('bucket') || (covered.endsWith('*') ? '' : covered);
+  /** @type {(bucket: string, page: number) => string} */
+  const address = (bucket, page) => `#/conflicts?${new URLSearchParams({ bucket, page: String(page) })}`;
+  const input = html('input', { value: bucket });
+  const form = html('form', { class: 'row' }, html('label', {}, 'Bucket ', input), html('button', {}, 'Filter'));
+  form.addEventListener('submit', (event) => {
+    event.preventDefault();
+    location.hash = address(input.value.trim(), 1);
+  });
+  view.append(heading('Conflicts'), form);
+  if (!bucket && covered !== '*') return view.append(notice('warn', `This token covers only the buckets ${covered}. Enter one of them.`));
+
+  const { keys, more, missing } = await api.conflicts(bucket, LISTED_MAX);
+  if (missing) view.append(notice('warn', `No answer from ${missing}, so some keys may be missing here.`));
+  if (!keys.length) return view.append(html('p', { class: 'card' }, 'No key has conflicting values. A conflict arises when two clients write a key without having read each other\'s value.'));
+  const pages = Math.ceil(keys.length / PAGE_ROWS);
+  const page = Math.min(Math.max(parseInt(query.get('page') ?? '') || 1, 1), pages);
+  view.append(
+    html('table', {},
+      html('thead', {}, html('tr', {}, ...['Key', 'Bucket', 'Values'].map((name) => html('th', { scope: 'col' }, name)))),
+      html('tbody', {}, ...keys.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map(row))),
+    html('div', { class: 'row' },
+      page > 1 && html('a', { href: address(bucket, page - 1) }, 'Previous'),
+      html('span', { class: 'quiet' }, `${more ? 'The first ' : ''}${counted(keys.length, 'key')} · page ${page} of ${pages}`),
+      page < pages && html('a', { href: address(bucket, page + 1) }, 'Next')));
+}

@@ -1,0 +1,53 @@
+// Draws the causal graph of a key: each write lies below those that its writer had read.
+
+import { html, svg } from './dom.js';
+
+const [WIDTH, HEIGHT, GAP_X, GAP_Y] = [270, 76, 24, 44];
+/** The characters that fit on a line of a box. */
+const LINE_MAX = 33;
+
+/** @typedef {{row: number, column: number, live: boolean, lines: string[], parents: Box[]}} Box */
+
+/** @type {(text: string) => string} */
+const shortened = (text) => (text.length > LINE_MAX ? `${text.slice(0, LINE_MAX - 1)}…` : text);
+
+/**
+ * @param {import('./api.js').Write[]} writes in causal order, as `explain` gives them
+ */
+export function graph(writes) {
+  /** @type {Map<string, Box>} */
+  const boxes = new Map();
+  /** @type {number[]} */
+  const rows = [];
+  /** @type {(id: string, live: boolean, lines: string[], parents: Box[]) => Box} */
+  const place = (id, live, lines, parents) => {
+    const row = Math.max(-1, ...parents.map((parent) => parent.row)) + 1;
+    const box = { row, column: rows[row] ?? 0, live, lines, parents };
+    rows[row] = box.column + 1;
+    boxes.set(id, box);
+    return box;
+  };
+  for (const { dot, label, live, value, written_by, written_at, via, parents, earlier } of writes) {
+    const seen = parents.flatMap((parent) => boxes.get(parent) ?? []);
+    // Writers that had read the same earlier writes share one box for them.
+    if (earlier && !seen.length) seen.push(boxes.get(`earlier ${earlier}`) ?? place(`earlier ${earlier}`, false, ['Earlier writes', earlier, 'no longer stored'], []));
+    const when = `${written_at.slice(11, 23)}Z${seen.length ? '' : ', had read nothing'}`;
+    place(dot, live, [`${label}  ${value ?? '(binary)'}`, `by ${written_by} via ${via}`, when], seen);
+  }
+  const columns = Math.max(...rows);
+  /** @type {(box: Box) => [number, number]} */
+  const corner = ({ row, column }) => [(column + (columns - rows[row]) / 2) * (WIDTH + GAP_X) + 1, row * (HEIGHT + GAP_Y) + 1];
+  const all = [...boxes.values()];
+  const edges = all.flatMap((box) => box.parents.map((parent) => {
+    const [[x1, y1], [x2, y2]] = [corner(parent), corner(box)];
+    const [from, to, bend] = [x1 + WIDTH / 2, x2 + WIDTH / 2, y2 - GAP_Y / 2];
+    return svg('path', { d: `M${from} ${y1 + HEIGHT}C${from} ${bend} ${to} ${bend - 14} ${to} ${y2}m-5 -7l5 7l5 -7` });
+  }));
+  const drawn = all.map((box) => svg('g', { class: box.live ? 'live' : '', transform: `translate(${corner(box)})` },
+    svg('title', {}, box.lines.join('\n')),
+    svg('rect', { width: WIDTH, height: HEIGHT, rx: 8 }),
+    ...box.lines.map((line, at) => svg('text', { x: 12, y: 23 + at * 20, class: at ? '' : 'head' }, shortened(line)))));
+  const size = { width: columns * (WIDTH + GAP_X) - GAP_X + 2, height: rows.length * (HEIGHT + GAP_Y) - GAP_Y + 2 };
+  const label = 'The causal graph. The sentences below it say the same.';
+  return html('div', { class: 'card graph', tabindex: 0 }, svg('svg', { ...size, role: 'img', 'aria-label': label }, ...edges, ...drawn));
+}

@@ -1,0 +1,100 @@
+// One key: why its values conflict, and the ways to replace them by one.
+//
+// Invariant: a write carries the context of the read that is on the screen, so it replaces no value
+// that the user has not seen.
+
+import * as api from './api.js';
+import { bytesOf, keyText } from './bytes.js';
+import { button, counted, failure, heading, html, notice } from './dom.js';
+import { graph } from './graph.js';
+import { format, merge, parse } from './json.js';
+import { siblings } from './siblings.js';
+
+/** The longest text that can be edited or merged, in characters. */
+const EDITED_MAX = 1_000_000;
+
+/**
+ * A value made from several expires with the last of them, as with `ringdove siblings resolve`.
+ * @type {(values: api.Value[]) => string | undefined}
+ */
+const lastExpiry = (values) => (values.every((value) => value.expires_at) ? values.map((value) => value.expires_at).sort().at(-1) : undefined);
+
+/** @type {(read: api.Read, save: (text: string) => void) => HTMLElement} */
+function editor({ values }, save) {
+  // A text area turns every carriage return into a line feed.
+  const texts = values.map(({ value }) => (value !== undefined && value.length <= EDITED_MAX && !value.includes('\r') ? value : undefined));
+  if (texts.includes(undefined)) {
+    return html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here. Use `ringdove siblings resolve`.');
+  }
+  const area = html('textarea', { rows: 8, spellcheck: 'false', 'aria-label': 'New value' }, texts.at(-1));
+  const [remark, documents] = [html('div'), texts.map(parse)];
+  const mergeAll = () => {
+    /** @type {string[]} */
+    const disputed = [];
+    area.value = format(merge(documents, disputed));
+    remark.replaceChildren(disputed.length
+      ? notice('warn', `The values disagree at ${disputed.join(', ')}. The latest that has it was taken; check it before you save.`)
+      : notice('good', 'Merged: every field and list element of every value is kept, also one that a writer had removed.'));
+  };
+  return html('div', {}, area, remark, html('div', { class: 'row' },
+    values.length > 1 && !documents.includes(undefined) && button('Merge JSON', mergeAll),
+    button('Save this value', () => save(area.value), 'primary')));
+}
+
+/** @type {(read: api.Read, written: string | null) => HTMLElement} */
+function outcome({ values, omitted }, written) {
+  if (!values.some(({ dot }) => dot === written)) return notice('warn', 'Saved, but this read does not show the new value: it has been replaced, or has not reached these replicas yet.');
+  if (values.length + omitted === 1) return notice('good', 'Saved. The key has one value.');
+  return notice('warn', 'Saved. The key also has a value that you had not seen. It is kept beside yours.');
+}
+
+/**
+ * @param {HTMLElement} view
+ * @param {api.Key} key
+ * @param {api.Rights} rights
+ * @param {string | null} [written] the dot of the value that was just saved
+ */
+export async function showKey(view, key, rights, written) {
+  // Without a quorum there is still a history to show.
+  const [read, explanation] = await Promise.all([api.read(key).catch(failure), api.explain(key)]);
+  const { slot, owners, missing, reasons, outlook } = explanation;
+  const top = [
+    heading(keyText(key.key)),
+    html('p', { class: 'quiet' }, `Bucket ${key.bucket} · slot ${slot} · replicas ${owners.join(', ')}`),
+    missing.length > 0 && notice('warn', `No answer from ${missing.join(', ')}. Values that only they have are not shown.`),
+  ];
+  const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values),
+    html('ul', {}, ...[...reasons, ...outlook].map((sentence) => html('li', {}, sentence))));
+  if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, read, history));
+
+  const { values, omitted } = read;
+  const canWrite = rights.role !== 'read' && values.length > 0;
+  const level = html('select', {}, html('option', { value: '' }, 'bucket default'), ...['one', 'quorum', 'all'].map((name) => html('option', {}, name)));
+  const [page, problem] = [html('div'), html('div')];
+  /** @type {(bytes: api.Bytes, sources: api.Value[]) => Promise<void>} */
+  const save = async (bytes, sources) => {
+    // A second click would write a second sibling.
+    page.inert = true;
+    try {
+      await showKey(view, key, rights, await api.write(key, read, bytes, { level: level.value, expiresAt: lastExpiry(sources) }));
+      view.querySelector('h1')?.focus();
+    } catch (error) {
+      page.inert = false;
+      problem.replaceChildren(failure(error));
+      problem.scrollIntoView({ block: 'nearest' });
+    }
+  };
+  page.append(html('div', {}, ...top,
+    written !== undefined && outcome(read, written),
+    read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
+    history,
+    html('h2', {}, values.length ? counted(values.length + omitted, 'value') : 'This key has no value'),
+    omitted > 0 && notice('warn', `Too large to be read with the others: ${counted(omitted, 'value')}. A write here does not replace them.`),
+    siblings(values, (value) => canWrite && values.length > 1 && button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value]))),
+    canWrite && html('section', {},
+      html('h2', {}, values.length > 1 ? 'Replace them by one value' : 'Edit'),
+      html('label', { class: 'row' }, 'Write level', level),
+      editor(read, (text) => save(bytesOf(text), values))),
+    problem));
+  view.replaceChildren(page);
+}

@@ -1,0 +1,73 @@
+// Conflicts in the console. Every test also fails if the browser logs an error.
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { open } = require('./harness.cjs');
+
+const press = (page, name) => page.getByRole('button', { name }).first().click();
+const follow = (page, name) => page.getByRole('link', { name, exact: true }).click();
+
+test('JSON is merged exactly, and a value that is written meanwhile stays', async (t) => {
+  const { page, run, visit } = await open(t);
+  const { context } = JSON.parse(run(['put', 'cart', '{}', '-o', 'json']));
+  const write = (writer, items) => run(['put', 'cart', `{"id":12345678901234567891,"items":${items}}`, '--context', context, '--writer', writer]);
+  write('phone', '["tea","milk"]');
+  write('laptop', '["tea","bread"]');
+  await visit();
+  await follow(page, 'cart');
+  await press(page, 'Merge JSON');
+  assert.deepEqual(await page.locator('mark').allTextContents(), ['"milk"', '"bread"']);
+  assert.deepEqual([await page.locator('.graph g').count(), await page.locator('.graph path').count()], [3, 2]);
+
+  write('till', '["jam"]');
+  await press(page, 'Save this value');
+  await page.getByText('It is kept beside yours').waitFor();
+  await page.getByRole('heading', { name: '#1 by till' }).waitFor();
+  await press(page, 'Merge JSON');
+  await press(page, 'Save this value');
+  await page.getByText('The key has one value').waitFor();
+  assert.equal(run(['get', 'cart']).toString().replace(/\s/g, ''), '{"id":12345678901234567891,"items":["jam","tea","milk","bread"]}');
+  await follow(page, 'Conflicts');
+  await page.getByText('No key has conflicting values').waitFor();
+});
+
+test('hostile keys and values stay text, and a kept value keeps its bytes and its TTL', async (t) => {
+  const { page, run, visit } = await open(t);
+  const markup = '<img src=x onerror=alert(1)>';
+  const large = Buffer.alloc(4 << 20, 0xfe);
+  const keys = [[markup, markup, markup], ['..', '..', 'a\r\nb'], ['a/b?c#d%20é', 'a/b?c#d%20é', large], [Buffer.from([255, 0]), '\\xff\\x00', '\ufeffx']];
+  const named = (key) => ['--key-base64', Buffer.from(key).toString('base64')];
+  for (const [key, , value] of keys) {
+    run(['put', ...named(key), '-', '--blind', '--ttl', '1h', '--writer', markup], value);
+    run(['put', ...named(key), 'other', '--blind']);
+  }
+  await visit();
+  for (const [key, shown, value] of keys) {
+    await follow(page, shown);
+    await page.getByRole('heading', { name: `#1 by ${markup}` }).waitFor();
+    assert.equal(await page.locator('main img, main b').count(), 0);
+    await press(page, 'Keep this value');
+    await page.getByText('The key has one value').waitFor();
+    const [kept] = JSON.parse(run(['get', ...named(key), '-o', 'json'])).values;
+    const bytes = kept.value === undefined ? Buffer.from(kept.value_base64, 'base64') : Buffer.from(kept.value);
+    assert.ok(bytes.equals(Buffer.from(value)) && kept.expires_at, shown);
+    await follow(page, 'Conflicts');
+  }
+});
+
+test('a read-only token sees its bucket, gets no way to write, and is not stored', async (t) => {
+  const { page, run, visit } = await open(t, { secret: true });
+  for (const value of ['tea', 'milk']) run(['put', 'ann', value, '--blind', '--bucket', 'carts']);
+  const token = run(['token', 'new', '--role', 'read', '--bucket', 'carts']).toString().trim();
+  await visit();
+  await page.getByLabel('Access token').fill('rdt1_wrong');
+  await press(page, 'Sign in');
+  await page.getByRole('alert').waitFor();
+  await page.getByLabel('Access token').fill(token);
+  await press(page, 'Sign in');
+  await follow(page, 'ann');
+  await page.getByRole('heading', { name: '2 values' }).waitFor();
+  assert.equal(await page.locator('main button, main textarea').count(), 0);
+  assert.equal(await page.evaluate('localStorage.length + sessionStorage.length + document.cookie.length'), 0);
+  assert.ok(!page.url().includes(token));
+});
