@@ -26,6 +26,7 @@ pages! {
     getting_started: "getting-started.md",
     consistency: "consistency.md",
     conflicts: "conflicts.md",
+    console: "console.md",
     expiry: "expiry.md",
     http: "http.md",
     redis: "redis.md",

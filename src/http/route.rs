@@ -149,8 +149,8 @@ impl Route {
         }
     }
 
-    /// Whether the route needs no token. Probes, programs that read the API description, and clients
-    /// that ask whether they need a token have none.
+    /// Whether the route needs no token. Probes, programs that read the API description, and
+    /// clients that ask whether they need a token have none. Nor does the console's page.
     pub(crate) fn is_public(&self) -> bool {
         matches!(
             self,

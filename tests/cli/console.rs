@@ -36,11 +36,21 @@ fn only_browsers_are_led_to_the_console_unless_it_is_turned_off() {
     }
 }
 
-#[test]
-#[ignore = "needs Chromium and Node.js"]
-fn the_console_works_in_a_browser() {
+fn run_in_browser(tests: &str) {
     let mut node = Command::new("node");
-    node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/console/conflicts.cjs"));
+    node.arg(format!("{}/tests/console/{tests}", env!("CARGO_MANIFEST_DIR")));
     node.env("NODE_PATH", installed("node/node_modules"));
     output_of(node.env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove")));
+}
+
+#[test]
+#[ignore = "needs Chromium and Node.js"]
+fn conflicts_are_resolved_in_a_browser() {
+    run_in_browser("conflicts.cjs");
+}
+
+#[test]
+#[ignore = "needs Chromium and Node.js"]
+fn the_cluster_and_its_keys_are_managed_in_a_browser() {
+    run_in_browser("cluster.cjs");
 }

@@ -2,10 +2,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { open } = require('./harness.cjs');
-
-const press = (page, name) => page.getByRole('button', { name }).first().click();
-const follow = (page, name) => page.getByRole('link', { name, exact: true }).click();
+const { open, press, follow } = require('./harness.cjs');
 
 test('JSON is merged exactly, and a value that is written meanwhile stays', async (t) => {
   const { page, run, visit } = await open(t);
@@ -13,7 +10,7 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   const write = (writer, items) => run(['put', 'cart', `{"id":12345678901234567891,"items":${items}}`, '--context', context, '--writer', writer]);
   write('phone', '["tea","milk"]');
   write('laptop', '["tea","bread"]');
-  await visit();
+  await visit('#/conflicts');
   await follow(page, 'cart');
   await press(page, 'Merge JSON');
   assert.deepEqual(await page.locator('mark').allTextContents(), ['"milk"', '"bread"']);
@@ -41,7 +38,7 @@ test('hostile keys and values stay text, and a kept value keeps its bytes and it
     run(['put', ...named(key), '-', '--blind', '--ttl', '1h', '--writer', markup], value);
     run(['put', ...named(key), 'other', '--blind']);
   }
-  await visit();
+  await visit('#/conflicts');
   for (const [key, shown, value] of keys) {
     await follow(page, shown);
     await page.getByRole('heading', { name: `#1 by ${markup}` }).waitFor();
@@ -59,7 +56,7 @@ test('a read-only token sees its bucket, gets no way to write, and is not stored
   const { page, run, visit } = await open(t, { secret: true });
   for (const value of ['tea', 'milk']) run(['put', 'ann', value, '--blind', '--bucket', 'carts']);
   const token = run(['token', 'new', '--role', 'read', '--bucket', 'carts']).toString().trim();
-  await visit();
+  await visit('#/conflicts');
   await page.getByLabel('Access token').fill('rdt1_wrong');
   await press(page, 'Sign in');
   await page.getByRole('alert').waitFor();

@@ -1,4 +1,4 @@
-// Starts a real node and headless Chromium for one test, and ends both afterwards.
+// Starts real nodes and headless Chromium for one test, and ends them afterwards.
 
 const assert = require('node:assert/strict');
 const { execFileSync, spawn } = require('node:child_process');
@@ -20,12 +20,12 @@ async function addressOf(node) {
   throw new Error('the node did not start');
 }
 
-/** Returns a page, and functions that run a command against a new node and open its `/`. */
+/** Returns a page, and functions that run a command against a new node, add another, and open a view. */
 async function open(t, { secret = false } = {}) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'ringdove-console-'));
   const env = { PATH: process.env.PATH, RINGDOVE_PAGES: directory };
   const run = (args, input) => execFileSync(process.env.RINGDOVE, args, { env, input, stdio: 'pipe', maxBuffer: 64 << 20 });
-  const flags = ['--listen', '127.0.0.1:0', '--data', 'data', '--name', '<b>ann</b>', '--sync', 'os'];
+  const flags = [];
   if (secret) {
     env.RINGDOVE_SECRET_FILE = path.join(directory, 'secret');
     fs.writeFileSync(env.RINGDOVE_SECRET_FILE, run(['secret', 'new']), { mode: 0o600 });
@@ -33,15 +33,22 @@ async function open(t, { secret = false } = {}) {
     execFileSync('openssl', request.split(' '), { cwd: directory, stdio: 'pipe' });
     flags.push('--tls-cert', 'cert', '--tls-key', 'key');
   }
-  const node = spawn(process.env.RINGDOVE, ['start', ...flags], { cwd: directory, env, stdio: ['ignore', 'pipe', 'ignore'] });
-  const ended = once(node, 'exit');
+  const running = [];
   t.after(async () => {
-    node.kill('SIGKILL');
-    await ended;
+    running.forEach(({ node }) => node.kill('SIGKILL'));
+    await Promise.all(running.map(({ ended }) => ended));
     fs.rmSync(directory, { recursive: true });
   });
-  env.RINGDOVE_ENDPOINT = await addressOf(node);
-  node.stdout.resume();
+  const start = async (name, more) => {
+    const args = ['start', '--listen', '127.0.0.1:0', '--data', `data${running.length}`, '--name', name, '--sync', 'os', ...more];
+    const node = spawn(process.env.RINGDOVE, args, { cwd: directory, env, stdio: ['ignore', 'pipe', 'ignore'] });
+    running.push({ node, ended: once(node, 'exit') });
+    const address = await addressOf(node);
+    node.stdout.resume();
+    return { node, address };
+  };
+  env.RINGDOVE_ENDPOINT = (await start('<b>ann</b>', flags)).address;
+  const join = (name, zone) => start(name, ['--zone', zone, '--seeds', env.RINGDOVE_ENDPOINT]);
   run(['status', '--wait', '1m']);
 
   const executablePath = execFileSync('sh', ['-c', 'command -v chromium']).toString().trim();
@@ -54,7 +61,10 @@ async function open(t, { secret = false } = {}) {
   page.on('pageerror', (error) => errors.push(error.message));
   t.after(() => assert.deepEqual(errors, []));
   const root = secret ? `https://${env.RINGDOVE_ENDPOINT.replace('127.0.0.1', 'localhost')}/` : `http://${env.RINGDOVE_ENDPOINT}/`;
-  return { page, run, visit: () => page.goto(root) };
+  return { page, run, join, visit: (view = '') => page.goto(root + view) };
 }
 
-module.exports = { open };
+const press = (page, name) => page.getByRole('button', { name }).first().click();
+const follow = (page, name) => page.getByRole('link', { name, exact: true }).click();
+
+module.exports = { open, press, follow };

@@ -85,6 +85,7 @@ pages! {
     getting_started_runs: "src/docs/getting-started.md",
     consistency_runs: "src/docs/consistency.md",
     conflicts_runs: "src/docs/conflicts.md",
+    console_runs: "src/docs/console.md",
     expiry_runs: "src/docs/expiry.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",

@@ -27,8 +27,8 @@ macro_rules! files {
 
 /// The files below `/console/`, by name.
 const FILES: &[(&str, &str)] = files! {
-    "api.js" "bytes.js" "conflicts.js" "console.css" "dom.js" "graph.js" "icon.svg" "json.js"
-    "key.js" "main.js" "siblings.js"
+    "api.js" "bytes.js" "changes.js" "cluster.js" "conflicts.js" "console.css" "dom.js" "graph.js"
+    "icon.svg" "json.js" "key.js" "keys.js" "main.js" "ring.js" "siblings.js"
 };
 
 /// A resource of the console.

@@ -11,6 +11,14 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
  * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[]}} Explanation
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number}} Listed
+ * @typedef {{health: string, node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
+ *   keys: number, bytes: number, conflicts: number, hints_pending: number}} Status
+ * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean}} Member
+ * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
+ * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null}} Policy
+ * @typedef {number | Record<string, number>} Copies
+ * @typedef {{id: string, rows: number, rows_at_risk: number, bytes_copied: number | null, seconds: number | null, copies_before: Copies, copies_after: Copies,
+ *   warnings: {text: string}[], members: {name: string, zone: string, fate: string, slots: number, slots_after: number}[]}} Plan
  */
 
 let token = '';
@@ -22,7 +30,8 @@ const problem = ({ message, hint }) => new Error(`${message}. Next: ${hint}.`);
 async function request(path, options = {}) {
   const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
   const response = await fetch(path, { ...options, headers }).catch(() => {
-    throw new Error(`The node does not answer.${options.method === 'PUT' ? ' The write may have taken effect.' : ''}`);
+    const changes = options.method === 'PUT' || options.method === 'DELETE' || path === 'v1/apply';
+    throw new Error(`The node does not answer.${changes ? ' The change may have taken effect.' : ''}`);
   });
   if (response.ok) return response;
   // A proxy in between may answer with something other than the node's JSON.
@@ -83,3 +92,38 @@ export async function write(key, seen, body, { level, expiresAt }) {
   const response = await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'PUT', headers, body });
   return (await response.json()).dot;
 }
+
+/** @type {(key: Key, seen: Read, level: string) => Promise<Response>} */
+export const remove = (key, seen, level) =>
+  request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': seen.context } });
+
+/** @param {string} path */
+const get = async (path) => (await request(`v1/${path}`)).json();
+/** @type {() => Promise<Status>} */
+export const status = () => get('status');
+/** @type {() => Promise<Member[]>} */
+export const members = () => get('members');
+/** @type {() => Promise<Ring>} */
+export const ring = () => get('ring');
+/** @type {() => Promise<{grade: string, what: string, next: string}[]>} */
+export const doctor = () => get('doctor');
+/** @type {() => Promise<Policy[]>} */
+export const policies = () => get('policies');
+/** @type {(after: string) => Promise<{buckets: Record<string, number>, next: string, missing: string[]}>} */
+export const buckets = (after) => get(`buckets?${new URLSearchParams({ after })}`);
+/** @type {(bucket: string, query: Record<string, string>) => Promise<{keys: Listed[], next: string, missing: string[]}>} */
+export const keys = (bucket, query) => get(`kv/${encodeURIComponent(bucket)}?${new URLSearchParams(query)}`);
+
+/**
+ * @param {string} path
+ * @param {object} body
+ */
+const post = async (path, body) =>
+  (await request(`v1/${path}`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })).json();
+/** @type {(change: object) => Promise<Plan>} */
+export const plan = (change) => post('plan', { changes: [change] });
+/**
+ * With the ID of a plan, the node refuses the change unless that plan still holds.
+ * @type {(change: object, plan?: string) => Promise<{changed: boolean, epoch: number}>}
+ */
+export const apply = (change, plan) => post('apply', { changes: [change], plan });

@@ -2,17 +2,19 @@
 
 import * as api from './api.js';
 import { bytesOf, keyText, percentEncoded } from './bytes.js';
-import { counted, heading, html, notice } from './dom.js';
+import { counted, heading, html, notice, table } from './dom.js';
 
 /** The most keys that a node lists. */
 const LISTED_MAX = 10_000;
 const PAGE_ROWS = 100;
 
+/** @type {(bucket: string, key: api.Bytes) => string} */
+export const keyAddress = (bucket, key) => `#/key/${bucket}/${percentEncoded(key)}`;
+
 /** @type {(listed: api.Listed) => HTMLElement} */
-function row({ bucket, key, key_base64, siblings }) {
+export function keyLink({ bucket, key, key_base64 }) {
   const bytes = bytesOf(key, key_base64);
-  const link = html('a', { href: `#/key/${bucket}/${percentEncoded(bytes)}` }, keyText(bytes));
-  return html('tr', {}, html('td', {}, link), html('td', {}, bucket), html('td', {}, String(siblings)));
+  return html('a', { href: keyAddress(bucket, bytes) }, keyText(bytes));
 }
 
 /** @type {(view: HTMLElement, query: URLSearchParams, rights: api.Rights) => Promise<void>} */
@@ -36,9 +38,7 @@ export async function showConflicts(view, query, rights) {
   const pages = Math.ceil(keys.length / PAGE_ROWS);
   const page = Math.min(Math.max(parseInt(query.get('page') ?? '') || 1, 1), pages);
   view.append(
-    html('table', {},
-      html('thead', {}, html('tr', {}, ...['Key', 'Bucket', 'Values'].map((name) => html('th', { scope: 'col' }, name)))),
-      html('tbody', {}, ...keys.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map(row))),
+    table(['Key', 'Bucket', 'Values'], keys.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((it) => [keyLink(it), it.bucket, String(it.siblings)])),
     html('div', { class: 'row' },
       page > 1 && html('a', { href: address(bucket, page - 1) }, 'Previous'),
       html('span', { class: 'quiet' }, `${more ? 'The first ' : ''}${counted(keys.length, 'key')} · page ${page} of ${pages}`),

@@ -44,3 +44,50 @@ export const heading = (text) => html('h1', { tabindex: -1 }, text);
 
 /** @type {(count: number, noun: string) => string} */
 export const counted = (count, noun) => `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
+
+/** @type {(bytes: number) => string} */
+export function size(bytes) {
+  const power = Math.min(Math.floor(Math.log2(bytes || 1) / 10), 4);
+  return power ? `${(bytes / 1024 ** power).toFixed(1)} ${'KMGT'[power - 1]}iB` : counted(bytes, 'byte');
+}
+
+/**
+ * A sentence of the node, which puts commands between backticks.
+ * @type {(text: string) => Child[]}
+ */
+export const sentence = (text) => text.split('`').map((part, at) => (at % 2 ? html('code', {}, part) : part));
+
+/** @type {(columns: string[], rows: Child[][]) => HTMLElement} */
+export const table = (columns, rows) => html('table', {},
+  html('thead', {}, html('tr', {}, ...columns.map((name) => html('th', { scope: 'col' }, name)))),
+  html('tbody', {}, ...rows.map((cells) => html('tr', {}, ...cells.map((cell) => html('td', {}, cell))))));
+
+const REFRESH_MS = 2_000;
+
+/**
+ * Appends content that is refreshed for as long as the view is shown. After an error the last
+ * content stays, marked as old.
+ * @template T
+ * @param {HTMLElement} view
+ * @param {() => Promise<T>} load
+ * @param {(loaded: T) => Child[]} draw
+ */
+export async function watch(view, load, draw) {
+  const [problem, content] = [html('div'), html('div')];
+  view.append(problem, content);
+  const refresh = async () => {
+    try {
+      const drawn = html('div', {}, ...draw(await load()));
+      // Replacing equal content would lose the selection, and a screen reader's position.
+      if (!drawn.isEqualNode(content.firstChild)) content.replaceChildren(drawn);
+      problem.replaceChildren();
+    } catch (error) {
+      if (!problem.firstChild) problem.append(html('div', {}, failure(error), content.hasChildNodes() && notice('warn', 'What follows is out of date.')));
+    }
+    later();
+  };
+  const later = () => {
+    if (view.isConnected) setTimeout(() => (document.hidden ? later() : refresh()), REFRESH_MS);
+  };
+  await refresh();
+}

@@ -1,4 +1,4 @@
-// One key: why its values conflict, and the ways to replace them by one.
+// One key: its values, why they conflict, and the ways to replace or delete them.
 //
 // Invariant: a write carries the context of the read that is on the screen, so it replaces no value
 // that the user has not seen.
@@ -8,6 +8,7 @@ import { bytesOf, keyText } from './bytes.js';
 import { button, counted, failure, heading, html, notice } from './dom.js';
 import { graph } from './graph.js';
 import { format, merge, parse } from './json.js';
+import { drawRing } from './ring.js';
 import { siblings } from './siblings.js';
 
 /** The longest text that can be edited or merged, in characters. */
@@ -56,11 +57,12 @@ function outcome({ values, omitted }, written) {
  */
 export async function showKey(view, key, rights, written) {
   // Without a quorum there is still a history to show.
-  const [read, explanation] = await Promise.all([api.read(key).catch(failure), api.explain(key)]);
+  const [read, explanation, ring, members] = await Promise.all([api.read(key).catch(failure), api.explain(key), api.ring(), api.members()]);
   const { slot, owners, missing, reasons, outlook } = explanation;
   const top = [
-    heading(keyText(key.key)),
-    html('p', { class: 'quiet' }, `Bucket ${key.bucket} · slot ${slot} · replicas ${owners.join(', ')}`),
+    html('div', { class: 'about' },
+      html('div', {}, heading(keyText(key.key)), html('p', { class: 'quiet' }, `Bucket ${key.bucket} · replicas ${owners.join(', ')}`)),
+      drawRing(ring, members, slot)),
     missing.length > 0 && notice('warn', `No answer from ${missing.join(', ')}. Values that only they have are not shown.`),
   ];
   const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values),
@@ -68,15 +70,15 @@ export async function showKey(view, key, rights, written) {
   if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, read, history));
 
   const { values, omitted } = read;
-  const canWrite = rights.role !== 'read' && values.length > 0;
+  const canWrite = rights.role !== 'read';
   const level = html('select', {}, html('option', { value: '' }, 'bucket default'), ...['one', 'quorum', 'all'].map((name) => html('option', {}, name)));
   const [page, problem] = [html('div'), html('div')];
-  /** @type {(bytes: api.Bytes, sources: api.Value[]) => Promise<void>} */
-  const save = async (bytes, sources) => {
+  /** @type {(change: () => Promise<string | null | undefined>) => Promise<void>} */
+  const submit = async (change) => {
     // A second click would write a second sibling.
     page.inert = true;
     try {
-      await showKey(view, key, rights, await api.write(key, read, bytes, { level: level.value, expiresAt: lastExpiry(sources) }));
+      await showKey(view, key, rights, await change());
       view.querySelector('h1')?.focus();
     } catch (error) {
       page.inert = false;
@@ -84,6 +86,9 @@ export async function showKey(view, key, rights, written) {
       problem.scrollIntoView({ block: 'nearest' });
     }
   };
+  /** @type {(bytes: api.Bytes, sources: api.Value[]) => Promise<void>} */
+  const save = (bytes, sources) => submit(() => api.write(key, read, bytes, { level: level.value, expiresAt: lastExpiry(sources) }));
+  const remove = () => confirm(`Delete the ${counted(values.length, 'value')} shown here?`) && submit(() => api.remove(key, read, level.value).then(() => undefined));
   page.append(html('div', {}, ...top,
     written !== undefined && outcome(read, written),
     read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
@@ -92,9 +97,10 @@ export async function showKey(view, key, rights, written) {
     omitted > 0 && notice('warn', `Too large to be read with the others: ${counted(omitted, 'value')}. A write here does not replace them.`),
     siblings(values, (value) => canWrite && values.length > 1 && button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value]))),
     canWrite && html('section', {},
-      html('h2', {}, values.length > 1 ? 'Replace them by one value' : 'Edit'),
+      html('h2', {}, values.length > 1 ? 'Replace them by one value' : 'Write'),
       html('label', { class: 'row' }, 'Write level', level),
-      editor(read, (text) => save(bytesOf(text), values))),
+      editor(read, (text) => save(bytesOf(text), values)),
+      values.length > 0 && button('Delete', remove)),
     problem));
   view.replaceChildren(page);
 }

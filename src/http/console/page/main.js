@@ -2,9 +2,12 @@
 
 import * as api from './api.js';
 import { percentDecoded } from './bytes.js';
+import { showChanges } from './changes.js';
+import { showCluster } from './cluster.js';
 import { showConflicts } from './conflicts.js';
 import { button, failure, heading, html, notice } from './dom.js';
 import { showKey } from './key.js';
+import { showKeys } from './keys.js';
 
 const main = /** @type {HTMLElement} */ (document.querySelector('main'));
 const session = /** @type {HTMLElement} */ (document.querySelector('#session'));
@@ -16,8 +19,13 @@ async function route(rights) {
   main.replaceChildren(view);
   const [path, query] = location.hash.split('?');
   const [, bucket, key] = /^#\/key\/([^/]+)\/(.+)$/.exec(path) ?? [];
+  for (const link of document.querySelectorAll('nav a')) link.ariaCurrent = link.getAttribute('href') === (path || '#/cluster') ? 'page' : null;
   try {
-    await (key ? showKey(view, { bucket, key: percentDecoded(key) }, rights) : showConflicts(view, new URLSearchParams(query), rights));
+    if (key) await showKey(view, { bucket, key: percentDecoded(key) }, rights);
+    else if (path === '#/keys') await showKeys(view, new URLSearchParams(query), rights);
+    else if (path === '#/conflicts') await showConflicts(view, new URLSearchParams(query), rights);
+    else if (path === '#/changes') await showChanges(view, rights);
+    else await showCluster(view);
   } catch (error) {
     view.append(failure(error), button('Try again', () => route(rights)));
   }
