@@ -15,7 +15,7 @@ import { siblings } from './siblings.js';
 const EDITED_MAX = 1_000_000;
 
 /**
- * A value made from several expires with the last of them, as with `ringdove siblings resolve`.
+ * A value made from several expires with the last of them, as on the command line.
  * @type {(values: api.Value[]) => string | undefined}
  */
 const lastExpiry = (values) => (values.every((value) => value.expires_at) ? values.map((value) => value.expires_at).sort().at(-1) : undefined);
@@ -25,7 +25,7 @@ function editor({ values }, save) {
   // A text area turns every carriage return into a line feed.
   const texts = values.map(({ value }) => (value !== undefined && value.length <= EDITED_MAX && !value.includes('\r') ? value : undefined));
   if (texts.includes(undefined)) {
-    return html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here. Use `ringdove siblings resolve`.');
+    return html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here. Use `ringdove siblings resolve KEY --value VALUE`.');
   }
   const area = html('textarea', { rows: 8, spellcheck: 'false', 'aria-label': 'New value' }, texts.at(-1));
   const [remark, documents] = [html('div'), texts.map(parse)];
@@ -67,7 +67,7 @@ export async function showKey(view, key, rights, written) {
   ];
   const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values),
     html('ul', {}, ...[...reasons, ...outlook].map((sentence) => html('li', {}, sentence))));
-  if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, read, history));
+  if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), read, history));
 
   const { values, omitted } = read;
   const canWrite = rights.role !== 'read';
@@ -78,7 +78,9 @@ export async function showKey(view, key, rights, written) {
     // A second click would write a second sibling.
     page.inert = true;
     try {
-      await showKey(view, key, rights, await change());
+      const dot = await change();
+      // An error from here on must not look like a failed write, which the user would repeat.
+      await showKey(view, key, rights, dot).catch((error) => view.replaceChildren(notice('good', 'The change was saved.'), failure(error)));
       view.querySelector('h1')?.focus();
     } catch (error) {
       page.inert = false;
