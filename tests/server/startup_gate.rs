@@ -1,12 +1,14 @@
 //! The startup gate: when a restarted member admits clients, and how it answers the first ones.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::rt;
+use ringdove::server::{Node, NodeConfig};
 use ringdove::wire::{Answer, FailureCode, Level, PartitionInfo, Question};
 
-use super::{Cluster, eventually, get, key, put, values};
+use super::redis::{Redis, Reply};
+use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
 
 #[test]
 fn the_first_client_of_a_restarted_member_is_served() {
@@ -69,5 +71,25 @@ fn a_member_that_was_down_during_a_rebalancing_serves_its_first_client() {
         let key = key(&format!("k{number}"));
         let put = client.put(&key, "v").blind().level(Level::Quorum).strict();
         rt::block_on(put.send()).unwrap();
+    }
+}
+
+/// A new node's ring is durable before its shards have it. The loop does not sleep, so that it asks
+/// in between.
+#[test]
+fn a_node_that_says_it_serves_takes_the_next_request() {
+    for _ in 0..20 {
+        let directory = tempfile::tempdir().unwrap();
+        let (data, pages) = (directory.path().join("data"), Some(directory.path().to_owned()));
+        let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
+        let node = Node::start(config).unwrap();
+        let mut redis = Redis::to(node.addr());
+        let until = Instant::now() + TIMEOUT;
+        while !node.is_serving() {
+            assert!(Instant::now() < until, "the node does not serve");
+            std::thread::yield_now();
+        }
+        assert_eq!(redis.ask("GET k"), Reply::Null);
+        node.kill();
     }
 }

@@ -367,7 +367,6 @@ impl ControlLoop {
                 // A client that finds the node serving must also get a primary from it.
                 self.publish_topology();
                 self.context.set_ring(Arc::clone(&view.ring));
-                self.context.set_view(view.clone());
                 if self.control.kept_revocations(&view.ring) {
                     self.context.secrets.trust_lineage(&view.ring);
                 }
@@ -375,8 +374,9 @@ impl ControlLoop {
                 for driver in self.context.drivers.iter() {
                     driver.publish(view.clone());
                 }
-                // The view is published first, so that each driver has it before any client that is
-                // admitted now.
+                // The view is published first, so that each driver has it before any client that
+                // finds the node serving, or that is admitted now.
+                self.context.set_view(view.clone());
                 if reaches_quorums(&view) && !self.control.is_behind() {
                     self.context.startup_gate.open();
                 }

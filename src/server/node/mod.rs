@@ -252,7 +252,7 @@ impl Node {
 
     /// Whether the node has a ring, and so serves requests.
     pub fn is_serving(&self) -> bool {
-        self.context.ring().is_some()
+        self.context.is_serving()
     }
 
     /// The counters of the node's drivers since it started.

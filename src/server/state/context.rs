@@ -138,6 +138,11 @@ impl NodeContext {
         self.identity().view.clone()
     }
 
+    /// Whether the shards have a ring. The node has its ring a little earlier, when it is durable.
+    pub(in crate::server) fn is_serving(&self) -> bool {
+        self.identity().view.is_some()
+    }
+
     /// Replaces the address at which others reach the node.
     pub(in crate::server) fn set_addr(&self, addr: SocketAddr) {
         self.identity().addr = addr;
@@ -194,7 +199,7 @@ impl NodeContext {
 
     /// Accepts or refuses a hello.
     pub(in crate::server) fn answer_hello(&self, hello: &Hello) -> Result<Welcome, Refused> {
-        let Identity { id, ring, .. } = self.identity().clone();
+        let Identity { id, ring, view, .. } = self.identity().clone();
         let host = Host {
             node: id,
             name: &self.name,
@@ -202,7 +207,8 @@ impl NodeContext {
             shards: self.shards,
             open: !self.closed.load(Ordering::Acquire),
         };
-        host.answer(hello)
+        let welcome = host.answer(hello)?;
+        Ok(Welcome { serving: welcome.serving && view.is_some(), ..welcome })
     }
 
     /// Whether the simulated links let messages from a member through to this node.

@@ -125,7 +125,7 @@ async fn live(context: &NodeContext) -> Vec<Check> {
 }
 
 async fn ready(context: &NodeContext) -> Vec<Check> {
-    let ring = context.ring().map(drop);
+    let ring = context.is_serving().then_some(());
     let ring = ring.ok_or_else(|| "this node is in no cluster yet".to_owned());
     let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
     let worst = gauges.iter().map(|shard| shard.map(|shard| shard.disk));
