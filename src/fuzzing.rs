@@ -1,5 +1,7 @@
 //! Entry points to private parsers, for `tools/fuzz`.
 
+use std::net::SocketAddr;
+
 use hyper::header::{ACCEPT, HeaderName};
 
 use crate::http::negotiation::Preferences;
@@ -80,4 +82,9 @@ pub fn ttl(text: &str) -> Option<std::time::Duration> {
 /// The memory limit of a process, where `read` gives the text of the kernel's files.
 pub fn cgroup_memory_limit(read: &dyn Fn(&std::path::Path) -> Option<String>) -> Option<u64> {
     crate::server::cgroup_memory_limit(read)
+}
+
+/// The user who owns the socket from `from` to `to`, according to a table like `/proc/net/tcp`.
+pub fn socket_owner(table: &str, from: SocketAddr, to: SocketAddr) -> Option<u32> {
+    crate::server::socket_owner_in(table, from, to)
 }

@@ -15,6 +15,8 @@ mod backup_errors;
 mod bulk;
 mod commands;
 mod connection;
+#[cfg(feature = "http")]
+mod console_port;
 mod credentials;
 mod error;
 mod exit;

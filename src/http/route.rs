@@ -45,6 +45,10 @@ pub(crate) enum Route {
     Health(Health),
     /// The metrics for Prometheus.
     Metrics,
+    /// The main counters of this node.
+    Node,
+    /// The main counters of all members.
+    Nodes,
     /// The OpenAPI description.
     OpenApi,
 }
@@ -93,6 +97,8 @@ impl Route {
             "/v1/policies" => return Ok(Route::Policies),
             "/v1/buckets" => return Ok(Route::Buckets),
             "/v1/access" => return Ok(Route::Access),
+            "/v1/node" => return Ok(Route::Node),
+            "/v1/nodes" => return Ok(Route::Nodes),
             "/v1/plan" => return Ok(Route::Plan),
             "/v1/apply" => return Ok(Route::Apply),
             "/health/live" => return health(Health::Live),
@@ -145,6 +151,8 @@ impl Route {
             | Route::Access
             | Route::Health(_)
             | Route::Metrics
+            | Route::Node
+            | Route::Nodes
             | Route::OpenApi => "GET, HEAD",
         }
     }

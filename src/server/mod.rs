@@ -17,6 +17,8 @@
 mod actor_gc;
 mod auth;
 mod cluster;
+#[cfg(all(feature = "cli", feature = "http"))]
+mod console_proxy;
 mod data;
 mod drivers;
 mod listener;
@@ -30,6 +32,8 @@ mod state;
 
 #[cfg(feature = "cli")]
 pub(crate) use crate::control::SECURE;
+#[cfg(all(feature = "cli", feature = "http"))]
+pub(crate) use console_proxy::{ConsoleProxy, DemoControls, Upstream};
 pub use data::backup::{
     Coverage, back_up, is_backup, restore, restore_detached, verify, verify_backup,
 };
@@ -46,6 +50,8 @@ pub use metrics::counters::Metrics;
 pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;
 pub use network::fronts::Fronts;
 pub use network::links::Links;
+#[cfg(feature = "fuzzing")]
+pub(crate) use network::socket_owner::owner_in as socket_owner_in;
 pub use node::Node;
 
 // The types that the items above name, so that a program needs none of the internal modules.

@@ -1,19 +1,64 @@
 //! The browser console of real nodes. The tests that need a browser are in `tests/console`.
 
-use std::io::{Read, Write};
+use std::fs::Permissions;
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command};
 
-use super::process::{Peer, directory};
+use serde_json::Value;
+
+use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
 use super::tools::{installed, output_of};
 
-fn get(peer: &Peer, path: &str, accept: &str) -> String {
-    let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
-    let head = format!("host: localhost\r\naccept: {accept}\r\nconnection: close\r\n");
-    write!(stream, "GET {path} HTTP/1.1\r\n{head}\r\n").expect("it reads");
+/// Sends a request with these further lines in its head, and returns the whole response.
+fn send(addr: &str, request: &str, headers: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(addr).expect("it listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    let host = if headers.starts_with("host:") { "" } else { "host: localhost\r\n" };
+    let head = format!("{host}{headers}content-length: {}\r\nconnection: close\r\n", body.len());
+    stream.write_all(format!("{request} HTTP/1.1\r\n{head}\r\n{body}").as_bytes()).expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     answer
+}
+
+fn get(peer: &Peer, path: &str, accept: &str) -> String {
+    send(&peer.addr, &format!("GET {path}"), &format!("accept: {accept}\r\n"), "")
+}
+
+fn json_of(response: &str) -> Value {
+    let (_, body) = response.split_once("\r\n\r\n").expect("a head");
+    serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {response}"))
+}
+
+/// A command that serves the console. Dropping it ends the process.
+struct Proxy(Child, String);
+
+impl Proxy {
+    fn start(mut command: Command) -> Self {
+        let mut child =
+            command.args(["--listen", "127.0.0.1:0", "-o", "json"]).spawn().expect("it runs");
+        let mut line = String::new();
+        BufReader::new(child.stdout.as_mut().expect("piped")).read_line(&mut line).expect("a line");
+        let mut proxy = Proxy(child, String::new());
+        let printed: Value = serde_json::from_str(&line).expect("it prints its address");
+        proxy.1 =
+            printed["url"].as_str().and_then(|url| url.split('/').nth(2)).expect("a URL").into();
+        proxy
+    }
+
+    fn ask(&self, request: &str, headers: &str, body: &str) -> String {
+        send(&self.1, request, headers, body)
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 #[test]
@@ -36,6 +81,102 @@ fn only_browsers_are_led_to_the_console_unless_it_is_turned_off() {
     }
 }
 
+#[test]
+fn the_proxy_has_the_rights_of_its_command_and_serves_no_other_site() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let (secret, data) = (path("secret"), path("data"));
+    std::fs::write(&secret, run(&["secret", "new"]).with(0).out).expect("written");
+    std::fs::set_permissions(&secret, Permissions::from_mode(0o600)).expect("it is ours");
+    let with_secret = ["--secret-file", secret.as_str()];
+    let node = Peer::serving(
+        &[&["start", "--listen", "127.0.0.1:0", "--data", &data], &with_secret[..]].concat(),
+    );
+    let command = || ringdove(&["console", "--endpoint", &node.addr]);
+    node.run(&["console", "--listen", "127.0.0.1:0"]).with(7);
+    assert!(node.run(&["console", "--listen", "0.0.0.0:0"]).with(2).err.contains("loopback"));
+
+    let mut admin = command();
+    admin.args(with_secret);
+    let admin = Proxy::start(admin);
+    assert!(admin.ask("PUT /v1/kv/b/k", "", "tea").starts_with("HTTP/1.1 2"));
+    for (header, code) in [
+        ("origin: http://localhost:1\r\n", "foreign_origin"),
+        ("sec-fetch-site: same-site\r\n", "foreign_origin"),
+        ("host: other.example\r\n", "foreign_host"),
+    ] {
+        assert_eq!(json_of(&admin.ask("PUT /v1/kv/b/k", header, "jam"))["error"]["code"], code);
+    }
+    assert!(admin.ask("GET /console", "", "").contains("frame-ancestors 'none'"));
+    for path in ["/demo", "/console/demo.js"] {
+        assert!(admin.ask(&format!("GET {path}"), "", "").starts_with("HTTP/1.1 404"), "{path}");
+    }
+
+    let token = run(&[&["token", "new", "--role", "read"], &with_secret[..]].concat()).with(0).out;
+    let mut reader = command();
+    reader.env("RINGDOVE_TOKEN", token.trim());
+    let reader = Proxy::start(reader);
+    assert_eq!(json_of(&reader.ask("GET /v1/access", "", ""))["role"], "read");
+    assert!(reader.ask("PUT /v1/kv/b/k", "", "jam").starts_with("HTTP/1.1 403"));
+    assert!(reader.ask("GET /v1/kv/b/k", "", "").ends_with("\r\n\r\ntea"));
+}
+
+#[test]
+fn the_proxy_moves_on_to_the_next_endpoint_and_says_when_none_answers() {
+    let (first, second) = (directory(), directory());
+    let nodes = [Peer::start(first.path()), Peer::start(second.path())];
+    let endpoints = format!("{},{}", nodes[0].addr, nodes[1].addr);
+    let proxy = Proxy::start(ringdove(&["console", "--endpoint", &endpoints]));
+    for node in nodes {
+        let id = json_of(&get(&node, "/v1/node", "*/*"))["id"].clone();
+        // A request may still take the connection to the node that has just stopped.
+        let answers = [(); 2].map(|()| json_of(&proxy.ask("GET /v1/node", "", "")));
+        assert_eq!(answers[1]["id"], id);
+        assert_eq!(node.stop(), 0);
+    }
+    assert_eq!(json_of(&proxy.ask("GET /v1/status", "", ""))["error"]["code"], "unreachable");
+}
+
+#[test]
+#[ignore = "needs root and curl"]
+fn as_root_the_proxy_refuses_another_user() {
+    let data = directory();
+    let node = Peer::start(data.path());
+    let proxy = Proxy::start(ringdove(&["console", "--endpoint", &node.addr]));
+    let status_as = |user| {
+        let mut curl = Command::new("curl");
+        curl.args(["--disable", "--silent", "--noproxy", "*", &format!("{}/v1/status", proxy.1)]);
+        Ended::of(curl.uid(user).output().expect("it runs")).json()
+    };
+    assert_eq!(status_as(0)["node"], "ann");
+    assert_eq!(status_as(65_534)["error"]["code"], "foreign_user");
+}
+
+#[test]
+fn the_demo_refuses_what_it_cannot_do_and_a_new_node_does_not_bridge_a_split() {
+    run(&["demo", "--listen", "127.0.0.1:0"]).with(2);
+    run(&["demo", "--web", "--tour"]).with(2);
+    let home = directory();
+    let mut command = ringdove(&["demo", "--web", "--nodes", "2"]);
+    command.env("TMPDIR", home.path());
+    let demo = Proxy::start(command);
+    let act = |action: &str| json_of(&demo.ask("POST /demo", "", action));
+    for wrong in [
+        "",
+        r#"{"action":"kill","node":"x"}"#,
+        r#"{"action":"restart","node":"a"}"#,
+        r#"{"action":"add","zone":"north"}"#,
+        r#"{"action":"link","between":["a","a"],"open":false}"#,
+    ] {
+        assert_eq!(act(wrong)["error"]["code"], "invalid", "{wrong}");
+    }
+    act(r#"{"action":"split"}"#);
+    let nodes = &act(r#"{"action":"add","zone":"west"}"#)["nodes"];
+    assert_eq!(nodes[0]["cut"], serde_json::json!(["b", "c"]));
+    act(r#"{"action":"kill","node":"b"}"#);
+    assert!(demo.ask("GET /v1/status", "ringdove-node: b\r\n", "").contains("b is killed"));
+}
+
 fn run_in_browser(tests: &str) {
     let mut node = Command::new("node");
     node.arg(format!("{}/tests/console/{tests}", env!("CARGO_MANIFEST_DIR")));
@@ -53,4 +194,16 @@ fn conflicts_are_resolved_in_a_browser() {
 #[ignore = "needs Chromium and Node.js"]
 fn the_cluster_and_its_keys_are_managed_in_a_browser() {
     run_in_browser("cluster.cjs");
+}
+
+#[test]
+#[ignore = "needs Chromium and Node.js"]
+fn values_are_shown_and_written_in_a_browser() {
+    run_in_browser("values.cjs");
+}
+
+#[test]
+#[ignore = "needs Chromium and Node.js"]
+fn the_demo_tells_its_story_and_is_broken_in_a_browser() {
+    run_in_browser("demo.cjs");
 }

@@ -2,11 +2,11 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { open, press, follow } = require('./harness.cjs');
+const { open, checkUsable, press, follow } = require('./harness.cjs');
 
 test('a planned change is applied, paused and resumed, and a silent member is named', async (t) => {
   const { page, run, join, visit } = await open(t);
-  const { node } = await join('bob', '<i>west</i>');
+  const { child: node } = await join('bob', '<i>west</i>');
   await visit();
   await page.getByRole('cell', { name: '<i>west</i>' }).waitFor();
   run(['resume', '--wait', '1m']);
@@ -18,6 +18,7 @@ test('a planned change is applied, paused and resumed, and a silent member is na
   await press(page, 'Show the plan');
   await page.getByText('copies 3 → 1').waitFor();
   assert.equal(await page.getByRole('cell', { name: '50.0 %' }).count(), 2);
+  await checkUsable(page);
   await press(page, 'Apply this plan');
   await page.getByText(/Rebalancing replicas: 0 of \d+ done, paused/).first().waitFor();
   await follow(page, 'Cluster');
@@ -32,6 +33,56 @@ test('a planned change is applied, paused and resumed, and a silent member is na
   node.kill('SIGSTOP');
   await page.getByText('which gets no answer from bob').waitFor();
   await page.getByRole('cell', { name: /^unreachable/ }).waitFor();
+});
+
+test('members are weighted, moved, replaced and removed, and a stale plan is refused', async (t) => {
+  const { page, errors, run, join, visit } = await open(t);
+  for (const name of ['bob', 'cid', 'dan']) await join(name, 'east');
+  const member = (name) => JSON.parse(run(['members', '-o', 'json'])).find((it) => it.name === name);
+  await visit();
+  await page.getByText(/^up$/).nth(3).waitFor();
+  await follow(page, 'Changes');
+  const choose = (label, name) => page.getByRole('combobox', { name: label }).selectOption(member(name).id);
+  const plan = async (change, name, fill) => {
+    run(['resume', '--wait', '1m']);
+    await page.getByRole('combobox', { name: 'Change' }).selectOption(change);
+    await choose('Member', name);
+    await fill?.();
+    await press(page, 'Show the plan');
+    await page.getByRole('heading', { name: 'Plan' }).waitFor();
+  };
+  const apply = async () => {
+    await press(page, 'Apply this plan');
+    await page.getByText('Decided').waitFor();
+  };
+  await plan('weight', 'bob', () => page.getByRole('spinbutton').fill('2'));
+  run(['apply', 'weight', 'cid=3']);
+  await press(page, 'Apply this plan');
+  assert.equal((await page.getByRole('alert').textContent()).match(/plan the change again/g).length, 1);
+  assert.match(errors.pop(), /status of 4/);
+  assert.equal(member('bob').weight, 1);
+
+  await plan('weight', 'bob');
+  await apply();
+  await plan('zone', 'bob', () => page.getByRole('textbox', { name: 'Zone' }).fill('west'));
+  await apply();
+  assert.deepEqual([member('bob').weight, member('bob').zone], [2, 'west']);
+
+  await press(page, 'Pause');
+  await page.getByText('Decided').waitFor();
+  await page.getByRole('combobox', { name: 'Change' }).selectOption('leave');
+  await choose('Member', 'dan');
+  await press(page, 'Show the plan');
+  await apply();
+  assert.equal(member('dan').state, 'UL');
+  await press(page, 'Abort');
+  await page.getByText('Decided').waitFor();
+  assert.notEqual(member('dan').state, 'UL');
+
+  await plan('replace', 'dan', () => choose('With', 'cid'));
+  await apply();
+  run(['resume', '--wait', '1m']);
+  assert.equal(member('dan'), undefined);
 });
 
 test('keys are paged and searched, and a delete spares a value that it has not shown', async (t) => {

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { open, press, follow } = require('./harness.cjs');
+const { open, checkUsable, press, follow } = require('./harness.cjs');
 
 test('JSON is merged exactly, and a value that is written meanwhile stays', async (t) => {
   const { page, run, visit } = await open(t);
@@ -60,6 +60,7 @@ test('a read-only token sees its bucket, gets no way to write, and is not stored
   await page.getByLabel('Access token').fill('rdt1_wrong');
   await press(page, 'Sign in');
   await page.getByRole('alert').waitFor();
+  await checkUsable(page);
   await page.getByLabel('Access token').fill(token);
   await press(page, 'Sign in');
   await follow(page, 'ann');

@@ -7,5 +7,5 @@ module.exports = [
   js.configs.recommended,
   { rules: { eqeqeq: 'error', 'prefer-const': 'error' } },
   { files: ['src/**/*.js'], languageOptions: { globals: globals.browser } },
-  { files: ['tests/**/*.{js,cjs}'], languageOptions: { sourceType: 'commonjs', globals: globals.node } },
+  { files: ['{tests,tools}/**/*.{js,cjs}'], languageOptions: { sourceType: 'commonjs', globals: globals.node } },
 ];

@@ -295,6 +295,7 @@ pub(crate) struct InspectArgs {
 
 const DEMO_EXAMPLES: &str = "\
 Examples:
+  ringdove demo --web                   five nodes in two zones, and a console in the browser
   ringdove demo --tour                  a conflict and its resolution, in a minute
   ringdove demo                         five nodes and a prompt; `help` lists its commands
   ringdove demo --nodes 3 < script      the same, from a file
@@ -322,4 +323,38 @@ pub(crate) struct DemoArgs {
     /// Exit with 1 if a command of the script failed
     #[arg(long, env = "RINGDOVE_DEMO_STRICT", hide_env = true, value_parser = switch())]
     pub strict: bool,
+    /// Put the nodes into two zones, and serve the browser console instead of a prompt
+    #[cfg(feature = "http")]
+    #[arg(long, env = "RINGDOVE_DEMO_WEB", hide_env = true, value_parser = switch())]
+    pub web: bool,
+    /// The address of the console with --web [default: 127.0.0.1:7480]
+    #[cfg(feature = "http")]
+    #[arg(long, value_name = "IP:PORT", env = "RINGDOVE_DEMO_LISTEN", hide_env = true)]
+    pub listen: Option<std::net::SocketAddr>,
+}
+
+#[cfg(feature = "http")]
+const CONSOLE_EXAMPLES: &str = "\
+Examples:
+  ringdove console --secret-file secret          prints an address to open in a browser
+  ringdove console --token-file token --endpoint db1,db2
+
+Every node serves the console, but browsers refuse the built-in certificate of a cluster with a
+secret. This command serves it on loopback, only to your own user, and passes its requests to the
+cluster with your credentials.";
+
+/// The arguments of `console`.
+#[cfg(feature = "http")]
+#[derive(Debug, Clone, Args)]
+#[command(after_help = CONSOLE_EXAMPLES)]
+pub(crate) struct ConsoleArgs {
+    /// The address of the console; it must be on loopback
+    #[arg(
+        long,
+        value_name = "IP:PORT",
+        env = "RINGDOVE_CONSOLE_LISTEN",
+        hide_env = true,
+        default_value = "127.0.0.1:7481"
+    )]
+    pub listen: std::net::SocketAddr,
 }

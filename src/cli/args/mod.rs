@@ -28,6 +28,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use backup::{BackupArgs, DataArgs, RestoreArgs, VerifyArgs};
 pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::{BucketCommand, PolicyArgs, SetPolicyArgs};
+#[cfg(feature = "http")]
+pub(crate) use cluster::ConsoleArgs;
 pub(crate) use cluster::{
     DemoArgs, FrontChoice, InspectArgs, MembersArgs, RingArgs, StartArgs, StatusArgs, SyncChoice,
     copy_count, shard_count,
@@ -56,8 +58,9 @@ split.\n\nConcurrent writes of one key are all kept, as siblings, and `explain` 
 
 const EXAMPLES: &str = "\
 Start here:
-  ringdove demo --tour           a conflict and its resolution, in a minute
-  ringdove demo                  five nodes in one process, and a prompt
+  ringdove demo --web            five nodes in one process, and a console to break them
+  ringdove demo --tour           a conflict and its resolution, in the terminal
+  ringdove demo                  the same nodes, and a prompt
 
 A node of your own:
   ringdove start                 listens on 127.0.0.1:7400, data in ./ringdove-data
@@ -193,7 +196,7 @@ pub(crate) enum Format {
 /// Everything that `ringdove` can do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a whole cluster in this process, with a prompt to split, heal and kill nodes
+    /// Run a whole cluster in this process, to split, heal and kill its nodes
     Demo(DemoArgs),
     /// Run a node
     Start(StartArgs),
@@ -217,6 +220,9 @@ pub(crate) enum Command {
     Bucket(PolicyArgs),
     /// Show the state of the cluster
     Status(StatusArgs),
+    /// Serve the browser console on this machine, with your credentials
+    #[cfg(feature = "http")]
+    Console(ConsoleArgs),
     /// List the members and their states
     Members(MembersArgs),
     /// Show how much of the key space each member has

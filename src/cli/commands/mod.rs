@@ -7,6 +7,8 @@ mod apply;
 mod backup;
 mod bench;
 mod bucket;
+#[cfg(feature = "http")]
+mod console;
 mod delete;
 mod demo;
 mod doctor;
@@ -42,11 +44,13 @@ pub(super) fn run(
     match command {
         Command::Start(args) => start::start(common, args, output),
         Command::Demo(args) => demo::demo(common, args, output),
+        #[cfg(feature = "http")]
+        Command::Console(args) => rt::block_on(console::console(common, args, output)),
         asking => rt::block_on(dispatch(common, asking, output)),
     }
 }
 
-/// Runs any command but `start` and `demo`. The demo's prompt calls this, too.
+/// Runs any command that ends by itself. The demo's prompt calls this, too.
 async fn dispatch(
     common: &Common,
     command: &Command,
@@ -82,6 +86,11 @@ async fn dispatch(
         Command::Manual(args) => manual::manual(args, output),
         Command::Inspect(args) => inspect::inspect(args, output),
         Command::Import(args) => import::import(common, args, output).await,
+        #[cfg(feature = "http")]
+        Command::Console(_) => Err(CliError::usage(
+            "this demo has no console",
+            "run `ringdove demo --web` in another terminal",
+        )),
         Command::Demo(_) | Command::Start(_) => Err(CliError::usage(
             "the demo cannot start another node",
             "run `ringdove start` in another terminal",

@@ -6,6 +6,7 @@
 //! Invariant: the page runs only its own scripts, talks only to its own origin, and cannot be
 //! framed or parse text as markup.
 
+use bytes::Bytes;
 use hyper::header::{
     ACCEPT, CONTENT_SECURITY_POLICY, HeaderValue, LOCATION, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
@@ -28,14 +29,21 @@ macro_rules! files {
 /// The files below `/console/`, by name.
 const FILES: &[(&str, &str)] = files! {
     "api.js" "bytes.js" "changes.js" "cluster.js" "conflicts.js" "console.css" "dom.js" "graph.js"
-    "icon.svg" "json.js" "key.js" "keys.js" "main.js" "ring.js" "siblings.js"
+    "icon.svg" "json.js" "key.js" "keys.js" "main.js" "plots.js" "ring.js" "siblings.js"
 };
+
+/// The further files of `demo --web`, which no node serves.
+#[cfg(feature = "cli")]
+const DEMO_FILES: &[(&str, &str)] = files! { "demo.js" "story.js" };
 
 /// A resource of the console.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Resource {
     /// The page itself.
     Page,
+    /// The page with the script of the demo.
+    #[cfg(feature = "cli")]
+    DemoPage,
     /// `/console/`, under which the page's relative addresses would be wrong.
     Folder,
     /// The name and the text of a file that the page loads.
@@ -48,24 +56,28 @@ impl Resource {
         match path.strip_prefix("/console")? {
             "" => Some(Resource::Page),
             "/" => Some(Resource::Folder),
-            rest => {
-                let (name, text) =
-                    FILES.iter().find(|file| rest.strip_prefix('/') == Some(file.0))?;
-                Some(Resource::File(name, text))
-            }
+            _ => file(FILES, path),
+        }
+    }
+
+    /// Like [`Resource::of`], for the console with the controls of the demo.
+    #[cfg(feature = "cli")]
+    pub(crate) fn of_demo(path: &str) -> Option<Self> {
+        match Resource::of(path) {
+            Some(Resource::Page) => Some(Resource::DemoPage),
+            other => other.or_else(|| file(DEMO_FILES, path)),
         }
     }
 
     /// The response to a GET.
     pub(crate) fn response(self) -> FullResponse {
-        let (content, text) = match self {
+        const HTML: &str = "text/html; charset=utf-8";
+        let (content, text): (_, Bytes) = match self {
             Resource::Folder => return redirect("../console"),
-            Resource::Page => ("text/html; charset=utf-8", PAGE),
-            Resource::File(name, text) if name.ends_with(".css") => {
-                ("text/css; charset=utf-8", text)
-            }
-            Resource::File(name, text) if name.ends_with(".svg") => ("image/svg+xml", text),
-            Resource::File(_, text) => ("text/javascript; charset=utf-8", text),
+            Resource::Page => (HTML, PAGE.into()),
+            #[cfg(feature = "cli")]
+            Resource::DemoPage => (HTML, PAGE.replace("/main.js", "/demo.js").into()),
+            Resource::File(name, text) => (content_type(name), text.into()),
         };
         let mut response = respond(StatusCode::OK, content, text);
         let headers = response.headers_mut();
@@ -73,6 +85,19 @@ impl Resource {
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(REFERRER_POLICY, HeaderValue::from_static("same-origin"));
         response
+    }
+}
+
+fn file(files: &[(&'static str, &'static str)], path: &str) -> Option<Resource> {
+    let wanted = path.strip_prefix("/console/")?;
+    files.iter().find(|(name, _)| *name == wanted).map(|(name, text)| Resource::File(name, text))
+}
+
+fn content_type(name: &str) -> &'static str {
+    match name.rsplit('.').next() {
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
     }
 }
 
@@ -85,7 +110,7 @@ pub(crate) fn lead_browser(headers: &HeaderMap) -> Option<FullResponse> {
 }
 
 /// The location is relative, so that it also works behind a proxy that adds a prefix to paths.
-fn redirect(location: &'static str) -> FullResponse {
+pub(crate) fn redirect(location: &'static str) -> FullResponse {
     let mut response = respond(StatusCode::FOUND, "text/plain; charset=utf-8", "");
     response.headers_mut().insert(LOCATION, HeaderValue::from_static(location));
     response
@@ -98,7 +123,7 @@ pub(crate) fn turned_off() -> Problem {
     Problem::new(StatusCode::NOT_FOUND, "console_off", message, hint)
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "cli"))]
 mod tests {
     use super::*;
 
@@ -113,10 +138,12 @@ mod tests {
             } else {
                 format!("/console/{name}")
             };
-            bytes += Resource::of(&path).expect(&name).response().body().len();
+            bytes += Resource::of_demo(&path).expect(&name).response().body().len();
         }
         assert!(bytes < 150_000, "{bytes} bytes");
-        for unknown in ["/consolemain.js", "/console/../mod.rs", "/console//main.js"] {
+        for unknown in
+            ["/consolemain.js", "/console/demo.js", "/console/../mod.rs", "/console//main.js"]
+        {
             assert_eq!(Resource::of(unknown), None, "{unknown}");
         }
     }

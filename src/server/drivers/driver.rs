@@ -137,6 +137,9 @@ impl<D: Disk> Driver<D> {
         self.publish_stats();
         let end = loop {
             self.wait(&mut events)?;
+            if let Some(delay) = self.context.links.delay(self.context.advertise) {
+                std::thread::sleep(delay);
+            }
             self.round(&events)?;
             if let Some(end) = self.end {
                 break end;

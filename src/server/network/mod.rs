@@ -1,9 +1,14 @@
 //! Building blocks for connections: the listening port, protocol detection, greetings, the table of
-//! lanes, and simulated network partitions.
+//! lanes, an HTTP client, and simulated network faults.
 
 pub(super) mod fronts;
 pub(super) mod greet;
+#[cfg(feature = "http")]
+pub(super) mod http_client;
 pub(super) mod lanes;
 pub(super) mod links;
 pub(super) mod listen;
+#[cfg(feature = "http")]
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the console's proxy asks"))]
+pub(super) mod socket_owner;
 pub(super) mod task_connections;

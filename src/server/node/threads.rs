@@ -60,6 +60,7 @@ pub(super) fn spawn_drivers(
             local_client: Arc::clone(&context.local_client),
             secrets: Arc::clone(&context.secrets),
             links: context.links.clone(),
+            advertise: context.advertise,
             sync: config.sync,
             clock,
             counters: one.counters,

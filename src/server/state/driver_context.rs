@@ -1,5 +1,6 @@
 //! The handles that a driver shares with the rest of its node, and the node's clock.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -52,6 +53,8 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// The simulated network links between the nodes of this process.
     pub(in crate::server) links: Links,
+    /// The address by which `links` know this node.
+    pub(in crate::server) advertise: SocketAddr,
     /// When written data is made durable with fsync.
     pub(in crate::server) sync: SyncMode,
     /// The node's clock.

@@ -25,6 +25,29 @@ fn a_change_is_planned_and_applied() {
 }
 
 #[test]
+fn the_figures_of_all_reachable_members_are_gathered() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    put(&cluster.client(1), "k", "v", Level::All);
+    let mut http = Http::to(cluster.addrs[0]);
+    let mut gathered = |field: &str| {
+        let members = http.ask("GET /v1/nodes", &[], b"").json();
+        let mut members = members.as_array().unwrap().clone();
+        members.sort_by_key(|member| member["name"].to_string());
+        Value::from_iter(members.iter().map(|member| member["figures"][field].clone()))
+    };
+    eventually("all members have answered", || match gathered("keys") {
+        keys if keys == json!([1, 1, 1]) => Ok(()),
+        keys => Err(keys.to_string()),
+    });
+    eventually("only the coordinator has counted the write", || match gathered("requests_ok") {
+        counts if counts == json!([0, 1, 0]) => Ok(()),
+        counts => Err(counts.to_string()),
+    });
+    cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
+    assert_eq!(gathered("keys")[2], Value::Null);
+}
+
+#[test]
 fn copies_are_planned_with_new_nodes_applied_and_shown() {
     let cluster = Cluster::start(&[1, 1]);
     let mut http = Http::to(cluster.addrs[0]);

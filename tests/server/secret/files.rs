@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
+use super::rights::over_redis;
 use super::*;
 
 const LIVE: &[u8] = b"GET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";

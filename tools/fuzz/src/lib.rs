@@ -19,6 +19,7 @@ mod operations;
 mod redis;
 mod seeds;
 mod segments;
+mod socket_tables;
 mod text;
 mod tokens;
 
@@ -49,6 +50,7 @@ pub const TARGETS: [Target; 15] = [
     Target { name: "http", check: http::check, seeds: seeds::http },
     Target { name: "headers", check: headers::check, seeds: headers::seeds },
     Target { name: "cgroups", check: cgroups::check, seeds: cgroups::seeds },
+    Target { name: "socket-tables", check: socket_tables::check, seeds: socket_tables::seeds },
     Target { name: "tokens", check: tokens::check, seeds: seeds::tokens },
     Target { name: "credentials", check: credentials::check, seeds: credentials::seeds },
     Target { name: "text", check: text::check, seeds: text::seeds },

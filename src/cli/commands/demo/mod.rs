@@ -1,5 +1,5 @@
-//! `demo`: a whole cluster in this process, with a prompt to partition its network, heal it and
-//! watch it.
+//! `demo`: a whole cluster in this process, with a prompt or a web page to partition its network,
+//! heal it and watch it.
 //!
 //! The nodes are the same as those of `start`, with their own sockets on loopback, except that a
 //! simulated switch between them can drop messages. Every command of the command line works here,
@@ -7,10 +7,15 @@
 //!
 //! Invariant: no input ends the session by mistake, and at its end nothing is left behind.
 
+mod faults;
+#[cfg(feature = "http")]
+mod load;
 mod nodes;
 mod prompt;
 mod tour;
 mod verb;
+#[cfg(feature = "http")]
+mod web;
 
 use std::io::IsTerminal;
 
@@ -68,12 +73,18 @@ pub(crate) fn demo(
     args: &DemoArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
+    #[cfg(feature = "http")]
+    if args.web {
+        return web::run(args, output);
+    } else if args.listen.is_some() {
+        return Err(CliError::usage("--listen is the address of the console", "add --web"));
+    }
     let terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let mut own = Output::single(Box::new(std::io::stdout()), Paint::suits(&std::io::stdout()));
     own.width = output.width;
     own.print(format!("starting {} nodes in this process …\n", args.nodes));
     own.flush();
-    let nodes = Nodes::start(args.nodes)?;
+    let nodes = Nodes::start(&vec![""; args.nodes.into()])?;
     let common = Common { writer: writer(common), ..common.clone() };
     let mut session =
         Session { nodes, current: 0, common, output: own, echo: !terminal, failures: 0 };
@@ -161,8 +172,8 @@ impl Session {
             Verb::Nodes => self.nodes.shown(self.current),
             Verb::Split(groups) => self.nodes.split(groups)?,
             Verb::Heal => self.nodes.heal()?,
-            Verb::Kill(name) => self.nodes.kill(name)?,
-            Verb::Restart(name) => self.nodes.restart(name)?,
+            Verb::Kill(name) => self.nodes.kill_and_wait(name)?,
+            Verb::Restart(name) => self.nodes.restart_and_wait(name)?,
             Verb::Use(name) => {
                 self.current = self.nodes.find(name)?;
                 format!("commands now go to {name}\n")

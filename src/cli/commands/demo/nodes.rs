@@ -1,11 +1,10 @@
-//! Starts, partitions, kills and restarts the demo's nodes.
+//! Starts, kills and restarts the demo's nodes, and finds out what they have noticed.
 //!
-//! Invariant: after every change to the network or to a node, the demo waits until the nodes
-//! themselves have noticed it, so that the next command finds the cluster in the expected state. It
-//! polls the nodes, within a time limit, and never waits for a fixed time.
+//! Invariant: waiting polls the nodes, within a time limit, and never lasts a fixed time.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -20,6 +19,8 @@ use crate::rt;
 use crate::server::{Links, Node, NodeConfig, StartError};
 use crate::wire::{Answer, MemberInfo, Question};
 
+/// The names of the nodes.
+const NAMES: RangeInclusive<char> = 'a'..='z';
 /// The time that the nodes have to notice a change.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of log segments. It is small, so that many nodes start quickly on any disk.
@@ -36,13 +37,16 @@ pub(super) struct Nodes {
     directory: Directory,
     links: Links,
     instances: Vec<DemoNode>,
+    /// The number of nodes with which the demo began.
+    founders: usize,
     /// Groups of nodes that cannot reach each other; a single one when the network is whole.
-    groups: Vec<Vec<usize>>,
+    pub(super) groups: Vec<Vec<usize>>,
 }
 
 /// One node, whether it runs or not.
 struct DemoNode {
     name: String,
+    zone: String,
     addr: SocketAddr,
     node: Option<Node>,
 }
@@ -100,12 +104,10 @@ impl Drop for Nodes {
 }
 
 impl Nodes {
-    /// Starts `count` nodes, and waits until all of them see all others.
-    pub(super) fn start(count: u16) -> Result<Nodes, CliError> {
-        let names = ('a'..='z').take(usize::from(count)).map(String::from);
-        let names: Vec<String> = names.collect();
+    /// Starts one node for each entry of `zones`, and waits until all of them see all others.
+    pub(super) fn start(zones: &[&str]) -> Result<Nodes, CliError> {
         for attempt in 1.. {
-            match Nodes::try_start(&names) {
+            match Nodes::try_start(zones) {
                 // Another process took a port between its choice and its use.
                 Err(StartFailure::Start(StartError::Listen { .. })) if attempt < PORT_TRIES => {}
                 Err(failed) => return Err(failed.into()),
@@ -118,34 +120,41 @@ impl Nodes {
         unreachable!("the last attempt returns")
     }
 
-    fn try_start(names: &[String]) -> Result<Nodes, StartFailure> {
+    fn try_start(zones: &[&str]) -> Result<Nodes, StartFailure> {
         let directory = Directory::make()?;
-        let addrs = free_addrs(names.len())?;
-        let instance =
-            |(name, addr): (&String, SocketAddr)| DemoNode { name: name.clone(), addr, node: None };
+        let addrs = free_addrs(zones.len())?;
+        let instance = |((name, zone), addr): ((char, &&str), SocketAddr)| DemoNode {
+            name: name.into(),
+            zone: (*zone).to_owned(),
+            addr,
+            node: None,
+        };
         let mut nodes = Nodes {
             directory,
             links: Links::new(),
-            instances: names.iter().zip(addrs).map(instance).collect(),
-            groups: vec![(0..names.len()).collect()],
+            instances: NAMES.zip(zones).zip(addrs).map(instance).collect(),
+            founders: zones.len(),
+            groups: vec![(0..zones.len()).collect()],
         };
-        for at in 0..names.len() {
+        for at in 0..zones.len() {
             nodes.run(at)?;
         }
         Ok(nodes)
     }
 
     fn run(&mut self, at: usize) -> Result<(), StartError> {
-        let seeds = if self.instances.len() == 1 {
-            Vec::new()
-        } else {
-            self.instances.iter().map(|instance| instance.addr.to_string()).collect()
+        // A node that is not among its seeds joins them, and does not found a cluster.
+        let founders = &self.instances[..self.founders];
+        let seeds = match founders {
+            [_] if at == 0 => Vec::new(),
+            _ => founders.iter().map(|instance| instance.addr.to_string()).collect(),
         };
         let instance = &mut self.instances[at];
         instance.node = Some(Node::start(NodeConfig {
             listen: instance.addr,
             seeds,
             name: Some(instance.name.clone()),
+            zone: instance.zone.clone(),
             shards: Some(1),
             segment_bytes: SEGMENT_BYTES,
             pages: Some(self.directory.0.clone()),
@@ -167,6 +176,24 @@ impl Nodes {
         self.instances[at].addr
     }
 
+    #[cfg(feature = "http")]
+    pub(super) fn zone(&self, at: usize) -> &str {
+        &self.instances[at].zone
+    }
+
+    pub(super) fn runs(&self, at: usize) -> bool {
+        self.instances[at].node.is_some()
+    }
+
+    /// The positions of all nodes.
+    pub(super) fn all(&self) -> Range<usize> {
+        0..self.instances.len()
+    }
+
+    pub(super) fn links(&self) -> &Links {
+        &self.links
+    }
+
     pub(super) fn data_path(&self) -> &Path {
         &self.directory.0
     }
@@ -178,123 +205,55 @@ impl Nodes {
         })
     }
 
-    /// Fails if the node does not run.
-    pub(super) fn check_runs(&self, at: usize) -> Result<(), CliError> {
-        let name = self.name(at);
-        if self.instances[at].node.is_some() {
-            return Ok(());
-        }
-        let running = self.instances.iter().find(|instance| instance.node.is_some());
-        let other = running.map_or_else(String::new, |instance| format!("\nuse {}", instance.name));
-        Err(CliError::new(
-            Exit::Unreachable,
-            format!("{name} is not running, and commands go to it"),
-            "nothing was sent",
-            format!("restart {name}{other}"),
-        ))
-    }
-
-    fn named(&self, members: &[usize]) -> String {
-        list(&members.iter().map(|at| self.name(*at)).collect::<Vec<_>>())
-    }
-
-    /// The nodes' states, and which of them can reach each other.
-    pub(super) fn shown(&self, current: usize) -> String {
-        let mut text = String::new();
-        for (at, instance) in self.instances.iter().enumerate() {
-            let runs = if instance.node.is_some() { "running" } else { "killed" };
-            let mark = if at == current { "  <- commands go here" } else { "" };
-            text.push_str(&format!("{}  {}  {runs}{mark}\n", instance.name, instance.addr));
-        }
-        if self.groups.len() > 1 {
-            let groups: Vec<String> = self.groups.iter().map(|group| self.named(group)).collect();
-            text.push_str(&format!("split: {}\n", groups.join(" | ")));
-        } else {
-            text.push_str("the network is not split\n");
-        }
-        text
-    }
-
-    /// Splits the nodes into groups. Nodes that are not named form one more.
-    pub(super) fn split(&mut self, names: &[Vec<String>]) -> Result<String, CliError> {
-        let mut groups: Vec<Vec<usize>> = Vec::new();
-        let mut left: BTreeSet<usize> = (0..self.instances.len()).collect();
-        for names in names {
-            let mut group = Vec::new();
-            for name in names {
-                let at = self.find(name)?;
-                if !left.remove(&at) {
-                    let what = format!("{name} is in two groups");
-                    return Err(CliError::usage(what, "name each node once: split a,b | c,d,e"));
-                }
-                group.push(at);
-            }
-            groups.push(group);
-        }
-        if !left.is_empty() {
-            groups.push(left.into_iter().collect());
-        }
-        if groups.len() < 2 {
-            return Err(CliError::usage(
-                "these nodes form one group, so nothing would be split",
-                "split a,b | c,d,e",
-            ));
-        }
-        self.links.heal();
-        let addrs: Vec<Vec<SocketAddr>> =
-            groups.iter().map(|group| group.iter().map(|at| self.addr(*at)).collect()).collect();
-        let addrs: Vec<&[SocketAddr]> = addrs.iter().map(Vec::as_slice).collect();
-        self.links.split(&addrs);
-        self.groups = groups;
-        self.wait("each side noticed the split", || self.has_converged())?;
-        let groups: Vec<String> = self.groups.iter().map(|group| self.named(group)).collect();
-        Ok(format!("split: {}. Each side has noticed, and goes on alone.\n", groups.join(" | ")))
-    }
-
-    /// Reconnects all groups. If all members run, also waits until hinted handoff is complete.
-    pub(super) fn heal(&mut self) -> Result<String, CliError> {
-        self.links.heal();
-        self.groups = vec![(0..self.instances.len()).collect()];
-        self.wait("all nodes reached each other", || self.has_converged())?;
-        let members = self.members();
-        if !members.iter().all(|at| self.instances[*at].node.is_some()) {
-            return Ok("healed: all running nodes reach each other.\n".to_owned());
-        }
-        let one = members.first().copied().unwrap_or_default();
-        self.wait("all hints were delivered", || self.hints(one) == Some(0))?;
-        Ok("healed: all nodes reach each other, and all hints are delivered.\n".to_owned())
-    }
-
     /// Ends a node as if its process were killed.
-    pub(super) fn kill(&mut self, name: &str) -> Result<String, CliError> {
-        let at = self.find(name)?;
-        let Some(node) = self.instances[at].node.take() else {
-            return Err(CliError::usage(
-                format!("{name} is not running"),
-                format!("restart {name}"),
-            ));
-        };
-        node.kill();
-        self.wait("the other nodes noticed", || self.has_converged())?;
-        Ok(format!("{name} is killed, and the other nodes have noticed. Its disk is unchanged.\n"))
+    pub(super) fn kill(&mut self, at: usize) -> Result<(), CliError> {
+        let DemoNode { name, node, .. } = &mut self.instances[at];
+        let missing =
+            || CliError::usage(format!("{name} is not running"), format!("restart {name}"));
+        node.take().map(Node::kill).ok_or_else(missing)
     }
 
     /// Starts a killed node again, on its own disk and address.
-    pub(super) fn restart(&mut self, name: &str) -> Result<String, CliError> {
-        let at = self.find(name)?;
-        if self.instances[at].node.is_some() {
+    pub(super) fn restart(&mut self, at: usize) -> Result<(), CliError> {
+        if self.runs(at) {
+            let name = self.name(at);
             return Err(CliError::usage(
                 format!("{name} is already running"),
                 format!("kill {name}"),
             ));
         }
-        self.run(at).map_err(StartFailure::Start)?;
-        self.wait("all nodes reached each other", || self.has_converged())?;
-        Ok(format!("{name} is back, with the data on its disk.\n"))
+        self.run(at).map_err(|error| {
+            let what = format!("{} did not start: {error}", self.name(at));
+            CliError::new(Exit::Error, what, "the other nodes run on", "try again")
+        })
+    }
+
+    /// Starts one more node, which joins the cluster. It is cut off from the same nodes as the
+    /// first one of its zone, so that it does not bridge a split.
+    #[cfg(feature = "http")]
+    pub(super) fn add(&mut self, zone: &str) -> Result<usize, CliError> {
+        let at = self.instances.len();
+        let Some(name) = NAMES.clone().nth(at) else {
+            return Err(CliError::usage(format!("the demo has at most {at} nodes"), "add no more"));
+        };
+        // The port of a killed node is free, but that node needs it again.
+        let is_new = |addr: &SocketAddr| self.instances.iter().all(|it| it.addr != *addr);
+        let addr = free_addrs(at + 1)?.into_iter().find(is_new).expect("more ports than nodes");
+        if let Some(neighbour) = self.instances.iter().find(|it| it.zone == zone) {
+            let cut = self.instances.iter().filter(|it| !self.links.open(neighbour.addr, it.addr));
+            cut.for_each(|other| self.links.cut(addr, other.addr));
+        }
+        self.instances.push(DemoNode { name: name.into(), zone: zone.into(), addr, node: None });
+        self.groups[0].push(at);
+        self.restart(at).inspect_err(|_| {
+            self.instances.pop();
+            self.groups[0].pop();
+        })?;
+        Ok(at)
     }
 
     /// Whether every running member considers exactly the running members of its group to be up.
-    fn has_converged(&self) -> bool {
+    pub(super) fn has_converged(&self) -> bool {
         let members = self.members();
         self.groups.iter().all(|group| {
             let runs = |at: &&usize| members.contains(at) && self.instances[**at].node.is_some();
@@ -307,7 +266,7 @@ impl Nodes {
 
     /// The nodes in the newest ring, or all nodes while there is no ring. The demo does not wait
     /// for nodes that have left.
-    fn members(&self) -> BTreeSet<usize> {
+    pub(super) fn members(&self) -> BTreeSet<usize> {
         let all = 0..self.instances.len();
         let epoch = |at: &usize| match self.ask(*at, Question::Status) {
             Some(Answer::Status(status)) if !status.cluster_id.is_empty() => Some(status.epoch),
@@ -340,16 +299,7 @@ impl Nodes {
             && !status.missing.iter().any(|name| names.contains(name))
     }
 
-    /// The number of pending hints in the whole cluster, according to node `at`. `None` if some
-    /// members did not answer.
-    fn hints(&self, at: usize) -> Option<u64> {
-        match self.ask(at, Question::Status)? {
-            Answer::Status(status) if status.missing.is_empty() => Some(status.hints_pending),
-            _ => None,
-        }
-    }
-
-    fn ask(&self, at: usize, question: Question) -> Option<Answer> {
+    pub(super) fn ask(&self, at: usize, question: Question) -> Option<Answer> {
         let options = ClientOptions { timeout: Duration::from_secs(2), ..ClientOptions::default() };
         let addr = self.addr(at).to_string();
         rt::block_on(async {
@@ -358,7 +308,7 @@ impl Nodes {
         })
     }
 
-    fn wait(&self, what: &str, mut done: impl FnMut() -> bool) -> Result<(), CliError> {
+    pub(super) fn wait(&self, what: &str, mut done: impl FnMut() -> bool) -> Result<(), CliError> {
         let until = Instant::now() + CONVERGENCE_TIMEOUT;
         while !done() {
             if Instant::now() > until {

@@ -16,19 +16,26 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean}} Member
  * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
  * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null}} Policy
+ * @typedef {{id: string, time_ms: number, keys: number | null, disk_bytes: number | null, disk_free_bytes: number | null, hints_pending: number,
+ *   copied_bytes: number, requests_ok: number, requests_failed: number, latency_bounds: number[], latency_counts: number[]}} Figures
+ * @typedef {{id: string, figures: Figures | null}} MemberFigures
+ * @typedef {{name: string, zone: string, running: boolean, slow: boolean, cut: string[]}} DemoNode
+ * @typedef {{nodes: DemoNode[], load: boolean}} DemoState
  * @typedef {number | Record<string, number>} Copies
  * @typedef {{id: string, rows: number, rows_at_risk: number, bytes_copied: number | null, seconds: number | null, copies_before: Copies, copies_after: Copies,
  *   warnings: {text: string}[], members: {name: string, zone: string, fate: string, slots: number, slots_after: number}[]}} Plan
  */
 
 let token = '';
+/** The node of the demo that gets the requests. */
+let node = '';
 
 /** @type {(error: {message: string, hint: string}) => Error} */
-const problem = ({ message, hint }) => new Error(`${message}. Next: ${hint}.`);
+const problem = ({ message, hint }) => new Error(`${message[0].toUpperCase()}${message.slice(1)}.${message.endsWith(hint) ? '' : ` Next: ${hint}.`}`);
 
 /** @type {(path: string, options?: RequestInit & {headers?: Record<string, string>}) => Promise<Response>} */
 async function request(path, options = {}) {
-  const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
+  const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }), ...(node && { 'ringdove-node': node }) };
   const response = await fetch(path, { ...options, headers }).catch(() => {
     const changes = options.method === 'PUT' || options.method === 'DELETE' || path === 'v1/apply';
     throw new Error(`The node does not answer.${changes ? ' The change may have taken effect.' : ''}`);
@@ -48,6 +55,13 @@ function pathOf({ bucket, key }) {
   return encodeURIComponent(bucket) + (/^\.\.?$/.test(name) ? '%2F' : '/') + name;
 }
 
+/** @type {(ttl: string) => Record<string, string>} */
+function ttlHeader(ttl) {
+  // `fetch` would reject such a header in the same way as it reports a node that does not answer.
+  if (/[^ -~]/.test(ttl)) throw new Error('Write the TTL like 90s, 15m or 2h 30m.');
+  return { 'ringdove-ttl': ttl };
+}
+
 /** @type {(text: string) => Promise<Rights>} */
 export async function signIn(text) {
   if (/[^!-~]/.test(text)) throw new Error('This is not a token: it has spaces or other characters that no token has.');
@@ -64,12 +78,12 @@ export async function conflicts(bucket, limit) {
 
 /**
  * Reads through a batch, which gives a key without a value the same form as any other.
- * @type {(key: Key) => Promise<Read>}
+ * @type {(key: Key, level?: string) => Promise<Read>}
  */
-export async function read({ bucket, key }) {
+export async function read({ bucket, key }, level = '') {
   const body = JSON.stringify({ op: 'get', key_base64: btoa(String.fromCharCode(...key)) });
   const headers = { 'content-type': 'application/x-ndjson' };
-  const line = await (await request(`v1/kv/${encodeURIComponent(bucket)}`, { method: 'POST', headers, body })).json();
+  const line = await (await request(`v1/kv/${encodeURIComponent(bucket)}${level && `?r=${level}`}`, { method: 'POST', headers, body })).json();
   if (line.error) throw problem(line.error);
   return line;
 }
@@ -79,15 +93,15 @@ export const explain = async (key) => (await request(`v1/explain/${pathOf(key)}`
 
 /**
  * Replaces exactly the values that `seen` has, and returns the dot of the new value.
- * @type {(key: Key, seen: Read, body: Bytes, options: {level: string, expiresAt?: string}) => Promise<string | null>}
+ * @type {(key: Key, seen: Read, body: Bytes, options: {level: string, ttl?: string, expiresAt?: string, writer?: string}) => Promise<string | null>}
  */
-export async function write(key, seen, body, { level, expiresAt }) {
+export async function write(key, seen, body, { level, ttl, expiresAt, writer = 'console' }) {
   const headers = {
     'ringdove-context': seen.context,
-    'ringdove-writer': 'console',
+    'ringdove-writer': writer,
     // A browser may send a PUT again by itself when a connection breaks.
     'idempotency-key': hex(crypto.getRandomValues(new Uint8Array(16))),
-    ...(expiresAt && { 'ringdove-expires-at': expiresAt }),
+    ...(ttl ? ttlHeader(ttl) : expiresAt && { 'ringdove-expires-at': expiresAt }),
   };
   const response = await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'PUT', headers, body });
   return (await response.json()).dot;
@@ -97,12 +111,21 @@ export async function write(key, seen, body, { level, expiresAt }) {
 export const remove = (key, seen, level) =>
   request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': seen.context } });
 
+/**
+ * Gives the values that `seen` has a new TTL. An empty one means that they never expire.
+ * @type {(key: Key, seen: Read, ttl: string, level: string) => Promise<Response>}
+ */
+export const renew = async (key, seen, ttl, level) => request(`v1/ttl/${pathOf(key)}${level && `?w=${level}`}`,
+  { method: ttl ? 'PUT' : 'DELETE', headers: { 'ringdove-context': seen.context, ...(ttl && ttlHeader(ttl)) } });
+
 /** @param {string} path */
 const get = async (path) => (await request(`v1/${path}`)).json();
 /** @type {() => Promise<Status>} */
 export const status = () => get('status');
 /** @type {() => Promise<Member[]>} */
 export const members = () => get('members');
+/** @type {() => Promise<MemberFigures[]>} */
+export const nodes = () => get('nodes');
 /** @type {() => Promise<Ring>} */
 export const ring = () => get('ring');
 /** @type {() => Promise<{grade: string, what: string, next: string}[]>} */
@@ -119,11 +142,16 @@ export const keys = (bucket, query) => get(`kv/${encodeURIComponent(bucket)}?${n
  * @param {object} body
  */
 const post = async (path, body) =>
-  (await request(`v1/${path}`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })).json();
+  (await request(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })).json();
 /** @type {(change: object) => Promise<Plan>} */
-export const plan = (change) => post('plan', { changes: [change] });
+export const plan = (change) => post('v1/plan', { changes: [change] });
 /**
  * With the ID of a plan, the node refuses the change unless that plan still holds.
  * @type {(change: object, plan?: string) => Promise<{changed: boolean, epoch: number}>}
  */
-export const apply = (change, plan) => post('apply', { changes: [change], plan });
+export const apply = (change, plan) => post('v1/apply', { changes: [change], plan });
+
+/** @type {(action?: object) => Promise<DemoState>} */
+export const demo = async (action) => (action ? post('demo', action) : (await request('demo')).json());
+/** @type {(name: string) => void} */
+export const useNode = (name) => void (node = name);

@@ -1,7 +1,7 @@
 // Plans a change of the ring, applies exactly that plan, and controls the rebalancing.
 
 import * as api from './api.js';
-import { rebalancing } from './cluster.js';
+import { byZoneAndName, rebalancing } from './cluster.js';
 import { button, counted, failure, heading, html, notice, sentence, size, table, watch } from './dom.js';
 
 /** @type {(text: string) => number | Record<string, number>} */
@@ -33,8 +33,8 @@ function describe(plan) {
     html('p', {}, facts.filter(Boolean).join(' · ')),
     ...(plan.rows_at_risk ? [notice('warn', `While they change, ${counted(plan.rows_at_risk, 'partition')} would tolerate no failure at quorum.`)] : []),
     ...plan.warnings.map(({ text }) => html('p', { class: 'notice warn' }, ...sentence(text))),
-    table(['Member', 'Zone', 'Share of keys before', 'After'],
-      plan.members.map((it) => [it.fate === 'stays' ? it.name : `${it.name} (${it.fate})`, it.zone || '–', share(it.slots), share(it.slots_after)])),
+    table(['Member', 'Zone', 'Keys with a copy here, before', 'After'],
+      plan.members.toSorted(byZoneAndName).map((it) => [it.fate === 'stays' ? it.name : `${it.name} (${it.fate})`, it.zone || '–', share(it.slots), share(it.slots_after)])),
   ];
 }
 
@@ -44,7 +44,7 @@ function describe(plan) {
  */
 function changeFields(members) {
   // Two members may have the same name, so changes name them by their IDs.
-  const choice = () => html('select', {}, ...members.map(({ id, name }) => html('option', { value: id }, `${name} (${id.slice(0, 8)})`)));
+  const choice = () => html('select', {}, ...members.toSorted(byZoneAndName).map(({ id, name }) => html('option', { value: id }, `${name} (${id.slice(0, 8)})`)));
   const [member, successor, zone] = [choice(), choice(), html('input')];
   const [weight, copies] = [html('input', { type: 'number', min: 1, value: 1 }), html('input', { placeholder: '3, or east=3 west=3' })];
   /** @type {Record<string, [HTMLElement[], () => object]>} */
@@ -73,6 +73,7 @@ export async function showChanges(view, rights) {
     // The fields must not change under a plan that is being made, nor a change be sent twice.
     const focused = document.activeElement;
     view.inert = true;
+    result.replaceChildren();
     result.replaceChildren(...(await work().catch((error) => [failure(error)])));
     view.inert = false;
     if (focused instanceof HTMLElement) focused.focus();

@@ -2,12 +2,13 @@
 
 import * as api from './api.js';
 import { counted, heading, html, notice, sentence, size, table, watch } from './dom.js';
+import { plots, record } from './plots.js';
 import { drawRing, swatch } from './ring.js';
 
 /** @type {Record<string, 'good' | 'warn' | 'bad'>} */
-const TONES = { healthy: 'good', degraded: 'warn', unavailable: 'bad', fine: 'good', waits: 'warn', bad: 'bad' };
+const TONES = { healthy: 'good', degraded: 'warn', unavailable: 'bad', waits: 'warn', bad: 'bad' };
 /** @type {Record<string, string>} */
-const STATES = { N: '', J: ', joining', G: ', receiving data', L: ', leaving' };
+const STATES = { J: 'joining', G: 'receiving data', L: 'leaving' };
 
 /**
  * The progress of rebalancing, if there is any. The node reports it only as a sentence.
@@ -19,32 +20,49 @@ export function rebalancing({ sentences, moves }) {
   return html('label', { class: 'card row' }, found[0], html('progress', { value: found[1], max: found[2] }));
 }
 
-/** @type {(members: api.Member[]) => HTMLElement} */
-function memberTable(members) {
-  const sorted = members.toSorted((a, b) => a.zone.localeCompare(b.zone) || a.name.localeCompare(b.name, 'en', { numeric: true }));
-  return table(['Zone', 'Member', 'State', 'Share'], sorted.map((member) => [
+/** @type {(a: {zone: string, name: string}, b: {zone: string, name: string}) => number} */
+export const byZoneAndName = (a, b) => a.zone.localeCompare(b.zone) || a.name.localeCompare(b.name, 'en', { numeric: true });
+
+/** @type {(figures: api.Figures | null | undefined) => import('./dom.js').Child[]} */
+function storage(figures) {
+  const { keys, disk_bytes: used, disk_free_bytes: free } = figures ?? {};
+  const disk = typeof used === 'number' && html('span', { class: 'figure' }, size(used), typeof free === 'number' && html('div', { class: 'quiet' }, `${size(free)} free`));
+  return [keys?.toLocaleString('en') ?? '–', disk || '–'];
+}
+
+/** @type {(members: api.Member[], nodes: api.MemberFigures[]) => HTMLElement} */
+function memberTable(members, nodes) {
+  const figures = new Map(nodes.map((node) => [node.id, node.figures]));
+  return table(['Zone', 'Member', 'State', 'Share', 'Keys', 'Disk'], members.toSorted(byZoneAndName).map((member) => [
     member.zone || '–',
-    html('span', {}, swatch(member), member.name, html('span', { class: 'quiet' }, member.leader && ' · leader', member.me && ' · this node')),
-    html('span', {}, `${member.state[0] === 'U' ? 'up' : 'unreachable'}${STATES[member.state[1]] ?? ''}`, html('div', { class: 'quiet' }, member.note)),
+    html('span', {}, swatch(member), member.name, html('div', { class: 'quiet' }, [member.leader && 'leader', member.me && 'this node'].filter(Boolean).join(', '))),
+    html('span', {}, html('span', { class: `badge ${member.state[0] === 'U' ? 'good' : 'bad'}` }, member.state[0] === 'U' ? 'up' : 'unreachable'),
+      html('div', { class: 'quiet' }, [STATES[member.state[1]], member.note].filter(Boolean).join(' · '))),
     `${member.share_percent}\u00a0%`,
+    ...storage(figures.get(member.id)),
   ]));
 }
 
 /** @param {HTMLElement} view */
 export async function showCluster(view) {
   view.append(heading('Cluster'));
-  await watch(view, () => Promise.all([api.status(), api.members(), api.ring(), api.doctor()]), ([status, members, ring, findings]) => {
+  await watch(view, () => Promise.all([api.status(), api.members(), api.ring(), api.doctor(), api.nodes()]), ([status, members, ring, findings, nodes]) => {
+    record(nodes);
     const { health, sentences, waiting, missing, node } = status;
-    const facts = [counted(status.keys, 'key'), size(status.bytes), counted(status.conflicts, 'conflict'), `${counted(status.hints_pending, 'hint')} waiting`];
+    const facts = [counted(status.keys, 'key'), size(status.bytes)];
+    const silent = members.filter(({ id, state }) => state[0] === 'U' && !nodes.find((it) => it.id === id)?.figures);
     return [
-      html('p', { class: `notice ${TONES[health]}` }, ...sentence(waiting || sentences[0] || '')),
-      missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down, or may be serving on the other side of a split. The figures leave out what only they have.`),
-      rebalancing(status),
-      html('p', {}, facts.join(' · ')),
-      html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members)),
+      html('p', { class: 'quiet' }, `${facts.join(' · ')} · `, html('a', { href: '#/conflicts' }, counted(status.conflicts, 'conflict')), ` · as seen from ${node}`),
+      html('div', {},
+        html('p', { class: `notice ${TONES[health]}`, role: 'status' }, ...sentence(waiting || sentences[0] || '')),
+        missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down, or may be serving on the other side of a split. The figures leave out what only they have.`),
+        rebalancing(status)),
+      plots(),
+      html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members, nodes)),
+      html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it is slow, has no HTTP front, or runs an earlier release.`),
       html('h2', {}, 'Problems'),
-      !findings.length && html('p', { class: 'card' }, 'Nothing needs attention.'),
-      ...findings.map(({ grade, what, next }) => html('div', { class: `notice ${TONES[grade]}` }, ...sentence(what), html('div', {}, ...sentence(next)))),
+      findings.every(({ grade }) => grade === 'fine') && html('p', { class: 'card' }, 'Nothing needs attention.'),
+      ...findings.map(({ grade, what, next }) => html('div', { class: TONES[grade] ? `notice ${TONES[grade]}` : 'notice quiet' }, ...sentence(what), html('div', { class: 'next' }, ...sentence(next)))),
     ];
   });
 }

@@ -34,7 +34,7 @@ export function button(label, onClick, kind = '') {
 }
 
 /** @type {(kind: 'good' | 'warn' | 'bad', text: string) => HTMLElement} */
-export const notice = (kind, text) => html('p', { class: `notice ${kind}`, role: kind === 'bad' ? 'alert' : 'status' }, text);
+export const notice = (kind, text) => html('p', { class: `notice ${kind}`, role: kind === 'bad' ? 'alert' : 'status' }, ...sentence(text));
 
 /** @type {(error: unknown) => HTMLElement} */
 export const failure = (error) => notice('bad', error instanceof Error ? error.message : String(error));
@@ -51,16 +51,40 @@ export function size(bytes) {
   return power ? `${(bytes / 1024 ** power).toFixed(1)} ${'KMGT'[power - 1]}iB` : counted(bytes, 'byte');
 }
 
+/** @type {(time: string) => string} */
+export const moment = (time) => time.replace(/^(.*)T([\d:]+).*$/, '$1 $2 UTC');
+
 /**
  * A sentence of the node, which puts commands between backticks.
  * @type {(text: string) => Child[]}
  */
-export const sentence = (text) => text.split('`').map((part, at) => (at % 2 ? html('code', {}, part) : part));
+export const sentence = (text) => text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? html('code', {}, part) : part));
 
 /** @type {(columns: string[], rows: Child[][]) => HTMLElement} */
-export const table = (columns, rows) => html('table', {},
+export const table = (columns, rows) => html('div', { class: 'table', tabindex: 0 }, html('table', {},
   html('thead', {}, html('tr', {}, ...columns.map((name) => html('th', { scope: 'col' }, name)))),
-  html('tbody', {}, ...rows.map((cells) => html('tr', {}, ...cells.map((cell) => html('td', {}, cell))))));
+  html('tbody', {}, ...rows.map((cells) => html('tr', {}, ...cells.map((cell) => html('td', {}, cell)))))));
+
+/**
+ * Makes the content of an element equal to `children`, and keeps the nodes that it can. Replacing
+ * them would lose the focus, the selection and a screen reader's position. A kept node also keeps
+ * its event listeners.
+ * @type {(element: Element, ...children: Child[]) => void}
+ */
+export function update(element, ...children) {
+  const [present, wanted] = [[...element.childNodes], [...html('div', {}, ...children).childNodes]];
+  present.slice(wanted.length).forEach((node) => node.remove());
+  for (const [at, node] of wanted.entries()) {
+    const old = present[at];
+    if (!old) element.append(node);
+    else if (old.isEqualNode(node)) continue;
+    else if (old instanceof Element && node instanceof Element && old.tagName === node.tagName) {
+      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+      for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+      update(old, ...node.childNodes);
+    } else old.replaceWith(node);
+  }
+}
 
 const REFRESH_MS = 2_000;
 
@@ -77,9 +101,7 @@ export async function watch(view, load, draw) {
   view.append(problem, content);
   const refresh = async () => {
     try {
-      const drawn = html('div', {}, ...draw(await load()));
-      // Replacing equal content would lose the selection, and a screen reader's position.
-      if (!drawn.isEqualNode(content.firstChild)) content.replaceChildren(drawn);
+      update(content, ...draw(await load()));
       problem.replaceChildren();
     } catch (error) {
       if (!problem.firstChild) problem.append(html('div', {}, failure(error), content.hasChildNodes() && notice('warn', 'What follows is out of date.')));

@@ -2,14 +2,14 @@
 
 import { html, svg } from './dom.js';
 
-const [WIDTH, HEIGHT, GAP_X, GAP_Y] = [270, 76, 24, 44];
-/** The characters that fit on a line of a box. */
-const LINE_MAX = 33;
+const [HEIGHT, GAP_X, GAP_Y] = [76, 14, 44];
+/** The width of a character of the boxes' font. */
+const CHARACTER = 7.3;
 
 /** @typedef {{row: number, column: number, live: boolean, lines: string[], parents: Box[]}} Box */
 
-/** @type {(text: string) => string} */
-const shortened = (text) => (text.length > LINE_MAX ? `${text.slice(0, LINE_MAX - 1)}…` : text);
+/** @type {(text: string, most: number) => string} */
+const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
 
 /**
  * @param {import('./api.js').Write[]} writes in causal order, as `explain` gives them
@@ -34,20 +34,22 @@ export function graph(writes) {
     const when = `${written_at.slice(11, 23)}Z${seen.length ? '' : ', had read nothing'}`;
     place(dot, live, [`${label}  ${value ?? '(binary)'}`, `by ${written_by} via ${via}`, when], seen);
   }
+  // On a phone, two siblings still fit side by side.
+  const width = innerWidth < 640 ? 160 : 270;
   const columns = Math.max(...rows);
   /** @type {(box: Box) => [number, number]} */
-  const corner = ({ row, column }) => [(column + (columns - rows[row]) / 2) * (WIDTH + GAP_X) + 1, row * (HEIGHT + GAP_Y) + 1];
+  const corner = ({ row, column }) => [(column + (columns - rows[row]) / 2) * (width + GAP_X) + 1, row * (HEIGHT + GAP_Y) + 1];
   const all = [...boxes.values()];
   const edges = all.flatMap((box) => box.parents.map((parent) => {
     const [[x1, y1], [x2, y2]] = [corner(parent), corner(box)];
-    const [from, to, bend] = [x1 + WIDTH / 2, x2 + WIDTH / 2, y2 - GAP_Y / 2];
+    const [from, to, bend] = [x1 + width / 2, x2 + width / 2, y2 - GAP_Y / 2];
     return svg('path', { d: `M${from} ${y1 + HEIGHT}C${from} ${bend} ${to} ${bend - 14} ${to} ${y2}m-5 -7l5 7l5 -7` });
   }));
   const drawn = all.map((box) => svg('g', { class: box.live ? 'live' : '', transform: `translate(${corner(box)})` },
     svg('title', {}, box.lines.join('\n')),
-    svg('rect', { width: WIDTH, height: HEIGHT, rx: 8 }),
-    ...box.lines.map((line, at) => svg('text', { x: 12, y: 23 + at * 20, class: at ? '' : 'head' }, shortened(line)))));
-  const size = { width: columns * (WIDTH + GAP_X) - GAP_X + 2, height: rows.length * (HEIGHT + GAP_Y) - GAP_Y + 2 };
+    svg('rect', { width, height: HEIGHT, rx: 8 }),
+    ...box.lines.map((line, at) => svg('text', { x: 12, y: 23 + at * 20, class: at ? '' : 'head' }, shortened(line, Math.floor((width - 20) / CHARACTER))))));
+  const size = { width: columns * (width + GAP_X) - GAP_X + 2, height: rows.length * (HEIGHT + GAP_Y) - GAP_Y + 2 };
   const label = 'The causal graph. The sentences below it say the same.';
   return html('div', { class: 'card graph', tabindex: 0 }, svg('svg', { ...size, role: 'img', 'aria-label': label }, ...edges, ...drawn));
 }

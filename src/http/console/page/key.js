@@ -13,6 +13,7 @@ import { siblings } from './siblings.js';
 
 /** The longest text that can be edited or merged, in characters. */
 const EDITED_MAX = 1_000_000;
+const VALUE_BYTES_MAX = 8 << 20;
 
 /**
  * A value made from several expires with the last of them, as on the command line.
@@ -25,9 +26,9 @@ function editor({ values }, save) {
   // A text area turns every carriage return into a line feed.
   const texts = values.map(({ value }) => (value !== undefined && value.length <= EDITED_MAX && !value.includes('\r') ? value : undefined));
   if (texts.includes(undefined)) {
-    return html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here. Use `ringdove siblings resolve KEY --value VALUE`.');
+    return html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here, but a file can replace them.');
   }
-  const area = html('textarea', { rows: 8, spellcheck: 'false', 'aria-label': 'New value' }, texts.at(-1));
+  const area = html('textarea', { rows: 6, spellcheck: 'false', 'aria-label': 'New value' }, texts.at(-1));
   const [remark, documents] = [html('div'), texts.map(parse)];
   const mergeAll = () => {
     /** @type {string[]} */
@@ -40,6 +41,13 @@ function editor({ values }, save) {
   return html('div', {}, area, remark, html('div', { class: 'row' },
     values.length > 1 && !documents.includes(undefined) && button('Merge JSON', mergeAll),
     button('Save this value', () => save(area.value), 'primary')));
+}
+
+/** @type {(save: (file: File) => void) => HTMLElement} */
+function upload(save) {
+  const input = html('input', { type: 'file', required: '', 'aria-label': 'File to upload' });
+  input.addEventListener('change', () => input.setCustomValidity((input.files?.[0]?.size ?? 0) > VALUE_BYTES_MAX ? 'A value may have at most 8 MiB.' : ''));
+  return html('div', { class: 'row' }, input, button('Save this file', () => input.reportValidity() && input.files && save(input.files[0])));
 }
 
 /** @type {(read: api.Read, written: string | null) => HTMLElement} */
@@ -72,6 +80,7 @@ export async function showKey(view, key, rights, written) {
   const { values, omitted } = read;
   const canWrite = rights.role !== 'read';
   const level = html('select', {}, html('option', { value: '' }, 'bucket default'), ...['one', 'quorum', 'all'].map((name) => html('option', {}, name)));
+  const ttl = html('input', { size: 10, placeholder: 'like 15m' });
   const [page, problem] = [html('div'), html('div')];
   /** @type {(change: () => Promise<string | null | undefined>) => Promise<void>} */
   const submit = async (change) => {
@@ -88,21 +97,28 @@ export async function showKey(view, key, rights, written) {
       problem.scrollIntoView({ block: 'nearest' });
     }
   };
+  /** @type {(bytes: api.Bytes, sources: api.Value[]) => Promise<string | null>} */
+  const write = (bytes, sources) => api.write(key, read, bytes, { level: level.value, ttl: ttl.value.trim(), expiresAt: lastExpiry(sources) });
   /** @type {(bytes: api.Bytes, sources: api.Value[]) => Promise<void>} */
-  const save = (bytes, sources) => submit(() => api.write(key, read, bytes, { level: level.value, expiresAt: lastExpiry(sources) }));
+  const save = (bytes, sources) => submit(() => write(bytes, sources));
+  /** @type {(ttl: string) => Promise<void>} */
+  const renew = (ttl) => submit(() => api.renew(key, read, ttl, level.value).then(() => undefined));
   const remove = () => confirm(`Delete the ${counted(values.length, 'value')} shown here?`) && submit(() => api.remove(key, read, level.value).then(() => undefined));
   page.append(html('div', {}, ...top,
     written !== undefined && outcome(read, written),
     read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
     history,
-    html('h2', {}, values.length ? counted(values.length + omitted, 'value') : 'This key has no value'),
+    siblings(values.length ? counted(values.length + omitted, 'value') : 'This key has no value', values,
+      (value) => canWrite && values.length > 1 && button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value]))),
     omitted > 0 && notice('warn', `Too large to be read with the others: ${counted(omitted, 'value')}. A write here does not replace them.`),
-    siblings(values, (value) => canWrite && values.length > 1 && button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value]))),
     canWrite && html('section', {},
       html('h2', {}, values.length > 1 ? 'Replace them by one value' : 'Write'),
-      html('label', { class: 'row' }, 'Write level', level),
+      html('div', { class: 'row' }, html('label', {}, 'Write level ', level), html('label', {}, 'TTL ', ttl),
+        values.length > 0 && button('Change only the TTL', () => (ttl.value.trim() ? renew(ttl.value.trim()) : ttl.focus())),
+        values.some((value) => value.expires_at) && button('Remove the TTL', () => renew(''))),
       editor(read, (text) => save(bytesOf(text), values)),
-      values.length > 0 && button('Delete', remove)),
+      upload((file) => submit(async () => write(new Uint8Array(await file.arrayBuffer()), values))),
+      values.length > 0 && button('Delete', remove, 'danger')),
     problem));
   view.replaceChildren(page);
 }

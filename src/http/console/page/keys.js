@@ -13,16 +13,28 @@ const address = (query) => `#/keys?${new URLSearchParams(query)}`;
 /** @type {(missing: string[]) => HTMLElement[]} */
 const unanswered = (missing) => (missing.length ? [notice('warn', `No answer from ${missing.join(', ')}, so some keys may be missing here.`)] : []);
 
+/** @type {(policy: api.Policy) => string} */
+const options = (it) => [it.strict && 'strict', it.local && 'local', it.available && 'available', it.ttl_ms && `TTL ${it.ttl_ms / 1000} s`].filter(Boolean).join(', ');
+
+/**
+ * A bucket has the policy with its name, or else the one with the longest prefix.
+ * @type {(bucket: string, policies: api.Policy[]) => string}
+ */
+function policyText(bucket, policies) {
+  const prefixes = policies.filter((it) => it.bucket.endsWith('*') && bucket.startsWith(it.bucket.slice(0, -1)));
+  const policy = policies.find((it) => it.bucket === bucket) ?? prefixes.sort((a, b) => b.bucket.length - a.bucket.length)[0];
+  return policy ? [`read ${policy.read_level}, write ${policy.write_level}`, options(policy)].filter(Boolean).join(', ') : 'default';
+}
+
 /** @type {(after: string) => Promise<HTMLElement[]>} */
 async function buckets(after) {
   const [{ buckets, next, missing }, policies] = await Promise.all([api.buckets(after), api.policies()]);
   const names = Object.keys(buckets);
-  /** @type {(policy: api.Policy) => string} */
-  const options = (it) => [it.strict && 'strict', it.local && 'local', it.available && 'available', it.ttl_ms && `TTL ${it.ttl_ms / 1000} s`].filter(Boolean).join(', ');
   return [
     ...unanswered(missing),
     names.length
-      ? table(['Bucket', next || after ? 'Keys in this part of the ring' : 'Keys'], names.map((bucket) => [html('a', { href: address({ bucket }) }, bucket), buckets[bucket].toLocaleString('en')]))
+      ? table(['Bucket', next || after ? 'Keys in this part of the ring' : 'Keys', 'Policy'],
+        names.map((bucket) => [html('a', { href: address({ bucket }) }, bucket), buckets[bucket].toLocaleString('en'), policyText(bucket, policies)]))
       : html('p', { class: 'card' }, 'No keys were found. To write one, enter a bucket and a key, and open it.'),
     html('p', {}, next && html('a', { href: address({ after: next }) }, 'Scan the next part')),
     html('h2', {}, 'Policies'),

@@ -28,7 +28,7 @@ use crate::wire::{
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so
 /// that a stall shows in the metrics before it makes `/health/live` fail.
-const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the control thread and the disk have to answer. Prometheus gives a scrape 10 s by
 /// default.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,7 +78,7 @@ async fn ask_control(context: &NodeContext, question: Question) -> Option<Answer
 }
 
 /// The free bytes of the disk and the size of the key files, if the disk answers in time.
-async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, u64)> {
+pub(super) async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, u64)> {
     let permit = Permit::try_acquire(&context.http.disk_probes, MAX_DISK_PROBES)?;
     let data = context.http.data().to_owned();
     let measured = rt::blocking(move || {
@@ -93,17 +93,19 @@ fn known(value: Option<u64>) -> Vec<(Labels<'static>, u64)> {
     value.map(|value| (&[][..], value)).into_iter().collect()
 }
 
+/// The statistics of requests, with the names of their fronts.
+pub(super) fn timings_by_front(context: &NodeContext) -> [(&'static str, Vec<&Timings>); 3] {
+    [
+        ("http", vec![&context.http.timings]),
+        ("native", context.drivers.iter().map(Mailbox::timings).collect()),
+        ("redis", context.drivers.iter().map(Mailbox::redis_timings).collect()),
+    ]
+}
+
 /// Requests by front, kind and outcome, and their latencies.
 fn requests(page: &mut Page, context: &NodeContext) {
-    let native = context.drivers.iter().map(Mailbox::timings);
-    let redis = context.drivers.iter().map(Mailbox::redis_timings);
-    let fronts: [(&str, Vec<&Timings>); 3] = [
-        ("http", vec![&context.http.timings]),
-        ("native", native.collect()),
-        ("redis", redis.collect()),
-    ];
     let mut all: Vec<(&str, &str, Sums)> = Vec::new();
-    for (front, timings) in &fronts {
+    for (front, timings) in &timings_by_front(context) {
         for (kind, name) in MetricLabel::ALL {
             let mut sums = Sums::default();
             timings.iter().for_each(|one| one.add_to(kind, &mut sums));

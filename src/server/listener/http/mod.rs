@@ -30,6 +30,7 @@ mod ask;
 mod batch;
 mod body;
 mod bucket_health;
+mod figures;
 mod health;
 mod keys;
 mod local_dispatch;

@@ -14,7 +14,7 @@ use hyper::{Method, Request, Response};
 
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
-use super::{access, batch, health, keys, metrics, policies};
+use super::{access, batch, figures, health, keys, metrics, policies};
 use crate::http::headers::{bearer, check_type, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
@@ -175,13 +175,19 @@ async fn handle_route(
             health::front(context).await
         }
         Route::Health(check) => health::answer(context, check, query).await,
-        Route::Metrics => {
+        Route::Metrics | Route::Node | Route::Nodes => {
             query.end()?;
             context
                 .access
                 .check_cluster_read(wall_ms())
                 .map_err(|denial| Problem::forbidden(denial.to_string()))?;
-            metrics::answer(context).await
+            match route {
+                Route::Node => Ok(json(render::json_line(&figures::own(context).await))),
+                Route::Nodes => {
+                    Ok(json(render::json_line(&figures::of_members(&context.context).await)))
+                }
+                _ => metrics::answer(context).await,
+            }
         }
         Route::OpenApi => {
             query.end()?;

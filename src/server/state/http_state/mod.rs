@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicUsize;
 use crate::server::data::config::NodeConfig;
 use crate::server::data::options::NodeOptions;
 use crate::server::metrics::timings::Timings;
+use crate::server::network::http_client::HttpClient;
 
 pub(in crate::server) use body_budget::{BodyBudget, Reservation};
 
@@ -29,6 +30,8 @@ pub(in crate::server) struct HttpState {
     pub(in crate::server) body_budget: BodyBudget,
     /// The counts and latencies of HTTP requests.
     pub(in crate::server) timings: Timings,
+    /// Asks other members for their figures.
+    pub(in crate::server) client: HttpClient,
 }
 
 impl HttpState {
@@ -41,6 +44,7 @@ impl HttpState {
             disk_probes: Arc::default(),
             body_budget: BodyBudget::new(config.limits.request_bytes),
             timings: Timings::default(),
+            client: HttpClient::default(),
         }
     }
 

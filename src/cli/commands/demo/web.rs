@@ -1,0 +1,208 @@
+//! `demo --web`: the demo's nodes in two zones, with the console and its controls for faults.
+//!
+//! Invariant: an action returns as soon as it is done, and does not wait until the nodes have
+//! noticed it. Watching them notice is the point of the page.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::load::Load;
+use super::nodes::Nodes;
+use crate::cli::args::{DemoArgs, Format};
+use crate::cli::console_port;
+use crate::cli::error::CliError;
+use crate::cli::exit::Exit;
+use crate::cli::output::Output;
+use crate::client::{Client, ClientOptions};
+use crate::render::json_line;
+use crate::ring::BucketPolicy;
+use crate::rt;
+use crate::server::{DemoControls, Upstream};
+
+const DEFAULT_LISTEN: &str = "127.0.0.1:7480";
+const ZONES: [&str; 2] = ["east", "west"];
+/// The bucket of the page's story, in which both sides of a split take reads and writes.
+const STORY_BUCKET: &str = "carts";
+/// By how much a slow node delays each round of its shard.
+const SLOWDOWN: Duration = Duration::from_millis(100);
+
+/// What the page can do to the demo.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "action", rename_all = "lowercase", deny_unknown_fields)]
+enum Action {
+    /// Cuts all links between the zones.
+    Split {},
+    /// Opens all links.
+    Heal {},
+    Link {
+        between: [String; 2],
+        open: bool,
+    },
+    Kill {
+        node: String,
+    },
+    Restart {
+        node: String,
+    },
+    Slow {
+        node: String,
+        on: bool,
+    },
+    Add {
+        zone: String,
+    },
+    Load {
+        on: bool,
+    },
+}
+
+#[derive(Serialize)]
+struct State<'a> {
+    nodes: Vec<NodeState<'a>>,
+    load: bool,
+}
+
+#[derive(Serialize)]
+struct NodeState<'a> {
+    name: &'a str,
+    zone: &'a str,
+    address: SocketAddr,
+    running: bool,
+    slow: bool,
+    /// The nodes to which the link is cut.
+    cut: Vec<&'a str>,
+}
+
+struct WebDemo {
+    nodes: Nodes,
+    load: Load,
+}
+
+/// Runs the demo until the process is stopped.
+pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError> {
+    if args.tour || args.strict {
+        return Err(CliError::usage(
+            "--tour and --strict are for the demo's prompt, which --web does not have",
+            "leave them out; the page has a guided story of its own",
+        ));
+    }
+    let listen = args.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("an address"));
+    let proxy = rt::block_on(console_port::open(listen))?;
+    let count = usize::from(args.nodes);
+    let zones: Vec<&str> = (0..count).map(|at| ZONES[2 * at / count]).collect();
+    output.note(&format!("starting {count} nodes in this process …"));
+    let nodes = Nodes::start(&zones)?;
+    rt::block_on(make_available(nodes.addr(0)))?;
+    if output.format == Format::Table {
+        for (at, zone) in zones.iter().enumerate() {
+            output.print(format!("{}  {zone}  {}\n", nodes.name(at), nodes.addr(at)));
+        }
+    }
+    if !listen.ip().is_loopback() {
+        output.note(&format!("everybody who reaches {listen} can use and break this demo"));
+    }
+    console_port::announce(&proxy, output);
+    let demo = Mutex::new(WebDemo { nodes, load: Load::default() });
+    rt::block_on(proxy.serve(Upstream::Demo(Arc::new(demo))));
+    Ok(Exit::Ok)
+}
+
+async fn make_available(node: SocketAddr) -> Result<(), CliError> {
+    let client = Client::connect(&[node.to_string()], ClientOptions::default()).await?;
+    let mut policy = BucketPolicy::default();
+    policy.available = true;
+    client.set_policy(&STORY_BUCKET.parse().expect("a bucket name"), policy).await?;
+    Ok(())
+}
+
+fn lock(demo: &Mutex<WebDemo>) -> MutexGuard<'_, WebDemo> {
+    demo.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl DemoControls for Mutex<WebDemo> {
+    fn address(&self, node: Option<&str>) -> Result<SocketAddr, String> {
+        let nodes = &lock(self).nodes;
+        let at = match node {
+            Some(name) => nodes.find(name).map_err(|error| error.what.clone())?,
+            None => nodes.all().find(|at| nodes.runs(*at)).ok_or("all nodes are killed")?,
+        };
+        if !nodes.runs(at) {
+            return Err(format!("{} is killed", nodes.name(at)));
+        }
+        Ok(nodes.addr(at))
+    }
+
+    fn act(&self, action: Option<&[u8]>) -> Result<String, String> {
+        let action = action.map(serde_json::from_slice).transpose();
+        let action = action.map_err(|error| format!("this is no action of the demo: {error}"))?;
+        let mut demo = lock(self);
+        if let Some(action) = action {
+            demo.take(action).map_err(|error| error.what.clone())?;
+        }
+        Ok(json_line(&demo.state()))
+    }
+}
+
+impl WebDemo {
+    fn take(&mut self, action: Action) -> Result<(), CliError> {
+        let WebDemo { nodes, load } = self;
+        match action {
+            Action::Split {} => {
+                let [east, west] = ZONES.map(|zone| {
+                    let members = nodes.all().filter(|at| nodes.zone(*at) == zone);
+                    Vec::from_iter(members.map(|at| nodes.addr(at)))
+                });
+                nodes.links().split(&[&east, &west]);
+            }
+            Action::Heal {} => nodes.links().heal(),
+            Action::Link { between: [a, b], open } => {
+                let (a, b) = (nodes.addr(nodes.find(&a)?), nodes.addr(nodes.find(&b)?));
+                if a == b {
+                    return Err(CliError::usage("a link needs two nodes", "name another node"));
+                }
+                if open { nodes.links().restore(a, b) } else { nodes.links().cut(a, b) }
+            }
+            Action::Kill { node } => nodes.kill(nodes.find(&node)?)?,
+            Action::Restart { node } => nodes.restart(nodes.find(&node)?)?,
+            Action::Slow { node, on } => {
+                nodes.links().set_delay(nodes.addr(nodes.find(&node)?), on.then_some(SLOWDOWN));
+            }
+            Action::Add { zone } => {
+                if !ZONES.contains(&zone.as_str()) {
+                    return Err(CliError::usage(format!("there is no zone {zone:?}"), "use east"));
+                }
+                let at = nodes.add(&zone)?;
+                if load.is_running() {
+                    load.add(nodes.name(at), nodes.addr(at));
+                }
+            }
+            Action::Load { on } => {
+                load.stop();
+                if on {
+                    nodes.all().for_each(|at| load.add(nodes.name(at), nodes.addr(at)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn state(&self) -> State<'_> {
+        let nodes = &self.nodes;
+        let state = |at| {
+            let address = nodes.addr(at);
+            let cut = nodes.all().filter(|other| !nodes.links().open(address, nodes.addr(*other)));
+            NodeState {
+                name: nodes.name(at),
+                zone: nodes.zone(at),
+                address,
+                running: nodes.runs(at),
+                slow: nodes.links().delay(address).is_some(),
+                cut: cut.map(|other| nodes.name(other)).collect(),
+            }
+        };
+        State { nodes: nodes.all().map(state).collect(), load: self.load.is_running() }
+    }
+}

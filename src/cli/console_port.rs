@@ -1,0 +1,37 @@
+//! Opens the port on which `console` and `demo --web` serve browsers, and prints its address.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use super::args::Format;
+use super::error::CliError;
+use super::exit::Exit;
+use super::output::Output;
+use crate::render::json_line;
+use crate::server::ConsoleProxy;
+
+/// Listens on `addr`.
+pub(crate) async fn open(addr: SocketAddr) -> Result<ConsoleProxy, CliError> {
+    ConsoleProxy::bind(addr).await.map_err(|error| {
+        CliError::new(
+            Exit::Error,
+            format!("cannot listen on {addr}: {error}"),
+            "nothing was started",
+            "choose another address with --listen; 127.0.0.1:0 takes any free port",
+        )
+    })
+}
+
+/// Tells the user which address to open.
+pub(crate) fn announce(proxy: &ConsoleProxy, output: &mut Output) {
+    let mut addr = proxy.addr();
+    // Browsers refuse to open 0.0.0.0.
+    if addr.ip().is_unspecified() {
+        addr.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let url = format!("http://{addr}/console");
+    output.print(match output.format {
+        Format::Json => json_line(&serde_json::json!({ "url": url })),
+        Format::Table => format!("the console is at {url}\nCtrl-C stops it\n"),
+    });
+    output.flush();
+}

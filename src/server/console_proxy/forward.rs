@@ -1,0 +1,121 @@
+//! Passes a browser's request to the first node that can be reached.
+//!
+//! Invariant: a request that may have arrived is not sent to another node. The browser's cookies,
+//! which belong to every port of its host, reach no node.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, TRANSFER_ENCODING,
+};
+use hyper::http::request::Parts;
+use hyper::{Request, StatusCode};
+
+use super::NODE;
+use crate::http::FullResponse;
+use crate::http::problem::Problem;
+use crate::rt;
+use crate::security::Credentials;
+use crate::server::network::http_client::{HttpClient, ResponseLimits, SendError};
+
+/// A ring change may take 22 s. In JSON, the values of a key can take six times their size.
+const LIMITS: ResponseLimits = ResponseLimits { time: Duration::from_secs(30), bytes: 256 << 20 };
+
+/// The connections to the nodes, and the choice among them.
+#[derive(Debug, Default)]
+pub(super) struct Forwarder {
+    client: HttpClient,
+    /// The endpoint to try first. It changes only after a failure, so that the page keeps showing
+    /// the view of one node.
+    preferred: AtomicUsize,
+}
+
+impl Forwarder {
+    /// Returns the response of a node.
+    pub(super) async fn send(
+        &self,
+        endpoints: &[String],
+        credentials: Option<&Credentials>,
+        head: &Parts,
+        body: Bytes,
+    ) -> Result<FullResponse, Problem> {
+        let first = self.preferred.load(Ordering::Relaxed);
+        let mut failures = Vec::new();
+        for at in (first..first + endpoints.len()).map(|at| at % endpoints.len()) {
+            let endpoint = &endpoints[at];
+            let error = match self.send_to(endpoint, credentials, head, &body).await {
+                Ok(mut response) => {
+                    // These describe the connection to the node, not the one to the browser.
+                    response.headers_mut().remove(CONNECTION);
+                    response.headers_mut().remove(TRANSFER_ENCODING);
+                    return Ok(response);
+                }
+                Err(error) => error,
+            };
+            self.preferred.store((at + 1) % endpoints.len(), Ordering::Relaxed);
+            let failure = format!("{endpoint}: {error}");
+            match error {
+                SendError::NotSent(_) => failures.push(failure),
+                SendError::NoAnswer(_) if head.method.is_safe() => {
+                    return Err(unreachable(&failure));
+                }
+                SendError::NoAnswer(_) => {
+                    let message = format!("{failure}; the request may have taken effect");
+                    let hint = "reload the view before you repeat it".to_owned();
+                    return Err(Problem::unknown("outcome_unknown", message, hint));
+                }
+            }
+        }
+        Err(unreachable(&failures.join("; ")))
+    }
+
+    /// Tries each address of an endpoint.
+    async fn send_to(
+        &self,
+        endpoint: &str,
+        credentials: Option<&Credentials>,
+        head: &Parts,
+        body: &Bytes,
+    ) -> Result<FullResponse, SendError> {
+        let addrs =
+            rt::resolve(endpoint).await.map_err(|why| SendError::NotSent(why.to_string()))?;
+        let mut result = Err(SendError::NotSent("the name has no address".to_owned()));
+        for addr in addrs {
+            result = self.client.send(addr, credentials, request(head, body), LIMITS).await;
+            if !matches!(result, Err(SendError::NotSent(_))) {
+                break;
+            }
+        }
+        result
+    }
+}
+
+/// The error for a request that no node answered, and that had no effect.
+pub(super) fn unreachable(why: &str) -> Problem {
+    let message = format!("no node answers ({why}); nothing was done");
+    let problem = Problem::new(
+        StatusCode::BAD_GATEWAY,
+        "unreachable",
+        message,
+        "start it, or use another node",
+    );
+    Problem { retryable: true, ..problem }
+}
+
+fn request(head: &Parts, body: &Bytes) -> Request<Bytes> {
+    let mut request = Request::new(body.clone());
+    *request.method_mut() = head.method.clone();
+    *request.uri_mut() = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
+    for (name, value) in head.headers.iter().filter(|(name, _)| is_forwarded(name)) {
+        request.headers_mut().append(name, value.clone());
+    }
+    request
+}
+
+fn is_forwarded(name: &HeaderName) -> bool {
+    [ACCEPT, AUTHORIZATION, CONTENT_TYPE].contains(name)
+        || name == "idempotency-key"
+        || name.as_str().starts_with("ringdove-") && *name != NODE
+}

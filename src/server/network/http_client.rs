@@ -1,0 +1,138 @@
+//! Sends HTTP requests to nodes, over connections that are kept open between requests.
+//!
+//! Invariant: a request is sent at most once, and an error says whether it may have arrived. A
+//! token is sent only to a node that has proved that it has the secret.
+
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
+use hyper::{Request, Response, StatusCode};
+use smol_hyper::rt::FuturesIo;
+
+use crate::http::FullResponse;
+use crate::rt;
+use crate::security::{Credentials, Stream};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long an idle connection is used again. A node closes it after 60 s, and a request that is
+/// sent at that moment would have an unknown outcome.
+const MAX_IDLE: Duration = Duration::from_secs(30);
+
+/// Why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::server) enum SendError {
+    /// The request has not left this process.
+    #[error("{0}")]
+    NotSent(String),
+    /// The node may have received the request.
+    #[error("{0}")]
+    NoAnswer(String),
+}
+
+/// The limits of one response.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server) struct ResponseLimits {
+    pub(in crate::server) time: Duration,
+    pub(in crate::server) bytes: usize,
+}
+
+/// A client for the HTTP fronts of any number of nodes.
+#[derive(Debug, Default)]
+pub(in crate::server) struct HttpClient {
+    /// The idle connections, each with the time of its last response.
+    idle: Mutex<Vec<(Connection, Instant)>>,
+}
+
+#[derive(Debug)]
+struct Connection {
+    to: SocketAddr,
+    sender: SendRequest<Full<Bytes>>,
+    /// The token for the secret under which the connection was made.
+    authorization: Option<HeaderValue>,
+}
+
+impl HttpClient {
+    /// Sends a request, over TLS if there are credentials. A request that has its own token keeps
+    /// it.
+    pub(in crate::server) async fn send(
+        &self,
+        to: SocketAddr,
+        credentials: Option<&Credentials>,
+        request: Request<Bytes>,
+        limits: ResponseLimits,
+    ) -> Result<FullResponse, SendError> {
+        let mut connection = match self.take_idle(to) {
+            Some(connection) => connection,
+            None => Connection::open(to, credentials).await.map_err(SendError::NotSent)?,
+        };
+        let response = rt::timeout(limits.time, connection.exchange(request, limits.bytes)).await;
+        let late = |_| SendError::NoAnswer(format!("no answer within {:?}", limits.time));
+        let response = response.map_err(late)??;
+        // After a change of the secrets, only a new connection would be accepted.
+        if ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status()) {
+            self.idle().push((connection, Instant::now()));
+        }
+        Ok(response)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn take_idle(&self, to: SocketAddr) -> Option<Connection> {
+        let mut idle = self.idle();
+        idle.retain(|(it, since)| since.elapsed() < MAX_IDLE && !it.sender.is_closed());
+        let at = idle.iter().rposition(|(it, _)| it.to == to)?;
+        Some(idle.remove(at).0)
+    }
+}
+
+impl Connection {
+    async fn open(to: SocketAddr, credentials: Option<&Credentials>) -> Result<Self, String> {
+        let (stream, authorization) = match credentials {
+            Some(credentials) => {
+                let connected = credentials.connect(to, CONNECT_TIMEOUT).await;
+                let (stream, token) = connected.map_err(|why| why.to_string())?;
+                let bearer = format!("Bearer {}", *token.to_text());
+                let mut bearer = HeaderValue::try_from(bearer).expect("tokens are ASCII");
+                bearer.set_sensitive(true);
+                (stream, Some(bearer))
+            }
+            None => {
+                let socket = rt::connect(to, CONNECT_TIMEOUT).await;
+                (Stream::from(socket.map_err(|why| why.to_string())?), None)
+            }
+        };
+        let (sender, driver) =
+            http1::handshake(FuturesIo::new(stream)).await.map_err(|why| why.to_string())?;
+        // The task ends when the sender is dropped. Its errors reach the request that they affect.
+        rt::spawn(async move { drop(driver.await) }).detach();
+        Ok(Connection { to, sender, authorization })
+    }
+
+    async fn exchange(
+        &mut self,
+        mut request: Request<Bytes>,
+        most: usize,
+    ) -> Result<FullResponse, SendError> {
+        // Every node accepts this name, whatever its address and its setting `hosts` are.
+        request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
+        if let Some(bearer) = &self.authorization {
+            request.headers_mut().entry(AUTHORIZATION).or_insert_with(|| bearer.clone());
+        }
+        self.sender.ready().await.map_err(|why| SendError::NotSent(why.to_string()))?;
+        let response = self.sender.send_request(request.map(Full::new)).await;
+        let (head, body) = response.map_err(no_answer)?.into_parts();
+        let body = Limited::new(body, most).collect().await.map_err(no_answer)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+}
+
+fn no_answer(why: impl ToString) -> SendError {
+    SendError::NoAnswer(why.to_string())
+}

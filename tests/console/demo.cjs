@@ -1,0 +1,61 @@
+// `ringdove demo --web`. Every test also fails if the browser logs an error.
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { openDemo, checkUsable, press, follow } = require('./harness.cjs');
+
+const values = async (page) => (await page.locator('.siblings pre').allTextContents()).map((text) => JSON.parse(text).items.join());
+
+test('the story splits, writes on both sides, heals and resolves, by keyboard', async (t) => {
+  const { page } = await openDemo(t);
+  const next = async (label) => {
+    await page.keyboard.press('Enter');
+    await page.getByRole('button', { name: label }).or(page.getByRole('alert')).waitFor();
+    assert.deepEqual(await page.getByRole('alert').allTextContents(), []);
+  };
+  await page.getByText('Nothing needs attention').waitFor();
+  await page.getByRole('button', { name: 'Split the network' }).focus();
+  await next('Change the cart on both sides');
+  await page.getByText('view from a, which gets no answer from d, e').waitFor();
+  await checkUsable(page);
+  await next('Heal the network');
+  assert.deepEqual(await values(page), ['tea,bread']);
+  await next('Resolve the conflict');
+  assert.deepEqual(await values(page), ['tea,milk', 'tea,bread']);
+  await checkUsable(page);
+  await next('Start again');
+  assert.deepEqual(await values(page), ['tea,milk,bread']);
+});
+
+test('nodes are loaded, slowed, killed, restarted and added, and links are cut', async (t) => {
+  const { page } = await openDemo(t);
+  const plot = (name) => page.getByRole('region', { name });
+  const row = (name) => page.getByRole('row').filter({ has: page.getByRole('cell', { name: new RegExp(`^${name}\\b`) }) });
+  await press(page, 'Start load');
+  await plot('Requests per second').getByText(/^[1-9][\d,]* served/).waitFor();
+  await row('e').getByRole('cell', { name: /^[1-9]\d*$/ }).waitFor();
+  await row('e').getByRole('cell', { name: /iB.* free/ }).waitFor();
+  await press(page, 'Slow down b');
+  await plot('Latency').getByText(/^(\d{3}\sms|[\d.]+\ss) p99/).waitFor();
+  await press(page, 'Speed up b');
+
+  await press(page, 'Kill c');
+  await row('c').getByText('unreachable').waitFor();
+  await plot('Hints').getByText(/^[1-9][\d,]* waiting/).waitFor();
+  await press(page, 'Restart c');
+  await row('c').getByText('up', { exact: true }).waitFor();
+  await press(page, 'Stop load');
+  await plot('Hints').getByText(/^0 waiting/).waitFor();
+
+  await press(page, 'Cut link');
+  await page.getByRole('img', { name: 'Cut links: a–e' }).waitFor();
+  await page.getByText('which gets no answer from e').waitFor();
+  await press(page, 'Heal link');
+  await press(page, 'Add node in west');
+  await row('f').getByRole('cell', { name: /^[1-9]\d*$/ }).waitFor();
+  await press(page, 'View from f');
+  await page.getByText('as seen from f').waitFor();
+  await follow(page, 'Keys');
+  await page.getByRole('cell', { name: 'sensors' }).waitFor();
+  await checkUsable(page);
+});
