@@ -11,6 +11,8 @@ const axe = require('axe-core');
 const { chromium } = require('playwright-core');
 
 const PATIENCE_MS = 90_000;
+/** The tests whose nodes are being stopped. */
+const finished = new WeakSet();
 
 /** A directory of its own, and functions that run `ringdove` there: until it ends, or until it prints its address. */
 function workspace(t) {
@@ -19,6 +21,7 @@ function workspace(t) {
   const run = (args, input) => execFileSync(process.env.RINGDOVE, args, { env, input, stdio: 'pipe', maxBuffer: 64 << 20 });
   const running = [];
   t.after(async () => {
+    finished.add(t);
     running.forEach(({ child }) => child.kill('SIGKILL'));
     await Promise.all(running.map(({ ended }) => ended));
     fs.rmSync(directory, { recursive: true });
@@ -45,7 +48,8 @@ async function browse(t, options) {
   const page = await (await browser.newContext(options)).newPage();
   page.context().setDefaultTimeout(PATIENCE_MS);
   const errors = [];
-  page.context().on('console', (message) => message.type() === 'error' && errors.push(message.text()));
+  // A page goes on polling while the nodes of a finished test are stopped.
+  page.context().on('console', (message) => message.type() === 'error' && !finished.has(t) && errors.push(message.text()));
   page.context().on('weberror', (error) => errors.push(error.error().message));
   t.after(() => assert.deepEqual(errors, []));
   return { page, errors };
