@@ -18,6 +18,9 @@ pub const DEFAULT_BUCKET: &str = "default";
 /// The prefix of [`Key::as_bytes`] for all keys in the default bucket.
 pub(crate) const DEFAULT_FRONT: &[u8] = b"\x07default";
 
+/// The bit in the first byte of a stored key that marks it as a subkey (see `types`).
+pub(crate) const SUBKEY_FLAG: u8 = 0x80;
+
 /// Why a key is invalid. Nothing was read or written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeyError {
@@ -43,11 +46,20 @@ impl Key {
     /// Creates a key in a bucket, and validates both.
     pub fn new(bucket: &str, key: &[u8]) -> Result<Self, KeyError> {
         check(bucket.as_bytes(), key)?;
-        let mut bytes = Vec::with_capacity(1 + bucket.len() + key.len());
-        bytes.push(bucket.len() as u8);
-        bytes.extend_from_slice(bucket.as_bytes());
-        bytes.extend_from_slice(key);
-        Ok(Key(bytes.into()))
+        Ok(Key::of_parts(bucket.as_bytes(), key))
+    }
+
+    /// A position before all keys. It is not a valid key, and serves only as the bound of a range.
+    pub(crate) const FIRST: Key = Key(Bytes::new());
+
+    /// The key with a bucket and a name that are known to be valid.
+    pub(crate) fn of_parts(bucket: &[u8], key: &[u8]) -> Self {
+        Key([&[bucket.len() as u8], bucket, key].concat().into())
+    }
+
+    /// Wraps bytes that the caller has checked.
+    pub(crate) fn unchecked(bytes: Bytes) -> Self {
+        Key(bytes)
     }
 
     /// Validates and wraps an encoding that [`Key::as_bytes`] returned.
@@ -82,16 +94,55 @@ impl Key {
 
     /// The bucket's name.
     pub fn bucket(&self) -> &str {
-        std::str::from_utf8(&self.0[1..self.key_start()]).expect("checked when made")
+        std::str::from_utf8(self.parts().0).expect("checked when made")
     }
 
     /// The key without its bucket.
     pub fn key(&self) -> &[u8] {
-        &self.0[self.key_start()..]
+        self.parts().1
     }
 
-    fn key_start(&self) -> usize {
-        1 + usize::from(self.0[0])
+    /// The bucket's name and the key. For a subkey they are those of the key that it belongs to.
+    #[inline]
+    pub(crate) fn parts(&self) -> (&[u8], &[u8]) {
+        parts(&self.0)
+    }
+
+    /// Whether this is a subkey. Only a node's storage and its peers know such keys.
+    #[inline]
+    pub(crate) fn is_subkey(&self) -> bool {
+        is_subkey(&self.0)
+    }
+
+    /// The key that a subkey belongs to, or else this key.
+    pub(crate) fn parent(&self) -> Key {
+        let (bucket, key) = self.parts();
+        if self.is_subkey() { Key::of_parts(bucket, key) } else { self.clone() }
+    }
+}
+
+/// Whether the bytes of a stored key are those of a subkey.
+#[inline]
+pub(crate) fn is_subkey(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|first| first & SUBKEY_FLAG != 0)
+}
+
+/// Splits a subkey into the bucket's name, the key that it belongs to, and the rest.
+#[inline]
+pub(crate) fn split_subkey(bytes: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+    let (first, rest) = bytes.split_first().filter(|_| is_subkey(bytes))?;
+    let (bucket, rest) = rest.split_at_checked(usize::from(first & !SUBKEY_FLAG))?;
+    let (len, rest) = rest.split_first_chunk()?;
+    let (key, rest) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
+    Some((bucket, key, rest))
+}
+
+/// [`Key::parts`] for the bytes of a valid key.
+#[inline]
+pub(crate) fn parts(bytes: &[u8]) -> (&[u8], &[u8]) {
+    match split_subkey(bytes) {
+        Some((bucket, key, _)) => (bucket, key),
+        None => bytes[1..].split_at(bytes[0].into()),
     }
 }
 
@@ -108,7 +159,7 @@ pub(crate) fn is_bucket_name(name: &[u8]) -> bool {
     !name.is_empty() && name.len() <= BUCKET_BYTES_MAX && name.iter().all(named)
 }
 
-fn check(bucket: &[u8], key: &[u8]) -> Result<(), KeyError> {
+pub(crate) fn check(bucket: &[u8], key: &[u8]) -> Result<(), KeyError> {
     if !is_bucket_name(bucket) {
         return Err(KeyError::Bucket(String::from_utf8_lossy(bucket).into_owned()));
     }
@@ -135,6 +186,7 @@ impl fmt::Display for Key {
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self}")
+        write!(f, "{self}")?;
+        split_subkey(&self.0).map_or(Ok(()), |(_, _, rest)| write!(f, "[{}]", rest.escape_ascii()))
     }
 }

@@ -23,6 +23,7 @@ pub mod shell;
 pub mod causality;
 pub mod resp;
 pub mod ring;
+pub mod types;
 pub mod wire;
 
 pub mod storage;

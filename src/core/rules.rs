@@ -253,6 +253,36 @@ pub enum Rule {
     ShortIsDurable,
     /// An available read says "not found" only with a replica that counts, or a hinted delete.
     AbsenceIsKnown,
+    /// Commands run only when the local copy has all that the surveyed replicas had.
+    SurveyFirst,
+    /// A replica acknowledges a batch only when it has all that the coordinator had.
+    BatchInOrder,
+    /// A replica tells a plain read or overwrite that the key has members or increments.
+    ReportSubkeys,
+    /// Adding a member that is there writes it again.
+    AddAgain,
+    /// A run counts its total less the floor that a reset has left.
+    RunFloor,
+    /// A void run is deleted only by its actor, or when that actor is folded.
+    FloorStays,
+    /// An actor never continues a void run.
+    VoidRunEnds,
+    /// Only the inheritance of the most actors counts.
+    InheritOnce,
+    /// The runs that another has inherited do not count beside it.
+    InheritedIsHidden,
+    /// A run inherits only when all replicas have it, and have folded the actors.
+    InheritWaits,
+    /// A floor voids an inheritance of actors that its writer had folded, even a later one.
+    FloorVoidsInheritance,
+    /// A member or an increment carries the deadline that its key had.
+    CarryDeadline,
+    /// A lifetime does not reach a value whose own deadline had passed when it began.
+    LifetimeBegan,
+    /// A lifetime does not reach a value that was written after its end.
+    LifetimeEnded,
+    /// A counter or collection is deleted as expired only after a majority was asked, if one is up.
+    ExpiryAsksMajority,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
     EqualIsQuiet,
     /// A residual context is removed once the clock covers it.
@@ -306,7 +336,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 126] = [
+    pub const ALL: [Rule; 141] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -412,6 +442,21 @@ impl Rule {
         Rule::ShortStays,
         Rule::ShortIsDurable,
         Rule::AbsenceIsKnown,
+        Rule::SurveyFirst,
+        Rule::BatchInOrder,
+        Rule::ReportSubkeys,
+        Rule::AddAgain,
+        Rule::RunFloor,
+        Rule::FloorStays,
+        Rule::VoidRunEnds,
+        Rule::InheritOnce,
+        Rule::InheritedIsHidden,
+        Rule::InheritWaits,
+        Rule::FloorVoidsInheritance,
+        Rule::CarryDeadline,
+        Rule::LifetimeBegan,
+        Rule::LifetimeEnded,
+        Rule::ExpiryAsksMajority,
         Rule::EqualIsQuiet,
         Rule::StripResidual,
         Rule::TrimDeletes,

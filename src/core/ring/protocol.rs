@@ -24,12 +24,19 @@ pub enum Feature {
     Copies,
     /// A write crosses to each other zone once, and a replica there passes it on.
     Relay,
+    /// Keys may be counters, hashes, sets and sorted sets.
+    Types,
 }
 
 impl Feature {
     /// Every feature, by ascending protocol.
-    pub const ALL: &[Feature] =
-        &[Feature::Renewals, Feature::RequestOptions, Feature::Copies, Feature::Relay];
+    pub const ALL: &[Feature] = &[
+        Feature::Renewals,
+        Feature::RequestOptions,
+        Feature::Copies,
+        Feature::Relay,
+        Feature::Types,
+    ];
 
     /// The protocol of the newest feature.
     pub const NEWEST_PROTOCOL: u16 = Self::ALL[Self::ALL.len() - 1].protocol();
@@ -37,7 +44,11 @@ impl Feature {
     /// The first protocol that has it.
     pub const fn protocol(self) -> u16 {
         match self {
-            Feature::Renewals | Feature::RequestOptions | Feature::Copies | Feature::Relay => 7,
+            Feature::Renewals
+            | Feature::RequestOptions
+            | Feature::Copies
+            | Feature::Relay
+            | Feature::Types => 7,
         }
     }
 
@@ -50,6 +61,7 @@ impl Feature {
             Feature::RequestOptions => "Bucket policies, --local and --available are refused.",
             Feature::Copies => "The number of copies cannot be changed.",
             Feature::Relay => "A write crosses to another zone once for each replica there.",
+            Feature::Types => "Counters, hashes, sets and sorted sets are refused.",
         }
     }
 }

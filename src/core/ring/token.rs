@@ -25,7 +25,17 @@ pub struct Token(pub u64);
 impl Token {
     /// The token of a key: the hash of [`Key::as_bytes`].
     pub fn of(key: &Key) -> Self {
-        Token::of_bytes(key.as_bytes())
+        Token::of_stored(key.as_bytes())
+    }
+
+    /// The token of a stored key with these bytes. A subkey has the token of the key that it
+    /// belongs to.
+    #[inline]
+    pub fn of_stored(key: &[u8]) -> Self {
+        match crate::key::split_subkey(key) {
+            Some((bucket, key, _)) => Token::of_names(bucket, key),
+            None => Token::of_bytes(key),
+        }
     }
 
     /// The token of a key with these [`Key::as_bytes`].
@@ -36,10 +46,12 @@ impl Token {
 
     /// The token of a key in a bucket, computed without concatenating the two.
     pub fn of_parts(bucket: &str, key: &[u8]) -> Self {
+        Token::of_names(bucket.as_bytes(), key)
+    }
+
+    fn of_names(bucket: &[u8], key: &[u8]) -> Self {
         let mut hasher = SipHasher24::new_with_key(&HASH_KEY);
-        [&[bucket.len() as u8], bucket.as_bytes(), key]
-            .into_iter()
-            .for_each(|part| hasher.write(part));
+        [&[bucket.len() as u8], bucket, key].into_iter().for_each(|part| hasher.write(part));
         Token(hasher.finish())
     }
 

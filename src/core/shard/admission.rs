@@ -8,15 +8,17 @@ use std::time::Duration;
 use super::Shard;
 use super::event::Now;
 use super::get::Purpose;
+use super::in_flight::typed::{ReplyForm, TypedRequest};
 use super::metrics::Metrics;
 use super::replies::{Head, ReplyTo};
 use super::zones;
 use crate::causality::DotSet;
+use crate::key::VALUE_BYTES_MAX;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Action, FailureReason, Header, KeyFilter, Keyed, Kind, Question, Request, Requirement,
-    SideEffect, Write,
+    self, Action, Basis, FailureReason, Header, KeyFilter, Keyed, Kind, Put, Question, Request,
+    Requirement, SideEffect, Write,
 };
 
 impl<D: Disk> Shard<D> {
@@ -161,7 +163,11 @@ impl<D: Disk> Shard<D> {
                 .check()
                 .map(|()| DotSet::EMPTY)
                 .map_err(|why| FailureReason::InvalidWrite { problem: why.to_string() }),
-            Request::Operation(_) | Request::Question(_) | Request::Cluster(_) => Ok(DotSet::EMPTY),
+            Request::Operation(operation) => match &operation.action {
+                Action::Commands(commands) => commands.check_limits().map(|()| DotSet::EMPTY),
+                Action::Renew(_) => Ok(DotSet::EMPTY),
+            },
+            Request::Question(_) | Request::Cluster(_) => Ok(DotSet::EMPTY),
         }
     }
 
@@ -189,7 +195,20 @@ impl<D: Disk> Shard<D> {
     fn coordinate(&mut self, reply_to: ReplyTo, head: Head, request: Request, floor: DotSet) {
         let core = &mut self.core;
         match request {
-            Request::Put(write) => self.puts.coordinate(core, &mut self.hints, reply_to, write),
+            Request::Put(write) => {
+                let Put { key, value, basis, timeout_ms, .. } = &write.put;
+                // A value that is too large is refused on the usual path.
+                let fits = value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
+                if *basis == Basis::Overwrite
+                    && fits
+                    && core.store.is_typed(head.token, key.as_bytes())
+                {
+                    let deadline = core.now.elapsed + core.config.timeout(*timeout_ms);
+                    return self
+                        .begin_typed(TypedRequest::overwrite(reply_to, write, deadline), None);
+                }
+                self.puts.coordinate(core, &mut self.hints, reply_to, write);
+            }
             Request::Get(read) => {
                 self.gets.coordinate(core, reply_to, head.token, read, floor, Purpose::Show);
             }
@@ -197,6 +216,14 @@ impl<D: Disk> Shard<D> {
                 let write = Write::from(operation.to_put()).with_options(operation.options);
                 match operation.action {
                     Action::Renew(renew) => self.begin_renewal(reply_to, write, renew),
+                    Action::Commands(commands) => {
+                        let deadline = core.now.elapsed + core.config.timeout(operation.timeout_ms);
+                        let to = (reply_to, ReplyForm::Results);
+                        self.begin_typed(
+                            TypedRequest::writing(to, write, commands, deadline),
+                            None,
+                        );
+                    }
                 }
             }
             Request::Question(question) => self.on_question(reply_to, head, question),

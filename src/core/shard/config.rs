@@ -115,6 +115,8 @@ pub struct ShardConfig {
     /// How many bytes of values are read to explain one key. Further values are shown by their dots
     /// alone.
     pub inspect_bytes_max: u64,
+    /// The most members of a collection that one step visits, and so that one batch or one page has.
+    pub members_per_step: usize,
 }
 
 impl Default for ShardConfig {
@@ -160,6 +162,7 @@ impl Default for ShardConfig {
             list_bytes_max: 4 << 20,
             list_steps: 20_000,
             inspect_bytes_max: 64 << 20,
+            members_per_step: 2_048,
         }
     }
 }

@@ -71,7 +71,7 @@ pub(super) struct Removals {
 
 /// Whether it is this node's turn to remove a value. The first live replica does so at once, and
 /// each further one some time later.
-fn has_turn<D: Disk>(core: &Core<D>, (at, token, _): Expiry) -> bool {
+pub(super) fn has_turn<D: Disk>(core: &Core<D>, at: u64, token: Token) -> bool {
     let Some(view) = core.view.as_ref().filter(|view| view.is_replica(token.slot())) else {
         return false;
     };
@@ -124,7 +124,7 @@ impl Removals {
                 return;
             };
             self.last = Some(next);
-            if has_turn(core, next) {
+            if has_turn(core, next.0, next.1) {
                 self.remove(core, gets, next);
                 core.pacer.record_pulled(now.elapsed, REMOVAL_COST_BYTES);
                 if self.removal_count >= MAX_REMOVALS_IN_FLIGHT
@@ -209,7 +209,7 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
     for (dot, value) in values.iter().filter(|(dot, _)| counts(**dot)) {
         let at = value.meta.expires_at().filter(|_| core.store.expires(token, *dot).is_none());
         if let Some(at) = at {
-            core.store.note_expiry(token, *dot, at);
+            core.store.note_expiry(key, *dot, at);
             new = true;
         }
     }

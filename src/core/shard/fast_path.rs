@@ -329,6 +329,7 @@ impl<D: Disk> Shard<D> {
             Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {
                 store.delta.resolve(retired)
             }
+            Payload::WriteBatch(_) => unreachable!("a batch never takes the fast path"),
             Payload::Request(_) | Payload::Response(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");
@@ -341,7 +342,8 @@ impl<D: Disk> Shard<D> {
                     Payload::Request(_)
                     | Payload::Peer(_)
                     | Payload::Relay(_)
-                    | Payload::Relayed(_) => unreachable!("clients get responses"),
+                    | Payload::Relayed(_)
+                    | Payload::WriteBatch(_) => unreachable!("clients get responses"),
                 }),
             ),
         }

@@ -29,6 +29,7 @@
 //! - `relay` passes a write from another zone on to the replicas of this one.
 //! - `forward` passes a request on to a replica of its key.
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
+//! - `types` runs the commands on counters, hashes, sets and sorted sets.
 //! - `read_repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
 //! - `handoff` keeps outgoing slots until their new replicas have the data.
 //! - `actor_gc` retires actor IDs that are out of use.
@@ -80,6 +81,7 @@ mod routing;
 mod scrub;
 mod send_buffer;
 mod slot_reset;
+mod types;
 mod zones;
 
 use std::collections::BTreeSet;
@@ -103,6 +105,7 @@ use hints::Hints;
 use keys::Lists;
 use put::Puts;
 use scrub::Scrub;
+use types::Types;
 
 pub use config::ShardConfig;
 pub use event::{Effect, Event, Gathered, Now, Origin};
@@ -144,6 +147,8 @@ pub struct Shard<D: Disk> {
     compactor: Compactor,
     /// The removal of expired values.
     removals: Removals,
+    /// The commands on counters and collections.
+    types: Types,
 }
 
 impl<D: Disk> Shard<D> {
@@ -165,6 +170,7 @@ impl<D: Disk> Shard<D> {
             actor_votes: ActorVotes::default(),
             compactor: Compactor::default(),
             removals: Removals::default(),
+            types: Types::default(),
             core: Core::new(store, config),
         }
     }
@@ -199,8 +205,18 @@ impl<D: Disk> Shard<D> {
         let wake = self.next_wake().map(|(wake, _)| wake);
         let compaction = self.compactor.next_deadline(&self.core);
         let removal = self.removals.next_deadline(&self.core);
-        let next =
-            [wake, self.next_fast_path_timer(), round, hints, pull, look, compaction, removal];
+        let sweep = self.types.sweeper.next_deadline(&self.core);
+        let next = [
+            wake,
+            sweep,
+            self.next_fast_path_timer(),
+            round,
+            hints,
+            pull,
+            look,
+            compaction,
+            removal,
+        ];
         next.into_iter().flatten().min()
     }
 

@@ -46,6 +46,9 @@ impl<D: Disk> Shard<D> {
                     }
                 }
                 Ready::Renew(renewing) => self.write_renewal(*renewing),
+                Ready::Typed(typed) => self.begin_typed(typed.0, typed.1),
+                Ready::Surveyed(id, survey) => self.on_surveyed(id, survey),
+                Ready::GroupAnswered(id, response) => self.on_group_answered(id, *response),
             }
         }
     }

@@ -9,6 +9,7 @@ use super::core::unsynced::DeferredAnswer;
 use super::in_flight::continuations::{AfterFsync, Coordinator};
 use super::put::check_uncovered;
 use super::replies::Head;
+use crate::causality::DotSet;
 use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Scope};
@@ -44,6 +45,12 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
         // By the time this replica counts, it will have copied values that it cannot report now. So
         // the coordinator must ask again.
         let message = PeerMessage::Declined(Decline::Unsettled);
+        return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
+    }
+    // An empty set of uncovered values says that the key has more than this replica can name. The
+    // coordinator then repeats the overwrite as a command.
+    if overwrites && core.store.is_typed(head.token, key.as_bytes()) && holds(Rule::ReportSubkeys) {
+        let message = PeerMessage::StoredBeside(DotSet::EMPTY);
         return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
     }
     // The overwrite has siblings here, which its coordinator may not know of.

@@ -53,6 +53,7 @@ impl<D: Disk> Shard<D> {
                 continue;
             }
             log::debug!("slot {slot}: the old copy is deleted, because all replicas have its data");
+            self.core.note_abandoned_runs(slot);
             self.anti_entropy.forget_slot(&mut self.core, &mut self.gets, slot);
             self.core.metrics.slots_dropped += 1;
             // The ring may be waiting for this drop.
@@ -62,6 +63,7 @@ impl<D: Disk> Shard<D> {
         if self.core.metrics.slots_dropped > dropped_before {
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
+        self.core.retire_if_runs_are_abandoned(view);
     }
 
     /// Whether a request or an exchange of anti-entropy in flight uses a slot.

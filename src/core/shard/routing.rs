@@ -35,6 +35,8 @@ macro_rules! each_list {
             $shard.hints.deliveries.$method($($argument)?),
             $shard.anti_entropy.exchanges.$method($($argument)?),
             $shard.scrub.repairs.$method($($argument)?),
+            $shard.types.groups.$method($($argument)?),
+            $shard.types.held_acks.$method($($argument)?),
         ]
     };
 }
@@ -133,6 +135,7 @@ impl<D: Disk> Shard<D> {
                 }
             }
             Payload::Peer(message) => self.on_peer_message(from, head, message),
+            Payload::WriteBatch(batch) => self.on_batch(from, head, batch),
             Payload::Relay(relay) => {
                 let store = relay::pass_on(&mut self.core, from, head, relay);
                 self.on_peer_frame(from, store);
@@ -198,7 +201,10 @@ impl<D: Disk> Shard<D> {
                 self.anti_entropy.folding.on_fold_report(core, from, head, reports)
             }
             PeerMessage::Ask(ask) => self.anti_entropy.on_ask(core, from, head, ask),
-            PeerMessage::Page(page) => self.anti_entropy.on_page(core, from, head, page),
+            PeerMessage::Page(page) => {
+                self.anti_entropy.on_page(core, from, head, page);
+                self.on_clock_grown(head.slot);
+            }
             PeerMessage::Inspect(inspect) => on_inspect(core, &self.hints, from, head, inspect),
             PeerMessage::Inspected(inspected) => {
                 self.gathers.on_inspected(core, head.request, from, inspected)
@@ -319,6 +325,10 @@ impl<D: Disk> Shard<D> {
             self.anti_entropy.exchange_lost(core, id, exchange, from);
         } else if let Some(repair) = self.scrub.repairs.take(id) {
             self.scrub.on_peer_lost(core, id, repair, from);
+        } else if let Some(group) = self.types.groups.take(id) {
+            self.on_group_peer_lost(id, group, from);
+        } else if let Some(held) = self.types.held_acks.take(id) {
+            self.on_held_peer_lost(id, held, from);
         }
     }
 
@@ -343,6 +353,10 @@ impl<D: Disk> Shard<D> {
             self.anti_entropy.end_exchange(core, id, &exchange);
         } else if let Some(repair) = self.scrub.repairs.take(id) {
             self.scrub.ask_next_replica(core, id, repair);
+        } else if let Some(group) = self.types.groups.take(id) {
+            self.on_group_timer(id, group);
+        } else if let Some(held) = self.types.held_acks.take(id) {
+            self.on_held_timer(id, held);
         } else {
             unreachable!("a request with a timer is in one of the waiting lists");
         }
@@ -386,6 +400,7 @@ impl<D: Disk> Shard<D> {
         self.anti_entropy_tick();
         self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
+        self.sweep();
         let gets = &self.gets;
         let corrupt = self.compactor.step(&mut self.core, |victims| gets.needs_segments(victims));
         if let Some(hint) = corrupt {

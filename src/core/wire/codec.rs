@@ -129,7 +129,7 @@ messages! {
 messages! {
     Response {
         fixed: PutReply GetReply;
-        packed: Answer Policies ClusterAnswer;
+        packed: Answer Policies ClusterAnswer Results;
         failure: Failure;
     }
 }
@@ -191,6 +191,9 @@ impl Content for Payload {
             Payload::Relay(relay) => {
                 fixed::write(protocol, Header { kind: Kind::Relay, ..header }, relay, out)
             }
+            Payload::WriteBatch(batch) => {
+                fixed::write(protocol, Header { kind: Kind::WriteBatch, ..header }, batch, out)
+            }
             Payload::Relayed(relayed) => {
                 fixed::write(protocol, Header { kind: Kind::Relayed, ..header }, relayed, out)
             }
@@ -204,6 +207,7 @@ impl Content for Payload {
             Way::Lane => match header.kind {
                 Kind::Relay => fixed::read(header, body).map(Payload::Relay),
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
+                Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
                 _ => PeerMessage::decode(header, body).map(Payload::Peer),
             },
             Way::Opening | Way::Opened | Way::Control => {

@@ -132,6 +132,8 @@ kinds! {
     Policies = 25, Reply, Answers, 0;
     /// A plan, or the copies and zones. Since protocol 7.
     ClusterAnswer = 26, Reply, Answers, 0;
+    /// The results of commands on a counter or a collection.
+    Results = 27, Reply, Answers, 0;
 
     /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
@@ -154,6 +156,8 @@ kinds! {
     Relay = 40, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
     /// A write that a relay has passed on. Since protocol 7.
     Relayed = 41, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
+    /// The deltas of commands, for a replica or a fallback.
+    WriteBatch = 42, Lane, Brings, FLAG_LOCAL;
 
     /// Starts a round of anti-entropy with the fingerprints of partitions.
     Summary = 48, Lane, Asks, 0;

@@ -14,10 +14,12 @@
 //! any bytes is an error that names the problem. Not here: sockets, and what a node does with a
 //! message.
 
+mod batch;
 mod body;
 mod change_set;
 mod cluster;
 mod codec;
+mod commands;
 pub mod control;
 pub mod datagram;
 mod error;
@@ -49,9 +51,15 @@ mod resolve;
 mod table;
 mod write;
 
+pub use batch::WriteBatch;
 pub use change_set::ChangeSet;
 pub use cluster::{ClusterAnswer, ClusterRequest, PolicyList};
 pub use codec::{Content, decode, encode, encode_for, split};
+pub(crate) use commands::MEMBER_OVERHEAD;
+pub use commands::{
+    COMMANDS_BYTES_MAX, Command, CommandError, CommandResult, Commands, Description, Expiry,
+    Increment, Member, Results, ScoreConditions,
+};
 pub use error::WireError;
 pub use explanation::*;
 pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};

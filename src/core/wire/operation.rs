@@ -11,7 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Basis, Level, Options, Put, Renew};
+use super::{Basis, Commands, Level, Options, Put, Renew};
 use crate::fields::Malformed;
 use crate::key::Key;
 
@@ -45,6 +45,8 @@ pub enum Action {
     /// Changes the TTL of the key. The answer is a [`PutReply`](super::PutReply), which has a dot
     /// if anything was written.
     Renew(Renew),
+    /// Runs commands on a counter or a collection. The answer is [`Results`](super::Results).
+    Commands(Commands),
 }
 
 impl Operation {
@@ -93,6 +95,7 @@ impl Operation {
     pub fn check(&self) -> Result<(), Malformed> {
         let read = match &self.action {
             Action::Renew(renew) => renew.check().map(|()| renew.read)?,
+            Action::Commands(commands) => commands.check().map(|()| commands.read)?,
         };
         if [self.level, read].contains(&Level::Count(0)) {
             return Err(Malformed("an invalid level"));

@@ -9,7 +9,7 @@
 use super::{
     Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message,
     Operation, Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, Relay, Relayed,
-    WireError, Write, legacy,
+    Results, WireError, Write, WriteBatch, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -41,6 +41,8 @@ pub enum Response {
     Policies(PolicyList),
     /// A plan, or the copies and zones.
     ClusterAnswer(ClusterAnswer),
+    /// The results of commands.
+    Results(Results),
     /// The request had no effect.
     Failure(FailureReason),
 }
@@ -59,6 +61,8 @@ pub enum Payload {
     Relay(Relay),
     /// A write that a relay has passed on.
     Relayed(Relayed),
+    /// The deltas that commands have made.
+    WriteBatch(WriteBatch),
 }
 
 impl Payload {
@@ -70,6 +74,7 @@ impl Payload {
             Payload::Peer(message) => message.kind(),
             Payload::Relay(_) => Kind::Relay,
             Payload::Relayed(_) => Kind::Relayed,
+            Payload::WriteBatch(_) => Kind::WriteBatch,
         }
     }
 }
@@ -180,7 +185,7 @@ impl From<Response> for Message {
             Response::GetReply(reply) => Message::GetReply(reply),
             Response::Answer(answer) => Message::Answer(answer),
             // No `Message` asks for this, so only a faulty node sends it in reply to one.
-            Response::Policies(_) | Response::ClusterAnswer(_) => {
+            Response::Policies(_) | Response::ClusterAnswer(_) | Response::Results(_) => {
                 let problem = WireError::OutOfPlace { kind: response.kind() }.to_string();
                 Message::Failure(Failure::from(&FailureReason::MalformedFrame { problem }))
             }

@@ -83,10 +83,17 @@ impl Request {
                 }
             }
             Request::Operation(Operation { level, strict, options, action, .. }) => {
+                match action {
+                    Action::Commands(commands) => {
+                        commands.default_ttl_ms = options.default_ttl(policy).map(|ttl| ttl.ms);
+                    }
+                    Action::Renew(_) => {}
+                }
                 if options.adopt(policy) {
                     (*level, *strict) = (policy.write_level, *strict || policy.strict);
                     match action {
                         Action::Renew(renew) => renew.read = policy.read_level,
+                        Action::Commands(commands) => commands.read = policy.read_level,
                     }
                 }
             }

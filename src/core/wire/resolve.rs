@@ -17,7 +17,7 @@ impl Resolve for PeerMessage {
             PeerMessage::Store(store) => store.delta.resolve(dead),
             PeerMessage::KeepHint(hint) => hint.delta.resolve(dead),
             PeerMessage::StoredBeside(uncovered) => uncovered.resolve(dead),
-            PeerMessage::Fetched(Fetched { clock, entry, recovering: _ }) => {
+            PeerMessage::Fetched(Fetched { clock, entry, recovering: _, has_subkeys: _ }) => {
                 clock.resolve(dead)?;
                 entry.resolve(dead)
             }
@@ -54,6 +54,10 @@ impl Resolve for Payload {
     fn resolve(&mut self, dead: &RetiredActors) -> Result<(), Unresolved> {
         match self {
             Payload::Peer(message) => message.resolve(dead),
+            Payload::WriteBatch(batch) => {
+                batch.needs.resolve(dead)?;
+                batch.deltas.iter_mut().try_for_each(|(_, delta)| delta.resolve(dead))
+            }
             // A node only passes on the dot sets in the messages of clients.
             Payload::Request(_) | Payload::Response(_) => Ok(()),
             // The `Store` inside is resolved when it is unwrapped, after it has been passed on.

@@ -189,6 +189,9 @@ impl Request {
             }
             Request::Operation(operation) => match operation.action {
                 Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
+                Action::Commands(_) => {
+                    Some(switch(Feature::Types, "run commands on counters and collections"))
+                }
             },
             Request::Cluster(ClusterRequest::Policies) => {
                 Some(protocol(Feature::RequestOptions.protocol(), "list bucket policies"))
@@ -263,6 +266,31 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
             epoch: EpochRule::ReplicaSet,
             label: MetricLabel::Put,
         },
+        Action::Commands(commands) => {
+            let (bytes, epoch) = (key.as_bytes().len() + commands.size(), EpochRule::ReplicaSet);
+            if commands.writes() {
+                // A total does not tell which increments are in it, so a retry would count again.
+                let effect = SideEffect::Write { operation: 0, repeatable: false, strict };
+                return RequestSpec {
+                    role: RequiredRole::Write,
+                    scope,
+                    effect,
+                    bytes,
+                    epoch,
+                    label: MetricLabel::Put,
+                };
+            }
+            let scope =
+                Scope::Key(Keyed { key, level: commands.read, timeout_ms, forwarded, options });
+            RequestSpec {
+                role: RequiredRole::Read,
+                scope,
+                effect: SideEffect::None,
+                bytes,
+                epoch,
+                label: MetricLabel::Get,
+            }
+        }
     }
 }
 
@@ -354,6 +382,8 @@ impl HeaderSpec {
             | Kind::Cluster
             | Kind::Policies
             | Kind::ClusterAnswer
+            | Kind::Results
+            | Kind::WriteBatch
             | Kind::Hello
             | Kind::Welcome
             | Kind::Refused
@@ -454,6 +484,10 @@ impl Response {
                 Answer::Changed(_) => write(RequestOutcome::Ok),
                 Answer::Undecided(_) => write(RequestOutcome::Unknown),
             },
+            Response::Results(results) => ResponseSpec {
+                is_short: results.is_short,
+                ..if results.wrote { write(RequestOutcome::Ok) } else { read(true) }
+            },
             Response::Policies(_) | Response::ClusterAnswer(_) => read(false),
             Response::Failure(_) => {
                 ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
@@ -510,14 +544,20 @@ impl Payload {
                 }
             }
             Payload::Response(response) => match response {
-                Response::PutReply(_) | Response::GetReply(_) | Response::Failure(_) => {
-                    LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
-                }
+                Response::PutReply(_)
+                | Response::GetReply(_)
+                | Response::Results(_)
+                | Response::Failure(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::Requests),
                 Response::Answer(_) | Response::Policies(_) | Response::ClusterAnswer(_) => {
                     LaneSpec::new(None, EpochRule::Ring, Traffic::ClientsOnly)
                 }
             },
             Payload::Peer(message) => message.spec(),
+            Payload::WriteBatch(batch) => {
+                let epoch =
+                    if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
+                LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
+            }
             // The `Store` inside is fenced. A relay with another epoch still passes it on.
             Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {
                 LaneSpec::new(Some(&store.key), EpochRule::ReplicaSet, Traffic::Requests)

@@ -28,6 +28,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::storage::Disk;
+use crate::types::Subkey;
 use crate::wire::StoreReason;
 
 impl<D: Disk> Core<D> {
@@ -122,6 +123,32 @@ impl<D: Disk> Core<D> {
         }
     }
 
+    /// Notes whether a slot that is about to be dropped has runs of this shard's actor.
+    pub(in crate::shard) fn note_abandoned_runs(&mut self, slot: Slot) {
+        let is_own = |key: &Key| {
+            Subkey::of(key).and_then(|it| it.run).is_some_and(|run| Some(run.actor) == self.actor())
+        };
+        if self.store.has_collections(slot)
+            && self.store.walk(slot, None).any(|((_, key), _)| is_own(&key))
+        {
+            self.abandoned_runs.insert(slot);
+        }
+    }
+
+    /// Changes to a new actor ID if the current one has runs in slots that this node has dropped.
+    /// Other replicas can delete such runs only once their actor is folded. This waits for the end
+    /// of the rebalancing, so that it happens once and not for each partition.
+    pub(in crate::shard) fn retire_if_runs_are_abandoned(&mut self, view: &View) {
+        let is_at_rest =
+            || view.ring.partitions.iter().all(|it| it.change.is_none() && it.goal.is_none());
+        if !self.abandoned_runs.is_empty() && is_at_rest() {
+            for slot in std::mem::take(&mut self.abandoned_runs) {
+                self.counters.note_discarded(slot);
+            }
+            self.retire_if_dots_are_lost();
+        }
+    }
+
     /// Follows another shard of this node, which has retired the actor ID. The ID will be listed,
     /// so no shard may go on using it.
     pub(in crate::shard) fn on_retire(&mut self, old: Actor, new: Actor) {
@@ -139,6 +166,7 @@ impl<D: Disk> Core<D> {
         if self.actor_nonce == self.config.actor_nonce {
             self.retired_counters = Some(before);
         }
+        self.abandoned_runs.clear();
         self.actor_nonce = new.nonce();
         self.metrics.retired += 1;
         log::info!("shard {}: actor ID {old} is retired; new writes use {new}", self.config.shard);

@@ -354,9 +354,7 @@ impl Folding {
             core.staged();
         }
         // The clock now covers all dots of these actors, even those that no replica ever had.
-        for key in core.entry_counts.residues_of(slot) {
-            core.strip_residual(slot, &key);
-        }
+        core.strip_residuals_of(slot);
         self.reports.remove(&slot);
         core.metrics.slots_folded += 1;
     }

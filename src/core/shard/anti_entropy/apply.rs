@@ -43,6 +43,23 @@ pub(super) fn is_valid_page<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntr
         && (left_out_known || !holds(Rule::AnswerNonce))
 }
 
+/// Ends a full list early if it would delete too many members for one step. The next page goes on
+/// from there.
+pub(super) fn shorten_page<D: Disk>(core: &Core<D>, slot: Slot, page: &mut AntiEntropyPage) {
+    if page.mark.is_none() || !core.store.has_collections(slot) {
+        return;
+    }
+    let own = core.store.walk(slot, page.after.as_ref().map(position).as_ref()).map(|(at, _)| at);
+    let Some(end) = own.filter(|(_, key)| key.is_subkey()).nth(core.config.members_per_step) else {
+        return;
+    };
+    if page.upto.as_ref().is_none_or(|upto| end < position(upto)) {
+        page.entries.retain(|(key, _)| position(key) <= end);
+        page.deletes.retain(|(_, key)| position(key) <= end);
+        page.upto = Some(end.1);
+    }
+}
+
 /// Joins a page into this shard's copy of the slot.
 pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEntropyPage) {
     let last = page.upto.is_none();
@@ -84,9 +101,7 @@ pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEnt
         let whole = if holds(Rule::AdoptBegan) { &page.began } else { &page.clock };
         core.merge_clock(slot, whole);
         // The clock now covers most of what the earlier pages left in residual contexts.
-        for key in core.entry_counts.residues_of(slot) {
-            core.strip_residual(slot, &key);
-        }
+        core.strip_residuals_of(slot);
     }
 }
 
@@ -164,7 +179,15 @@ fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> u
     };
     let mut own: BTreeMap<Key, u64> = BTreeMap::new();
     // Local entries count too, because the page may rewrite or strip any of them.
-    for ((_, key), entry) in core.store.walk(slot, None) {
+    // Of a collection, only a full list can touch more than it names, and `shorten_page` bounds that.
+    let walked = if page.mark.is_some() {
+        core.store.walk(slot, None)
+    } else {
+        core.store.walk_plain(slot, None)
+    };
+    let named = page.entries.iter().filter(|(key, _)| key.is_subkey());
+    let named = named.map(|(key, _)| (key.clone(), core.local_entry(slot, key)));
+    for (key, entry) in walked.map(|((_, key), entry)| (key, entry)).chain(named) {
         let size = dots(entry.residual()) + DOT_BYTES * 2 * entry.values().len() as u64;
         own.insert(key, size + 2 * entry.renewals().bytes());
     }

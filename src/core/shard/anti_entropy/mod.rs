@@ -26,7 +26,8 @@
 //! Two nodes may have different numbers of shards. So a round covers one *class* of slots, which
 //! lies within one shard on both nodes.
 //!
-//! Invariant: there is at most one exchange for each slot, and a bounded number at a time. An
+//! Invariant: there is at most one exchange for each slot, apart from those that a request waits
+//! for, and a bounded number at a time. An
 //! exchange is given up when it makes no progress. It lives in memory, and ends with the process
 //! that began it.
 
@@ -103,6 +104,8 @@ pub(super) struct AntiEntropy {
     queue: PullQueue,
     /// The slots that are being pulled.
     in_flight: BTreeSet<Slot>,
+    /// The pulls that requests wait for, which are not in `in_flight`.
+    urgent: BTreeSet<(Slot, MemberNumber)>,
     detours: Detours,
     healing: Healing,
     /// A moving average of the size of recent pages.

@@ -26,7 +26,7 @@
 use std::collections::BTreeMap;
 
 use super::AntiEntropy;
-use super::apply::{apply_page, is_valid_page};
+use super::apply::{apply_page, is_valid_page, shorten_page};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
@@ -39,6 +39,9 @@ use crate::shard::local_replica::written::as_written;
 use crate::shard::replies::Head;
 use crate::storage::{Disk, Position, ValuePointer};
 use crate::wire::{AntiEntropyPage, Decline, PageRequest, PeerMessage, Store, StoreReason};
+
+/// A requester that lacks more deletes of members than fit into this many steps gets a full list.
+const DELETE_STEPS_MAX: usize = 4;
 
 /// The state of a slot that is being pulled from a peer.
 #[derive(Debug)]
@@ -53,6 +56,8 @@ pub(in crate::shard) struct Exchange {
     pub(in crate::shard) began: Option<DotSet>,
     /// The epoch of the peer's ring when the exchange began.
     pub(in crate::shard) epoch: Option<Epoch>,
+    /// Whether a request waits for the exchange. No round has told whether its peer is recovering.
+    pub(in crate::shard) is_urgent: bool,
 }
 
 /// The contents of the next page.
@@ -61,8 +66,8 @@ struct PagePlan {
     deletes: Vec<(Dot, Key)>,
     /// The values that the requester lacks, which must be read from the log.
     wanted: Vec<(Dot, ValuePointer)>,
-    /// Whether the slot has more entries after this page.
-    more: bool,
+    /// The last key that the page covers, if the slot has more after it.
+    upto: Option<Key>,
     /// The next entry, when it is too large for any page.
     too_large: Option<(Key, Vec<(Dot, ValuePointer)>)>,
 }
@@ -93,17 +98,26 @@ impl AntiEntropy {
         // Deletes below the mark were trimmed from the log. A requester that may lack one can only
         // learn of it from the key's absence in a full list.
         let full = !mark.is_within(&theirs) && holds(Rule::Mark);
-        let mark = full.then(|| mark.clone());
-        let plan = plan_page(core, slot, after.as_ref(), &theirs, full);
+        let mut mark = full.then(|| mark.clone());
+        // Each page would sort all deletes of a large collection anew. A full list needs none.
+        let most = DELETE_STEPS_MAX * core.config.members_per_step;
+        let mut deletes =
+            Vec::from_iter(core.store.deletes_unknown_to(slot, &theirs).take(most + 1));
+        if deletes.len() > most && deletes.iter().any(|(_, key)| key.is_subkey()) {
+            mark.get_or_insert_default().union(&clock);
+            deletes.clear();
+        } else if deletes.len() > most {
+            deletes = core.store.deletes_unknown_to(slot, &theirs).collect();
+        }
+        let full = mark.is_some();
+        let plan = plan_page(core, (slot, after.as_ref()), &theirs, deletes, full);
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         // The entries before an oversized one go first, as a page. It is pushed when it is the next
         // one.
         if let (true, Some((key, values))) = (plan.entries.is_empty(), plan.too_large) {
             return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
         }
-        let last = plan.entries.last().map(|(key, _)| key.clone());
-        let upto = if plan.more { last } else { None };
-        let (entries, deletes) = (Vec::new(), plan.deletes);
+        let (entries, deletes, upto) = (Vec::new(), plan.deletes, plan.upto);
         let page = AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark };
         // The page describes this moment, but its values may be read under a newer ring.
         let epoch = core.epoch();
@@ -117,7 +131,7 @@ impl AntiEntropy {
         core: &mut Core<D>,
         from: MemberNumber,
         head: Head,
-        page: AntiEntropyPage,
+        mut page: AntiEntropyPage,
     ) {
         let asked = self.take_exchange(from, head, &page);
         // The page omits what its requester had. After a restart or a reset, this copy may lack
@@ -136,6 +150,7 @@ impl AntiEntropy {
         }
         core.metrics.bytes_copied += bytes;
         if is_valid {
+            shorten_page(core, head.slot, &mut page);
             apply_page(core, head.slot, &page);
             core.metrics.pages += 1;
             if !page.entries.is_empty() {
@@ -155,7 +170,10 @@ impl AntiEntropy {
             Some(_) | None => {
                 core.metrics.slots_synced += u64::from(is_valid);
                 // A neighbour that was asked without a round has not said whether it is recovering.
-                if is_valid && self.detours.next_source(exchange.slot).is_none() {
+                if is_valid
+                    && !exchange.is_urgent
+                    && self.detours.next_source(exchange.slot).is_none()
+                {
                     self.note_caught_up(core, exchange.slot, exchange.peer, epoch);
                 }
                 self.end_exchange(core, head.request, &exchange);
@@ -189,14 +207,25 @@ impl AntiEntropy {
 /// The entries after `after` that fit into a page for a requester with this clock.
 fn plan_page<D: Disk>(
     core: &Core<D>,
-    slot: Slot,
-    after: Option<&Key>,
+    (slot, after): (Slot, Option<&Key>),
     theirs: &DotSet,
+    lacked_deletes: Vec<(Dot, Key)>,
     full: bool,
 ) -> PagePlan {
     let (mut entries, mut deletes, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
     let (mut more, mut too_large, mut used) = (false, None, 0);
-    for (key, entry, deleted) in entries_and_deletes(core, slot, after, theirs) {
+    let (mut subkeys, mut passed) = (0, None);
+    for (key, entry, deleted) in
+        entries_and_deletes(core, (slot, after), theirs, lacked_deletes, full)
+    {
+        // A page ends within a large collection even if it is empty, so that it takes little time.
+        if key.is_subkey() {
+            subkeys += 1;
+            if subkeys > core.config.members_per_step {
+                return PagePlan { entries, deletes, wanted, upto: passed, too_large };
+            }
+            passed = Some(key.clone());
+        }
         let lacking = entry.values().iter().filter(|(dot, _)| !theirs.contains(*dot));
         let lacking: Vec<(Dot, ValuePointer)> = lacking.copied().collect();
         let lacks_renewal = entry.renewals().dots().any(|dot| !theirs.contains(dot))
@@ -227,38 +256,58 @@ fn plan_page<D: Disk>(
         deletes.extend(deleted.into_iter().map(|dot| (dot, key.clone())));
         entries.push((key, entry));
     }
-    PagePlan { entries, deletes, wanted, more, too_large }
+    let upto = entries.last().map(|(key, _)| key.clone()).filter(|_| more);
+    PagePlan { entries, deletes, wanted, upto, too_large }
 }
 
 /// The keys of a slot after a position, in order: those with an entry, and those with logged
 /// deletes that `theirs` lacks. Each comes with its entry and the dots of these deletes.
 fn entries_and_deletes<'a, D: Disk>(
     core: &'a Core<D>,
-    slot: Slot,
-    after: Option<&Key>,
+    (slot, after): (Slot, Option<&Key>),
     theirs: &DotSet,
+    deletes: Vec<(Dot, Key)>,
+    full: bool,
 ) -> impl Iterator<Item = (Key, Entry<ValuePointer>, Vec<Dot>)> + use<'a, D> {
     let after = after.map(position);
     let mut deleted: BTreeMap<Position, Vec<Dot>> = BTreeMap::new();
-    for (dot, key) in core.store.deletes(slot).filter(|(dot, _)| !theirs.contains(*dot)) {
+    let changed = if full { None } else { changed_subkeys(core, slot, theirs) };
+    let is_indexed = changed.is_some();
+    let named = deletes.into_iter().map(|(dot, key)| (Some(dot), key));
+    for (dot, key) in named.chain(changed.into_iter().flatten().map(|key| (None, key))) {
         let at = position(&key);
         if after.as_ref().is_none_or(|after| at > *after) {
-            deleted.entry(at).or_default().push(dot);
+            deleted.entry(at).or_default().extend(dot);
         }
     }
-    let mut entries = core.store.walk(slot, after.as_ref()).peekable();
+    let mut entries = match is_indexed {
+        true => core.store.walk_plain(slot, after.as_ref()).peekable(),
+        false => core.store.walk(slot, after.as_ref()).peekable(),
+    };
     std::iter::from_fn(move || {
         let next = entries.peek().map(|(at, _)| at);
         let emptied = deleted.first_key_value().map(|(at, _)| at);
         // A deleted key may have no entry any more, so its deletes come with an empty one.
         if emptied.is_some_and(|emptied| next.is_none_or(|next| emptied < next)) {
             let ((_, key), dots) = deleted.pop_first()?;
-            return Some((key, Entry::default(), dots));
+            let entry = core.local_entry(slot, &key);
+            return Some((key, entry, dots));
         }
         let (at, entry) = entries.next()?;
         let dots = deleted.remove(&at).unwrap_or_default();
         Some((at.1, entry, dots))
     })
+}
+
+/// The subkeys of a slot that a requester with this clock may need, unless there are so many that
+/// visiting all is as quick. So a small difference costs little, however large the collection is.
+fn changed_subkeys<D: Disk>(core: &Core<D>, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>> {
+    let most = core.config.members_per_step;
+    let mut keys =
+        Vec::from_iter(core.store.subkeys_unknown_to(slot, theirs).take(most + 1).cloned());
+    let is_small = core.store.has_collections(slot) && keys.len() <= most;
+    keys.extend(core.entry_counts.few_residues_of(slot, most).filter(|_| is_small)?);
+    Some(keys)
 }
 
 /// Sends a page whose values were read. `whole` is false if some of them could not be read.

@@ -18,6 +18,8 @@ const MAX_CONCURRENCY_FACTOR: u64 = 16;
 /// The limit on that factor while the driver is busy. Pages arrive together, and requests wait
 /// until all of them are applied.
 const BUSY_CONCURRENCY_FACTOR: usize = 4;
+/// The most pulls at a time that requests wait for.
+const URGENT_PULLS_MAX: usize = 64;
 
 impl AntiEntropy {
     /// Empties a slot, which must then catch up as if it had never been here.
@@ -48,6 +50,7 @@ impl AntiEntropy {
         core.store.stage_slot_reset(slot);
         core.staged();
         core.entry_counts.forget(slot);
+        core.orders.forget(slot);
         // The counter stays, but the empty clock no longer has the dots that it counted.
         core.counters.mark_possible_gap(slot);
         self.forget_peer_clocks(slot);
@@ -127,11 +130,52 @@ impl AntiEntropy {
             let peer = self.detours.source(core, slot, peer, self.healing.is_active());
             // Random, so that a page for an earlier process cannot match this exchange.
             let nonce = core.rng.random();
-            let exchange = Exchange { peer, slot, nonce, after: None, began: None, epoch: None };
+            let exchange = Exchange {
+                peer,
+                slot,
+                nonce,
+                after: None,
+                began: None,
+                epoch: None,
+                is_urgent: false,
+            };
             let id = core.ids.draw();
             let wake = core.now.elapsed + core.config.ask_timeout;
             request_page(core, id, &exchange);
             self.exchanges.insert(id, wake, 0, exchange);
+        }
+    }
+
+    /// Pulls a slot for a request that waits for it: at once, beside any other exchange, and
+    /// whatever the pace of copying is.
+    pub(in crate::shard) fn pull_now<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        slot: Slot,
+        peer: MemberNumber,
+    ) {
+        if self.urgent.len() < URGENT_PULLS_MAX
+            && core.can_accept_pages()
+            && self.urgent.insert((slot, peer))
+        {
+            let (id, nonce) = (core.ids.draw(), core.rng.random());
+            let exchange = Exchange {
+                peer,
+                slot,
+                nonce,
+                after: None,
+                began: None,
+                epoch: None,
+                is_urgent: true,
+            };
+            request_page(core, id, &exchange);
+            // A lost message must not cost the request all of its time.
+            self.exchanges.insert(
+                id,
+                core.now.elapsed + core.config.ask_timeout / core.config.hedge_divisor,
+                0,
+                exchange,
+            );
         }
     }
 
@@ -155,6 +199,10 @@ impl AntiEntropy {
         exchange: &Exchange,
     ) {
         self.exchanges.remove(id);
+        if exchange.is_urgent {
+            self.urgent.remove(&(exchange.slot, exchange.peer));
+            return;
+        }
         self.in_flight.remove(&exchange.slot);
         let is_taken = core.view.as_ref().is_some_and(|view| view.takes(exchange.slot));
         if let Some(peer) = self.detours.next_source(exchange.slot).filter(|_| is_taken) {

@@ -13,12 +13,18 @@ use crate::causality::Entry;
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::storage::{Disk, Store};
+use std::ops::Bound::{Excluded, Unbounded};
+
+/// The most residues of one slot that a round looks at. A large collection can have a million.
+const SLOT_RESIDUES_MAX: usize = 2048;
 
 /// The keys with siblings and the keys with a residue, by slot.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct EntryCounts {
     siblings: BTreeMap<Slot, BTreeMap<Key, u16>>,
     residues: BTreeMap<Slot, BTreeSet<Key>>,
+    /// The slots with too many residues to strip in one step, each with the last key that was tried.
+    unstripped: BTreeMap<Slot, Key>,
 }
 
 impl EntryCounts {
@@ -42,7 +48,8 @@ impl EntryCounts {
         entry: &Entry<V>,
     ) {
         let after = entry.values().len();
-        if after > 1 {
+        // Concurrent writes of a member merge by themselves, so they are no conflict.
+        if after > 1 && !key.is_subkey() {
             let count = u16::try_from(after).unwrap_or(u16::MAX);
             self.siblings.entry(slot).or_default().insert(key.clone(), count);
         } else if before > 1
@@ -94,9 +101,37 @@ impl EntryCounts {
             if some.len() >= limit {
                 break;
             }
-            some.extend(keys.iter().map(|key| (*slot, key.clone())));
+            some.extend(keys.iter().take(SLOT_RESIDUES_MAX).map(|key| (*slot, key.clone())));
         }
         some
+    }
+
+    /// The keys of a slot that have a residue, unless there are more than `limit`.
+    pub(in crate::shard) fn few_residues_of(&self, slot: Slot, limit: usize) -> Option<Vec<Key>> {
+        self.residues
+            .get(&slot)
+            .is_none_or(|keys| keys.len() <= limit)
+            .then(|| self.residues_of(slot))
+    }
+
+    /// Has the residues of a slot stripped in steps.
+    pub(in crate::shard) fn strip_later(&mut self, slot: Slot) {
+        self.unstripped.insert(slot, Key::FIRST);
+    }
+
+    /// Whether some residues wait to be stripped in steps.
+    pub(in crate::shard) fn has_unstripped(&self) -> bool {
+        !self.unstripped.is_empty()
+    }
+
+    /// The next keys to strip, at most `limit`.
+    pub(in crate::shard) fn take_unstripped(&mut self, limit: usize) -> Vec<(Slot, Key)> {
+        let Some((slot, after)) = self.unstripped.pop_first() else { return Vec::new() };
+        let keys = self.residues.get(&slot).map(|keys| keys.range((Excluded(&after), Unbounded)));
+        let keys =
+            Vec::from_iter(keys.into_iter().flatten().take(limit).map(|key| (slot, key.clone())));
+        self.unstripped.extend(keys.last().cloned());
+        keys
     }
 
     /// The keys of a slot that have a residue.

@@ -8,13 +8,14 @@
 
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
+pub(super) mod orders;
 pub(super) mod recovery;
 pub(super) mod relay_groups;
 pub(super) mod replica_table;
 pub(super) mod transitions;
 pub(super) mod unsynced;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -65,6 +66,9 @@ pub(super) struct Core<D: Disk> {
     /// Continuations that can run as soon as the current step has ended.
     pub(super) ready: VecDeque<Ready>,
     pub(super) entry_counts: EntryCounts,
+    pub(super) orders: orders::Orders,
+    /// The dropped slots in which this shard's actor has runs.
+    pub(super) abandoned_runs: BTreeSet<Slot>,
     pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
     /// The dots of the values that neither this disk nor another replica can supply, by key.
@@ -101,6 +105,8 @@ impl<D: Disk> Core<D> {
             loads: Loads::default(),
             ready: VecDeque::new(),
             entry_counts: EntryCounts::of(&store),
+            orders: orders::Orders::default(),
+            abandoned_runs: BTreeSet::new(),
             transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: BTreeMap::new(),

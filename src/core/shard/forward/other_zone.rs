@@ -5,6 +5,7 @@
 //! Invariant: the client gets such an answer as a short one, in which no node counts.
 
 use crate::rules::{Rule, holds};
+use crate::wire::Results;
 use crate::wire::{Action, GetReply, Level, PutReply, Request, Response};
 
 /// The request as a replica in another zone gets it.
@@ -16,6 +17,7 @@ pub(super) fn request_for_other_zone(mut request: Request) -> Request {
             operation.level = Level::One;
             match &mut operation.action {
                 Action::Renew(renew) => renew.read = Level::One,
+                Action::Commands(commands) => commands.read = Level::One,
             }
         }
         Request::Question(_) | Request::Cluster(_) => {
@@ -37,6 +39,7 @@ pub(super) fn answer_from_other_zone(answer: Response, needed: u8) -> Response {
             Response::PutReply(PutReply { owners: 0, fallbacks: 0, needed, ..reply })
         }
         Response::GetReply(reply) => Response::GetReply(GetReply { answered: 0, needed, ..reply }),
+        Response::Results(results) => Response::Results(Results { is_short: true, ..results }),
         Response::Answer(_)
         | Response::Policies(_)
         | Response::ClusterAnswer(_)

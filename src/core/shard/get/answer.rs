@@ -18,6 +18,8 @@ use crate::wire::{FailureReason, GetReply, Response, Source};
 pub(super) enum Readiness {
     /// These values can be shown. The number counts further values that do not fit into the frame.
     Ready(Vec<Dot>, usize),
+    /// No bytes are needed, because the key is left to the commands on counters and collections.
+    Typed,
     /// These values must first be read from the local disk.
     Load(Vec<(Dot, ValuePointer)>),
     /// The local entry must first be read again, because it has received a missing value since.
@@ -91,7 +93,8 @@ pub(super) fn reply_get<D: Disk>(
     let Some(reply_to) = get.reply_to.take() else { return };
     let (answered, needed) = get.reported_answers();
     match std::mem::replace(&mut get.purpose, Purpose::Show) {
-        Purpose::Show => {}
+        Purpose::Show | Purpose::ShowPlain => {}
+        Purpose::Survey(_) => unreachable!("a survey is handed over"),
         Purpose::Remove(id) => return core.ready.push_back(Ready::InternalRequestEnded(id, true)),
         Purpose::Renew(requested) => {
             let deadlines =

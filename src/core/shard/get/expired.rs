@@ -102,7 +102,7 @@ impl GetRequest {
     /// Returns the values whose bytes the read needs. A read that shows no values to a client needs
     /// few of them.
     pub(super) fn values_to_load<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> Vec<Dot> {
-        if matches!(self.purpose, Purpose::Show) {
+        if matches!(self.purpose, Purpose::Show | Purpose::ShowPlain) {
             return joined.dots().collect();
         }
         let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
@@ -131,7 +131,7 @@ impl GetRequest {
         let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
         // If all values have expired and no client is shown any, the whole key is deleted. That
         // needs no bytes, so `values_to_load` asked for none.
-        let of_key = hides_all && !matches!(self.purpose, Purpose::Show);
+        let of_key = hides_all && !matches!(self.purpose, Purpose::Show | Purpose::ShowPlain);
         let expired: Vec<Dot> = match of_key {
             true => joined.dots().filter(is_new).collect(),
             false => loaded.iter().copied().filter(is_new).collect(),
@@ -168,7 +168,8 @@ impl GetRequest {
             // With nothing pending, no replica is left that could complete the majority.
             return if self.pending.is_empty() { otherwise } else { wait };
         }
-        if matches!(self.purpose, Purpose::Show) && !holds(Rule::HiddenIsGone) {
+        if matches!(self.purpose, Purpose::Show | Purpose::ShowPlain) && !holds(Rule::HiddenIsGone)
+        {
             return ExpiryVerdict::Answer;
         }
         let context = if of_key || !holds(Rule::OthersStay) {

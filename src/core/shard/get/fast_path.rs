@@ -271,6 +271,8 @@ impl Gets {
             values: Values::new(),
             loading: false,
             expiry: ExpiryState::default(),
+            met_subkeys: false,
+            ahead: Vec::new(),
         };
         self.waiting.insert(id, wake, bytes, request);
     }

@@ -57,7 +57,9 @@ pub(in crate::shard) fn on_fetch<D: Disk>(
     let Fetch { key, synced, local, have: _, digest: _ } = fetch;
     let head = Head { scope: Scope::of_local(local), ..head };
     let recovering = core.is_catching_up(head.slot, head.scope);
-    let fetching = PendingFetch { to: from, head, key, recovering, synced, clock, entry };
+    let has_subkeys = core.store.is_typed(head.token, key.as_bytes());
+    let fetching =
+        PendingFetch { to: from, head, key, recovering, has_subkeys, synced, clock, entry };
     core.load(wanted, AfterRead::Fetched(fetching));
 }
 
@@ -102,12 +104,12 @@ pub(in crate::shard) fn send_fetched<D: Disk>(
     mut values: Values,
     whole: bool,
 ) {
-    let PendingFetch { to, head, key, recovering, synced, clock, entry } = fetching;
+    let PendingFetch { to, head, key, recovering, has_subkeys, synced, clock, entry } = fetching;
     let message = if whole {
         // The replica may have caught up during the disk read, but this answer holds older data.
         let recovering = recovering || core.is_catching_up(head.slot, head.scope);
         let entry = entry.map(|dot, _| values.remove(&dot));
-        PeerMessage::Fetched(Fetched { recovering, clock, entry })
+        PeerMessage::Fetched(Fetched { recovering, has_subkeys, clock, entry })
     } else {
         // The replica declines instead of leaving the value out, which would look like a delete.
         core.report_corrupt(head.slot, &key);

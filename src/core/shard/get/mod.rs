@@ -28,6 +28,7 @@ mod fetch;
 mod from_hints;
 mod reconfiguration;
 mod short;
+mod typed;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -65,6 +66,10 @@ pub(super) use fetch::{fetch_fast, on_fetch, send_fetched};
 pub(super) enum Purpose {
     /// A client is shown the values.
     Show,
+    /// The same, for a key whose subkeys have turned out not to matter.
+    ShowPlain,
+    /// The read collects the replicas' clocks for the group of typed requests with this ID.
+    Survey(u64),
     /// The read only serves to delete expired values. The number identifies that removal.
     Remove(u64),
     /// The read is the first half of a change of the key's TTL.
@@ -120,6 +125,10 @@ pub(super) struct GetRequest {
     /// Whether local values are being read from the disk.
     loading: bool,
     expiry: ExpiryState,
+    /// Whether another replica has reported subkeys of the key.
+    met_subkeys: bool,
+    /// The clocks of the replicas that had writes which the local one lacked when they answered.
+    ahead: Vec<(MemberNumber, DotSet)>,
 }
 
 /// The reads that a shard coordinates.
@@ -282,6 +291,8 @@ impl Gets {
             values: Values::new(),
             loading: false,
             expiry: ExpiryState::default(),
+            met_subkeys: false,
+            ahead: Vec::new(),
         };
         let id = core.ids.draw();
         read_local(core, &mut request);
@@ -314,7 +325,12 @@ impl Gets {
         if !get.pending.remove(&from) {
             return self.waiting.restore(id, get);
         }
-        let Fetched { recovering, clock, entry } = fetched;
+        let Fetched { recovering, has_subkeys, clock, entry } = fetched;
+        get.met_subkeys |= has_subkeys;
+        get.ahead.retain(|(member, _)| *member != from);
+        if !clock.is_within(core.store.clock(get.slot())) {
+            get.ahead.push((from, clock.clone()));
+        }
         // A gap shows that the replica has missed writes. Later reads avoid it for a while, because
         // each of its stale answers would cost a repair.
         if clock.has_gap_in(core.store.clock(get.slot())) {
@@ -469,7 +485,9 @@ impl Gets {
             if !get.has_floor(&joined) && holds(Rule::Floor) {
                 return self.wait_for_floor(core, id, get);
             }
-            match readiness(core, &get, &joined) {
+            match if get.is_typed(core) { Readiness::Typed } else { readiness(core, &get, &joined) }
+            {
+                Readiness::Typed => get.hand_over(core),
                 Readiness::Ready(dots, omitted) => {
                     match get.handle_expired(core, id, &joined, &dots) {
                         ExpiryVerdict::Answer => {

@@ -256,7 +256,7 @@ impl Hints {
         // Every key sorts after the empty one, so the range starts at the first key of this token.
         let from = self.by_key.range((first, Bytes::new())..);
         let keys = from.map(|((token, key), _)| (*token, key)).take_while(move |it| it.0 <= last);
-        keys.map(|(token, key)| (token, Key::from_bytes(key.clone()).expect("it was a key")))
+        keys.map(|(token, key)| (token, Key::unchecked(key.clone())))
     }
 
     /// Whether any hint has a dot of an actor.

@@ -73,15 +73,31 @@ impl Hints {
         hint: KeepHint,
     ) {
         let KeepHint { owed_to, key, delta } = hint;
-        if let Some(decline) = self.reason_to_decline(core, head.slot, owed_to, &key, &delta) {
+        self.on_keep_hints(core, from, head, owed_to, vec![(key, delta)]);
+    }
+
+    /// Keeps the deltas of one write as hints, all of them or none.
+    pub(super) fn on_keep_hints<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        from: MemberNumber,
+        head: Head,
+        owed_to: MemberNumber,
+        deltas: Vec<(Key, Delta<Value>)>,
+    ) {
+        let declines =
+            |(key, delta): &(Key, _)| self.reason_to_decline(core, head.slot, owed_to, key, delta);
+        if let Some(decline) = deltas.iter().find_map(declines) {
             return core.send(from, head, PeerMessage::Declined(decline));
         }
-        // The delta stays out of this node's entries and clocks. This node is not a replica of the
+        // The deltas stay out of this node's entries and clocks. This node is not a replica of the
         // slot, so only the delivery of a hint ensures that the write reaches one.
-        if holds(Rule::HintIsNoCopy) {
-            self.keep(core, owed_to, head.slot, &key, delta);
-        } else {
-            core.apply(head.slot, &key, delta);
+        for (key, delta) in deltas {
+            if holds(Rule::HintIsNoCopy) {
+                self.keep(core, owed_to, head.slot, &key, delta);
+            } else {
+                core.apply(head.slot, &key, delta);
+            }
         }
         // The coordinator counts the hint toward its quorum, so it must be durable first.
         core.when_synced(AfterFsync::HintKept(from, head));

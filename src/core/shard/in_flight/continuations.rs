@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use super::loads::{Load, Values};
 use super::reply_to::{Head, ReplyTo};
+use super::typed::{Survey, TypedRequest};
 use crate::causality::{Dot, DotSet, Entry, Renewals, Seen};
 use crate::key::Key;
 use crate::ring::steps::Report;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
+use crate::wire::Response;
 use crate::wire::{AntiEntropyPage, FailureReason, Level, Options, Renew, Request, Write};
 
 /// What to do once values have been read from the disk.
@@ -107,6 +109,12 @@ pub(in crate::shard) enum Ready {
     InternalRequestEnded(u64, bool),
     /// The read before a renewal has ended.
     Renew(Box<PendingRenewal>),
+    /// A plain request has met a key with subkeys. A read brings its survey along.
+    Typed(Box<(TypedRequest, Option<Survey>)>),
+    /// The survey of the group with this ID has met its level.
+    Surveyed(u64, Survey),
+    /// The survey of the group with this ID has failed, or its batch has ended.
+    GroupAnswered(u64, Box<Response>),
 }
 
 /// A client's request to change a TTL.
@@ -156,6 +164,8 @@ pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) key: Key,
     /// Whether the replica was catching up, and so did not count, when the entry was taken.
     pub(in crate::shard) recovering: bool,
+    /// Whether the key had members, increments or a lifetime.
+    pub(in crate::shard) has_subkeys: bool,
     /// Whether the answer is sent only once its contents are durable.
     pub(in crate::shard) synced: bool,
     pub(in crate::shard) clock: DotSet,

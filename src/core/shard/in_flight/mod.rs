@@ -8,5 +8,6 @@
 pub(super) mod continuations;
 pub(super) mod loads;
 pub(super) mod reply_to;
+pub(super) mod typed;
 pub(super) mod waiting;
 pub(super) mod window;

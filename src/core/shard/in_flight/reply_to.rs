@@ -47,4 +47,8 @@ pub(in crate::shard) enum ReplyTo {
     Member(MemberNumber, u64),
     /// This shard itself, which reads or deletes expired values under this request ID.
     Shard(u64),
+    /// The group of typed requests with this ID.
+    Group(u64),
+    /// Nobody: the request cleans up a counter or a collection in the background.
+    Sweeper,
 }

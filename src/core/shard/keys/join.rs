@@ -79,6 +79,16 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
         }
     }
     for ((token, key), entries) in keys {
+        if key.is_subkey() {
+            let (bucket, name) = (key.bucket(), key.key());
+            // A key that also has a plain value was listed just before.
+            let is_listed =
+                lines.last().is_some_and(|last| last.bucket == bucket && last.key == name);
+            if token <= through && !is_listed && is_collection_live(copies, &entries) {
+                lines.push(KeyInfo { bucket: bucket.to_owned(), key: name.to_vec(), siblings: 1 });
+            }
+            continue;
+        }
         let live = live(copies, &entries);
         let mut renewals = Renewals::NONE;
         entries.iter().flatten().for_each(|entry| renewals.join(entry.renewals()));
@@ -100,6 +110,20 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
             });
         }
     }
+}
+
+/// Whether a counter or a collection exists. A copy that lists it is overruled by one that does not,
+/// and that has seen its values: those that are named, or else all that the first copy has.
+fn is_collection_live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> bool {
+    let all = || copies.iter().zip(entries);
+    all().any(|(copy, entry)| {
+        let Some(entry) = entry else { return false };
+        let has_seen = |other: &ListedSlot| match entry.values() {
+            [] => copy.clock.is_within(&other.clock),
+            values => values.iter().all(|(dot, ())| other.clock.contains(*dot)),
+        };
+        !all().any(|(other, theirs)| theirs.is_none() && has_seen(other))
+    })
 }
 
 /// The values of a key that are live, given each replica's copy of the slot and of the key.

@@ -15,10 +15,14 @@ use crate::shard::hints::Hints;
 use crate::shard::replica_sets::votes::is_reader;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
+use crate::storage::{Collection, Position};
+use crate::types::Subkey;
 use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
 
 /// The bytes that are counted for a slot or a key, besides its clock or its name.
 const OVERHEAD: usize = 24;
+/// A collection with this many values is listed without their dots.
+const SAMPLE_DOTS: usize = 8;
 
 /// Answers a member's request for this node's keys in a range of tokens.
 pub(in crate::shard) fn on_list<D: Disk>(
@@ -95,12 +99,23 @@ fn add_keys<D: Disk>(
     of_slot: &mut ListedSlot,
 ) -> ControlFlow<Token> {
     let mut last = None;
-    for key in core.store.keys_from(of_slot.slot, first) {
-        if key.token > list.through {
-            break;
+    let mut collections = core.store.collections_from(of_slot.slot, first).peekable();
+    let mut plain = core.store.keys_from(of_slot.slot, first).peekable();
+    loop {
+        let typed = collections
+            .next_if(|((token, _), _)| plain.peek().is_none_or(|key| *token < key.token));
+        let token = typed.map(|((token, _), _)| *token).or(plain.peek().map(|key| key.token));
+        let Some(token) = token.filter(|token| *token <= list.through) else { break };
+        budget.visit(token, last, first > list.from)?;
+        last = Some(token);
+        if let Some((at, collection)) = typed {
+            if collection.is_live() && list.wanted.has(at.1.as_bytes()) {
+                budget.spend(at.1.as_bytes().len() + OVERHEAD * SAMPLE_DOTS);
+                add_collection(core, at, collection, of_slot);
+            }
+            continue;
         }
-        budget.visit(key.token, last, first > list.from)?;
-        last = Some(key.token);
+        let key = plain.next().expect("it has the token");
         let bytes = key.bytes();
         if !list.wanted.has(&bytes) {
             continue;
@@ -124,6 +139,30 @@ fn add_keys<D: Disk>(
     ControlFlow::Continue(())
 }
 
+/// Lists a counter or a collection under the subkey of its lifetime, unless it has expired. A
+/// small one comes with the dots of all its values, and a large one with none.
+fn add_collection<D: Disk>(
+    core: &Core<D>,
+    (token, key): &Position,
+    collection: &Collection,
+    of_slot: &mut ListedSlot,
+) {
+    let marker = Subkey::lifetime().key(key);
+    let mut dots = Vec::new();
+    for (key, entry) in core.store.subkeys(*token, &marker).take(SAMPLE_DOTS * 4) {
+        dots.extend(entry.dots().filter(|dot| Subkey::of(key).is_some_and(|it| it.is_live(*dot))));
+    }
+    if dots.len() >= SAMPLE_DOTS || collection.entries() > 4 * SAMPLE_DOTS as u64 {
+        dots.clear();
+    }
+    if collection.expires_at().is_none_or(|at| at > core.now.wall_ms) {
+        of_slot.keys.push((
+            marker,
+            Entry::from_parts(dots.into_iter().map(|dot| (dot, ())).collect(), DotSet::EMPTY),
+        ));
+    }
+}
+
 /// Adds the wanted keys from the hints of a slot that this node does not replicate. Returns like
 /// [`add_keys`].
 fn add_hinted<D: Disk>(
@@ -140,7 +179,8 @@ fn add_hinted<D: Disk>(
     for (token, key) in hints.keys_of(first..=Token(end).min(list.through)) {
         budget.visit(token, last, first > list.from)?;
         last = Some(token);
-        if list.wanted.has(key.as_bytes()) {
+        // The replica that coordinated a command has its members.
+        if !key.is_subkey() && list.wanted.has(key.as_bytes()) {
             let (entry, clock) = hints.entry_of(core, &key);
             budget.spend(key.as_bytes().len() + entry.renewals().bytes() as usize);
             of_slot.clock.union(&clock);

@@ -33,7 +33,12 @@ impl<D: Disk> Core<D> {
 
     /// Checks that the memory for keys allows a client to write a value for this key.
     pub(in crate::shard) fn check_key_memory(&self, key: &Key) -> Result<(), FailureReason> {
-        if !self.lacks_key_memory(key) {
+        if self.lacks_key_memory(key) { self.check_member_memory() } else { Ok(()) }
+    }
+
+    /// Checks that the memory for keys has room for more members.
+    pub(in crate::shard) fn check_member_memory(&self) -> Result<(), FailureReason> {
+        if !self.is_key_memory_full() {
             return Ok(());
         }
         Err(FailureReason::KeyMemoryFull {

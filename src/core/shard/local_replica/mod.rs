@@ -105,7 +105,9 @@ impl<D: Disk> Core<D> {
         entry: Entry<Body>,
     ) {
         let after = entry.values().len();
-        if is_worth_a_warning(self.config.siblings_warn, before, after) {
+        if key.is_subkey() {
+            self.orders.note_change(key);
+        } else if is_worth_a_warning(self.config.siblings_warn, before, after) {
             log::warn!(
                 "key {key} has {after} conflicting values, and at most {} are allowed; `ringdove siblings show KEY` \
                  lists them",
@@ -149,6 +151,19 @@ impl<D: Disk> Core<D> {
             self.put_entry(slot, key, count, &[], &[], entry);
         }
         strips
+    }
+
+    /// Strips the residual contexts of all keys in a slot. If there are many, that happens in steps.
+    pub(in crate::shard) fn strip_residuals_of(&mut self, slot: Slot) {
+        let limit = if self.store.has_collections(slot) {
+            self.config.members_per_step
+        } else {
+            usize::MAX
+        };
+        match self.entry_counts.few_residues_of(slot, limit) {
+            Some(keys) => keys.iter().for_each(|key| _ = self.strip_residual(slot, key)),
+            None => self.entry_counts.strip_later(slot),
+        }
     }
 
     /// Keeps as many of these values as one request may read and send, and at least the first.

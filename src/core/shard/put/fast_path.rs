@@ -404,6 +404,8 @@ impl Puts {
             unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
             routes: put.routes,
+            batch: None,
+            met_subkeys: false,
         };
         self.waiting.insert(id, wake, bytes, request);
     }

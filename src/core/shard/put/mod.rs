@@ -25,6 +25,7 @@
 //! counting of acknowledgements (`quorum`), and waiting for the fsync
 //! (`local_replica::durability`).
 
+mod batch;
 mod dedup_cache;
 mod fast_path;
 mod overwrite_round2;
@@ -59,6 +60,7 @@ use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
     Basis, FailureReason, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write,
+    WriteBatch,
 };
 
 use dedup_cache::DedupCache;
@@ -69,6 +71,7 @@ use retries::RetryLookup;
 use routes::Routes;
 use send::{Fanout, replicate, send_hint, send_hints_for_late};
 
+pub(super) use batch::BatchPlan;
 pub(super) use uncovered::check_uncovered;
 
 /// The state of one replica in a write.
@@ -138,6 +141,10 @@ pub(super) struct PutRequest {
     pending_hints: BTreeMap<MemberNumber, MemberNumber>,
     /// The replicas that get the write through a relay, if any do.
     routes: Option<Box<Routes>>,
+    /// The deltas of commands, which are sent instead of `delta`.
+    batch: Option<Box<WriteBatch>>,
+    /// Whether a replica has answered an overwrite by reporting subkeys of the key.
+    met_subkeys: bool,
 }
 
 /// The writes that a shard coordinates.
@@ -268,7 +275,7 @@ impl Puts {
         Write { put, ttl, options }: Write,
         plan: Plan,
     ) {
-        let Plan { token, needed, seen, earlier, fell_short } = plan;
+        let Plan { token, needed, seen, earlier, fell_short, batch } = plan;
         let slot = token.slot();
         // A retry that found the second write of an overwrite resends it as it is. Its siblings may
         // be newer by now, so they must not be reported and replaced.
@@ -295,7 +302,9 @@ impl Puts {
         self.dedup_cache.insert(operation, &put.key, &delta, room);
         let view = core.view.clone().expect("admitted only with a ring");
         let replica = view.is_replica(slot);
-        let live = if replica {
+        let live = if batch.is_some() {
+            LiveValues { values: 0, others: false }
+        } else if replica {
             core.apply(slot, &put.key, delta.clone())
         } else {
             // This node is a fallback, so it must not apply the write. No replica is sent the write
@@ -328,7 +337,10 @@ impl Puts {
             as_replica: replica,
             to_retry: BTreeSet::new(),
             hedge_at,
-            context: context_after(core, &view, &put.key, token, &seen, dot),
+            context: match batch {
+                Some(_) => Bytes::new(),
+                None => context_after(core, &view, &put.key, token, &seen, dot),
+            },
             key: put.key,
             delta,
             dot,
@@ -341,12 +353,19 @@ impl Puts {
             unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
             routes: None,
+            batch,
+            met_subkeys: false,
         };
         core.metrics.puts += 1;
         // The delta leaves before the local fsync, so that all replicas write in parallel.
-        let fanout = if replica { Fanout::Relayed } else { Fanout::Hints };
+        let fanout = match request.batch {
+            Some(_) => Fanout::Direct,
+            None if replica => Fanout::Relayed,
+            None => Fanout::Hints,
+        };
         replicate(core, &view, id, &mut request, fanout);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
+        let bytes = request.batch.as_ref().map_or(bytes, |batch| batch.bytes());
         self.waiting.insert(
             id,
             routes::first_timer(request.routes.as_deref(), hedge_at),
@@ -404,6 +423,7 @@ impl Puts {
                 put.acks.add_replica(from);
             }
             if let Some(uncovered) = uncovered.filter(|_| put.overwrites) {
+                put.met_subkeys |= uncovered.is_empty();
                 put.uncovered.union(&uncovered);
             }
         }
@@ -460,7 +480,7 @@ impl Puts {
         if core.now.elapsed >= put.deadline {
             // Some replicas may have the write and spread it, so it has not failed. An overwrite
             // has not succeeded either while values remain that it was told of.
-            let is_done = put.goes_on_short(core) && put.uncovered.is_empty();
+            let is_done = put.goes_on_short(core) && put.uncovered.is_empty() && !put.met_subkeys;
             return self.finish(
                 core,
                 id,
@@ -497,7 +517,9 @@ impl Puts {
         let waits_for_zone = put.options.local && !put.options.available;
         // The second write waits for the full quorum, so that it covers everything that the quorum
         // reports.
-        if has_enough && !put.uncovered.is_empty() {
+        if has_enough && put.met_subkeys {
+            self.hand_over(core, id, put);
+        } else if has_enough && !put.uncovered.is_empty() {
             self.write_second(core, id, put);
         } else if has_enough {
             self.finish(core, id, put, Outcome::Ok);

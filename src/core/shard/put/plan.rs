@@ -11,6 +11,7 @@ use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::zones::{is_in_scope, replicas_in_scope, replicas_needed};
 use crate::storage::Disk;
+use crate::wire::WriteBatch;
 use crate::wire::{Basis, FailureReason, Put, Write};
 
 /// A write that has passed all checks.
@@ -25,6 +26,8 @@ pub(super) struct Plan {
     pub(super) earlier: Option<Delta<Value>>,
     /// Whether the write is short however many nodes acknowledge it.
     pub(super) fell_short: bool,
+    /// The deltas of commands, if the write is such a batch. They are applied here already.
+    pub(super) batch: Option<Box<WriteBatch>>,
 }
 
 /// Runs every check that can refuse a write, without changing anything.
@@ -68,7 +71,7 @@ pub(super) fn plan_put<D: Disk>(
     }
     // No replica of the zone has taken this write, so the next local read will not find it there.
     let fell_short = !replica && options.local && options.available;
-    Ok(Plan { token, needed, seen, earlier, fell_short })
+    Ok(Plan { token, needed, seen, earlier, fell_short, batch: None })
 }
 
 /// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.

@@ -9,6 +9,7 @@ use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
+use crate::wire::WriteBatch;
 use crate::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
 
 /// How a write gets to the other replicas.
@@ -70,7 +71,11 @@ pub(super) fn replicate<D: Disk>(
 
 /// Sends the write's delta to one member, under the request ID `id`.
 pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest, to: MemberNumber) {
-    core.send(to, Head::key(put.token, id), PeerMessage::Store(store_of(put)));
+    let message = match &put.batch {
+        Some(batch) => Payload::WriteBatch((**batch).clone()),
+        None => PeerMessage::Store(store_of(put)).into(),
+    };
+    core.send(to, Head::key(put.token, id), message);
 }
 
 fn store_of(put: &PutRequest) -> Store {
@@ -98,8 +103,18 @@ pub(super) fn send_hint<D: Disk>(
             view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
         };
         if core.view.as_ref().is_some_and(fits) {
-            let hint = KeepHint { owed_to, key: put.key.clone(), delta: put.delta.clone() };
-            core.send(fallback, Head::key(put.token, id), PeerMessage::KeepHint(hint));
+            let hint = match &put.batch {
+                Some(batch) => {
+                    Payload::WriteBatch(WriteBatch { owed_to: Some(owed_to), ..(**batch).clone() })
+                }
+                None => PeerMessage::KeepHint(KeepHint {
+                    owed_to,
+                    key: put.key.clone(),
+                    delta: put.delta.clone(),
+                })
+                .into(),
+            };
+            core.send(fallback, Head::key(put.token, id), hint);
             put.pending_hints.insert(fallback, owed_to);
             return;
         }

@@ -27,7 +27,9 @@ impl<D: Disk> Core<D> {
         let (to, request) = match reply_to {
             ReplyTo::Client(origin) => (To::Client(origin), origin.request),
             ReplyTo::Member(member, request) => (To::Member(member), request),
-            ReplyTo::Shard(_) => unreachable!("the shard's own requests never take the fast path"),
+            ReplyTo::Shard(_) | ReplyTo::Group(_) | ReplyTo::Sweeper => {
+                unreachable!("the shard's own requests never take the fast path")
+            }
         };
         let (slot, epoch) = (token.slot(), self.epoch());
         (to, Header { slot, epoch, request, token, ..Header::new(kind) })

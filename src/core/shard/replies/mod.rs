@@ -60,6 +60,8 @@ impl<D: Disk> Core<D> {
             }
             // The shard's own requests serve expiry, which only needs to know whether a
             // delete has met its level.
+            ReplyTo::Group(id) => self.ready.push_back(Ready::GroupAnswered(id, Box::new(message))),
+            ReplyTo::Sweeper => {}
             ReplyTo::Shard(id) => {
                 let spec = message.spec();
                 let is_met = spec.wrote && spec.outcome == RequestOutcome::Ok;

@@ -80,8 +80,19 @@ impl Index {
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
-        let spot = self.slot_mut(slot).keys.find(token, key);
+        if crate::key::is_subkey(key) {
+            return self.replace_subkey((slot, token, key), dots, now);
+        }
+        let index = self.slot_mut(slot);
+        let (spot, in_slot) = (index.keys.find(token, key), index.key_count);
+        let summary =
+            index.collections.as_ref().and_then(|it| it.summary(token, crate::key::parts(key)));
+        let (is_counted, in_shard) = (summary.is_some_and(|(_, it)| it.is_live()), self.key_count);
         self.replace_entry_at(spot, (slot, token, key), dots, now);
+        // A key with live subkeys counts once, whatever becomes of its plain value.
+        if is_counted {
+            (self.slot_mut(slot).key_count, self.key_count) = (in_slot, in_shard);
+        }
     }
 
     /// Replaces the entry of a key, given the result of looking that key up.

@@ -48,6 +48,11 @@ impl Expiries {
         self.order.insert((at, token, dot));
     }
 
+    /// Records the deadline that the value of a subkey carries. [`Expiries::after`] leaves it out.
+    pub(in crate::storage) fn insert_unlisted(&mut self, token: Token, dot: Dot, at: u64) {
+        self.of.insert((token, dot), at);
+    }
+
     /// Forgets a value that was replaced or deleted.
     pub(in crate::storage) fn remove(&mut self, token: Token, dot: Dot) {
         if let Some(at) = self.of.remove(&(token, dot)) {

@@ -3,10 +3,12 @@
 //! `slots` is the index of one shard, and `changes` applies records to it. Each slot has an
 //! `ordered` table that maps `packed` keys to their `entry`. The index also has the `fingerprints`
 //! of the slots' clocks, the `expiries` of values with a TTL, and the counts of live bytes and
-//! garbage (`space`). `victims` finds the data that compaction must move. Not here: the bytes of
+//! garbage (`space`). `victims` finds the data that compaction must move. The members of counters and
+//! collections are in `collections`, and `subkeys` applies their records. Not here: the bytes of
 //! values.
 
 mod changes;
+pub(super) mod collections;
 pub(super) mod entry;
 pub(super) mod expiries;
 pub(super) mod fingerprints;
@@ -14,4 +16,5 @@ pub(super) mod ordered;
 pub(super) mod packed;
 pub(super) mod slots;
 pub(super) mod space;
+pub(super) mod subkeys;
 pub(super) mod victims;

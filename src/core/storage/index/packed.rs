@@ -88,7 +88,7 @@ impl PackedKey {
     pub(in crate::storage) fn unpack(&self) -> Key {
         let (front, rest) = self.parts();
         let bytes = Bytes::from([front, rest].concat());
-        Key::from_bytes(bytes).expect("it was a key when packed")
+        Key::unchecked(bytes)
     }
 
     /// The bytes that the key takes on the heap.

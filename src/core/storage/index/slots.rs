@@ -7,13 +7,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
+use std::ops::Bound::{Excluded, Unbounded};
 
+use super::collections::{Collections, unknown_to};
 use super::entry::{IndexEntry, account_replacement};
 use super::expiries::Expiries;
 use super::fingerprints::Fingerprints;
 use super::ordered::OrderedTable;
 use super::packed::PackedKey;
 use super::space::{self, SpaceUsage};
+use super::subkeys::Due;
 use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
@@ -37,10 +40,27 @@ impl LoggedDelete {
     }
 }
 
+/// A key as the index holds it.
+pub(in crate::storage) enum HeldKey<'a> {
+    Packed(&'a PackedKey),
+    Subkey(&'a Key),
+}
+
+impl HeldKey<'_> {
+    pub(in crate::storage) fn to_key(&self) -> Key {
+        match self {
+            HeldKey::Packed(key) => key.unpack(),
+            HeldKey::Subkey(key) => (*key).clone(),
+        }
+    }
+}
+
 /// One slot: its clock and its keys.
 pub(super) struct SlotIndex {
     pub(super) clock: DotSet,
     pub(super) keys: OrderedTable<IndexEntry>,
+    /// The entries under subkeys, if there are any.
+    pub(super) collections: Option<Box<Collections>>,
     /// The number of keys that have a value.
     pub(super) key_count: u64,
     /// The size of all values as stored.
@@ -56,6 +76,7 @@ impl SlotIndex {
         Box::new(SlotIndex {
             clock: DotSet::EMPTY,
             keys: OrderedTable::new(slot),
+            collections: None,
             key_count: 0,
             bytes: 0,
             deletes: BTreeMap::new(),
@@ -92,6 +113,10 @@ pub(in crate::storage) struct Index {
     /// Actors that are not retired yet, but whose dots are already refused.
     pub(super) refused: BTreeSet<Actor>,
     pub(super) expiries: Expiries,
+    /// The keys whose subkeys expire, or that have a lifetime without values.
+    pub(super) due: BTreeSet<Due>,
+    /// The subkeys of the runs that have only floors.
+    pub(super) void_runs: BTreeSet<Position>,
 }
 
 static NO_CLOCK: DotSet = DotSet::EMPTY;
@@ -116,6 +141,8 @@ impl Index {
             retired: RetiredActors::NONE,
             refused: BTreeSet::new(),
             expiries: Expiries::default(),
+            due: BTreeSet::new(),
+            void_runs: BTreeSet::new(),
         }
     }
 
@@ -183,6 +210,7 @@ impl Index {
                 self.memory -= other.renewal_memory();
             }
         }
+        before.collections.iter().for_each(|it| self.forget_collections(it));
         before.deletes.values().for_each(|one| self.space.mark_garbage(one.recorded, one.bytes()));
         self.touched.remove(&slot);
         self.fingerprints.emptied(slot);
@@ -231,7 +259,12 @@ impl Index {
     }
 
     pub(in crate::storage) fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
-        self.slot(slot)?.keys.get(Token::of(key), key.as_bytes()).map(IndexEntry::entry)
+        let (index, token) = (self.slot(slot)?, Token::of(key));
+        let held = match key.is_subkey() {
+            true => index.collections.as_ref()?.get(&(token, key.clone())),
+            false => index.keys.get(token, key.as_bytes()),
+        };
+        held.map(IndexEntry::entry)
     }
 
     /// Loads the memory that requests for these tokens will need. Each load depends on the one
@@ -271,10 +304,38 @@ impl Index {
         slot: Slot,
         after: Option<&Position>,
     ) -> impl Iterator<Item = (Position, Entry<ValuePointer>)> + use<'a> {
-        let after = after.map(|(token, key)| (*token, key.as_bytes()));
-        let keys = self.slot(slot).map(|slot| slot.keys.walk(after));
-        let keys = keys.into_iter().flatten();
-        keys.map(|(token, key, held)| ((token, key.unpack()), held.entry()))
+        self.held(slot, after, true).map(|(token, key, held)| ((token, key.to_key()), held.entry()))
+    }
+
+    /// The entries of a slot after a position, in order, with or without those under subkeys.
+    pub(in crate::storage) fn held<'a>(
+        &'a self,
+        slot: Slot,
+        after: Option<&Position>,
+        with_subkeys: bool,
+    ) -> impl Iterator<Item = (Token, HeldKey<'a>, &'a IndexEntry)> + use<'a> {
+        let plain_after = after.map(|(token, key)| (*token, key.as_bytes()));
+        let plain = self.slot(slot).map(|slot| slot.keys.walk(plain_after));
+        let mut plain = plain.into_iter().flatten().peekable();
+        let collections = self.collections(slot).filter(|_| with_subkeys);
+        let subkeys = collections.map(|it| it.entries_from(after.map_or(Unbounded, Excluded)));
+        let mut subkeys = subkeys.into_iter().flatten().peekable();
+        std::iter::from_fn(move || {
+            // A key sorts before the subkeys that have its token.
+            let is_next = |(at, _): &(&Position, _)| plain.peek().is_none_or(|it| at.0 < it.0);
+            match subkeys.next_if(is_next) {
+                Some(((token, key), held)) => Some((*token, HeldKey::Subkey(key), held)),
+                None => plain.next().map(|(token, key, held)| (token, HeldKey::Packed(key), held)),
+            }
+        })
+    }
+
+    pub(in crate::storage) fn due(&self) -> &BTreeSet<Due> {
+        &self.due
+    }
+
+    pub(in crate::storage) fn void_runs(&self) -> &BTreeSet<Position> {
+        &self.void_runs
     }
 
     /// The keys of a slot, if it was ever written to.
@@ -296,12 +357,23 @@ impl Index {
     }
 
     pub(in crate::storage) fn is_occupied(&self, slot: Slot) -> bool {
-        let held = |slot: &SlotIndex| !slot.clock.is_empty() || !slot.keys.is_empty();
+        let held = |slot: &SlotIndex| {
+            !slot.clock.is_empty() || !slot.keys.is_empty() || slot.collections.is_some()
+        };
         self.fingerprints.shows_dots(slot) || self.slot(slot).is_some_and(held)
     }
 
     pub(in crate::storage) fn deletes(&self, slot: Slot) -> impl Iterator<Item = (Dot, Key)> + '_ {
         let log = self.slot(slot).map(|slot| slot.deletes.iter());
+        log.into_iter().flatten().map(|(dot, logged)| (*dot, logged.key.unpack()))
+    }
+
+    pub(in crate::storage) fn deletes_unknown_to<'a>(
+        &'a self,
+        slot: Slot,
+        clock: &'a DotSet,
+    ) -> impl Iterator<Item = (Dot, Key)> {
+        let log = self.slot(slot).map(|slot| unknown_to(&slot.deletes, clock));
         log.into_iter().flatten().map(|(dot, logged)| (*dot, logged.key.unpack()))
     }
 
@@ -355,9 +427,15 @@ impl Index {
     pub(in crate::storage) fn expire(
         &mut self,
         token: Token,
+        key: &[u8],
         values: impl IntoIterator<Item = (Dot, u64)>,
     ) {
-        values.into_iter().for_each(|(dot, at)| self.expiries.insert(token, dot, at));
+        for (dot, at) in values {
+            match crate::key::is_subkey(key) {
+                true => self.expire_subkey(token, key, dot, at),
+                false => self.expiries.insert(token, dot, at),
+            }
+        }
     }
 
     /// The key with this token that has a value under this dot.

@@ -35,16 +35,14 @@ impl Index {
         victims: &VictimSegments,
         most: usize,
     ) -> (VictimSearch, usize) {
-        let after = after.map(|(token, key)| (*token, key.as_bytes()));
-        let Some(slot) = self.slot(slot) else { return (VictimSearch::None, 0) };
         let mut looked = 0;
-        for (token, key, held) in slot.keys.walk(after) {
+        for (token, key, held) in self.held(slot, after, true) {
             looked += 1;
             if held.has_data_in(victims) {
-                return (VictimSearch::Key((token, key.unpack()), held.entry()), looked);
+                return (VictimSearch::Key((token, key.to_key()), held.entry()), looked);
             }
             if looked == most {
-                return (VictimSearch::NoneUpTo((token, key.unpack())), looked);
+                return (VictimSearch::NoneUpTo((token, key.to_key())), looked);
             }
         }
         (VictimSearch::None, looked)

@@ -138,7 +138,7 @@ impl Replay {
     /// Applies the next record, if there is one.
     fn next(&mut self, records: &mut Records<'_>) -> Result<bool, ReplayError> {
         if let Some((short, pointer)) = records.next_short() {
-            let token = Token::of_bytes(short.key.whole(&mut self.key));
+            let token = Token::of_stored(short.key.whole(&mut self.key));
             self.apply_short(token, &short, pointer);
             return Ok(true);
         }
@@ -157,7 +157,7 @@ impl Replay {
     fn apply_short_records(&mut self, records: &mut Vec<(ShortRecord<'_>, ValuePointer)>) {
         let mut tokens = [Token(0); PREFETCH_RECORDS];
         for (token, (short, _)) in tokens.iter_mut().zip(records.iter()) {
-            *token = Token::of_bytes(short.key.whole(&mut self.key));
+            *token = Token::of_stored(short.key.whole(&mut self.key));
         }
         std::hint::black_box(self.index.prefetch(&tokens[..records.len()]));
         for (token, (short, pointer)) in tokens.into_iter().zip(records.drain(..)) {
@@ -169,7 +169,7 @@ impl Replay {
         self.minted.dots(short.slot, short.new_dots().iter().copied());
         let key = short.key.whole(&mut self.key);
         self.index.put_value(short.slot, token, key, short.new_dots(), (short.dot, pointer));
-        self.index.expire(token, short.expires.map(|at| (short.dot, at)));
+        self.index.expire(token, key, short.expires.map(|at| (short.dot, at)));
     }
 
     fn record(&mut self, mut record: Record) -> Result<(), String> {
@@ -182,7 +182,7 @@ impl Replay {
             Record::Entry { slot, token, key, dots, deletes, expiries, entry } => {
                 let entry = entry.map(|_, stored| stored.pointer());
                 index.put_entry(slot, token, key.as_bytes(), &dots, &deletes, entry);
-                index.expire(token, expiries);
+                index.expire(token, key.as_bytes(), expiries);
             }
             Record::Clock { slot, clock } => index.join_clock(slot, &clock),
             Record::Hint { id, owed_to, slot, key, delta } => {

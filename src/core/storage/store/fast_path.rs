@@ -49,10 +49,13 @@ impl<D: Disk> Store<D> {
         std::hint::black_box(sum);
     }
 
-    /// Looks up a key. Returns `None` if the key needs the slow path, because it has several values
-    /// or a residual context, or because its slot was never written to.
+    /// Looks up a key. Returns `None` if the key needs the slow path, because it has several values,
+    /// a residual context or subkeys, or because its slot was never written to.
     pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
+        if self.is_typed(token, key) {
+            return None;
+        }
         let spot = keys.find(token, key);
         let (value, renewed) = match keys.at(spot) {
             Some(IndexEntry::Single(dot, pointer)) => (Some((*dot, *pointer)), false),
@@ -87,7 +90,7 @@ impl<D: Disk> Store<D> {
         self.index.record_in(self.staging.end().0);
         self.index.replace_entry_at(found.spot, (slot, token, key), &[dot], Some(held));
         if let Some(at) = value.expires_at() {
-            self.index.expire(token, [(dot, at)]);
+            self.index.expire(token, key, [(dot, at)]);
         }
     }
 

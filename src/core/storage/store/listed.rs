@@ -43,12 +43,12 @@ impl<D: Disk> Store<D> {
         &self,
         slot: Slot,
     ) -> impl Iterator<Item = (Key, Entry<ValuePointer>)> + '_ {
-        let slow =
-            self.keys_from(slot, Token(0)).filter(|it| matches!(it.held, IndexEntry::Full(_)));
-        slow.map(|it| (it.key(), it.held.entry()))
+        let all = self.index.held(slot, None, true);
+        let slow = all.filter(|(_, _, held)| matches!(held, IndexEntry::Full(_)));
+        slow.map(|(_, key, held)| (key.to_key(), held.entry()))
     }
 
-    /// The keys of a slot in (token, key) order, from a token on.
+    /// The keys of a slot in (token, key) order, from a token on. Subkeys are left out.
     pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = IndexedKey<'_>> {
         // No key is empty, so this position is before all keys with the token.
         let keys = self.index.keys(slot).map(|keys| keys.walk(Some((from, &[]))));

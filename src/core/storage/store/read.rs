@@ -45,6 +45,16 @@ impl<D: Disk> Store<D> {
         Box::new(self.index.walk(slot, after))
     }
 
+    /// Like [`Store::walk`], without the entries under subkeys.
+    pub fn walk_plain(
+        &self,
+        slot: Slot,
+        after: Option<&Position>,
+    ) -> Box<dyn Iterator<Item = (Position, Entry<ValuePointer>)> + '_> {
+        let held = self.index.held(slot, after, false);
+        Box::new(held.map(|(token, key, held)| ((token, key.to_key()), held.entry())))
+    }
+
     /// The slots that have a clock, ascending.
     pub fn slots(&self) -> Box<dyn Iterator<Item = Slot> + '_> {
         Box::new(self.index.slots())
@@ -64,6 +74,15 @@ impl<D: Disk> Store<D> {
     /// ordered by dot.
     pub fn deletes(&self, slot: Slot) -> Box<dyn Iterator<Item = (Dot, Key)> + '_> {
         Box::new(self.index.deletes(slot))
+    }
+
+    /// The part of a slot's delete log whose dots `clock` lacks.
+    pub fn deletes_unknown_to<'a>(
+        &'a self,
+        slot: Slot,
+        clock: &'a DotSet,
+    ) -> impl Iterator<Item = (Dot, Key)> {
+        self.index.deletes_unknown_to(slot, clock)
     }
 
     /// Whether the delete log names a key of this slot.
@@ -164,6 +183,17 @@ impl<D: Disk> Store<D> {
                 }),
             },
         }
+    }
+
+    /// Like [`Store::read`], but waits for the disk.
+    pub fn read_now(&mut self, pointer: ValuePointer) -> Result<Value, StoreError> {
+        let cached = self.staging.bytes_at(pointer).or_else(|| self.staging.tail.bytes_at(pointer));
+        if let Some(bytes) = cached {
+            return self.decode(bytes);
+        }
+        let bytes =
+            self.disk.read_now(&file_name(pointer.segment), pointer.offset.into(), pointer.len)?;
+        self.decode(&bytes)
     }
 
     /// Whether a value is still in the write buffer, because its batch is not appended yet.

@@ -48,7 +48,7 @@ impl<D: Disk> Store<D> {
         // Ask for the segment only after staging, which may have moved on to the next one.
         self.index.record_in(self.staging.end().0);
         self.index.put_entry(slot, token, key.as_bytes(), dots, deletes, entry);
-        self.index.expire(token, expiries);
+        self.index.expire(token, key.as_bytes(), expiries);
     }
 
     /// The expiry of each value in an entry that has a TTL. The index need not remember the
@@ -66,8 +66,8 @@ impl<D: Disk> Store<D> {
 
     /// Registers an expiry that was found in a value's own bytes. Records of the first release have
     /// no expiry field; the key's next record will have it.
-    pub fn note_expiry(&mut self, token: Token, dot: Dot, at: u64) {
-        self.index.expire(token, [(dot, at)]);
+    pub fn note_expiry(&mut self, key: &Key, dot: Dot, at: u64) {
+        self.index.expire(Token::of(key), key.as_bytes(), [(dot, at)]);
     }
 
     /// Joins a clock into the slot's.

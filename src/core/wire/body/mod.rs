@@ -9,6 +9,7 @@
 //! MessagePack bodies (`codec`), and headers (`frame`).
 
 mod anti_entropy;
+mod batch;
 mod inspect;
 mod keys;
 mod parts;

@@ -23,6 +23,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::fields::{Malformed, WriteFields};
 use crate::key::Key;
 use crate::ring::Slot;
+use crate::types::Subkey;
 use crate::wire::{Level, PREVIEW_BYTES_MAX, ValuePreview};
 
 /// The size of a dot.
@@ -31,6 +32,8 @@ const DOT_BYTES: usize = 16;
 const DELETED: u8 = 1;
 const REPLACED: u8 = 2;
 const RENEWALS: u8 = 4;
+const INVALID_KEY: Malformed =
+    Malformed("an invalid key: its bucket's name or its length is wrong");
 /// The first bytes of an entry with renewals. Any other entry begins with a varint in its shortest
 /// form, which these bytes are not, so those entries keep the bytes of earlier protocols.
 const RENEWED_ENTRY: [u8; 2] = [0x80, 0];
@@ -204,14 +207,20 @@ impl BodyReader<'_> {
 
     /// A key, copied out of the frame. Keys stay in the index long after their frames, and a slice
     /// would keep the whole frame in memory.
+    /// A key or a subkey.
     pub(super) fn key(&mut self) -> Result<Key, Malformed> {
         key(self.reader.run()?)
+    }
+
+    /// A key that a client may name.
+    pub(super) fn client_key(&mut self) -> Result<Key, Malformed> {
+        client_key(self.reader.run()?)
     }
 
     /// A key that fills the rest of the body.
     pub(super) fn key_to_the_end(&mut self) -> Result<Key, Malformed> {
         let rest = self.reader.rest().len();
-        key(self.reader.take(rest)?)
+        client_key(self.reader.take(rest)?)
     }
 
     pub(super) fn key_or_none(&mut self) -> Result<Option<Key>, Malformed> {
@@ -281,6 +290,9 @@ impl BodyReader<'_> {
 }
 
 fn key(bytes: &[u8]) -> Result<Key, Malformed> {
-    Key::from_bytes(Bytes::copy_from_slice(bytes))
-        .map_err(|_| Malformed("an invalid key: its bucket's name or its length is wrong"))
+    Subkey::stored_key(Bytes::copy_from_slice(bytes)).map_err(|_| INVALID_KEY)
+}
+
+fn client_key(bytes: &[u8]) -> Result<Key, Malformed> {
+    Key::from_bytes(Bytes::copy_from_slice(bytes)).map_err(|_| INVALID_KEY)
 }

@@ -9,6 +9,10 @@ use crate::wire::{
     Decline, FLAG_DIGEST, FLAG_LOCAL, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason,
 };
 
+/// The flags of a [`Fetched`].
+const RECOVERING: u8 = 1;
+const HAS_SUBKEYS: u8 = 2;
+
 fn flag(flag: u8, is_set: bool) -> u8 {
     if is_set { flag } else { 0 }
 }
@@ -160,15 +164,19 @@ impl Body for Fetch {
 /// | entry | entry, with values or none |
 impl Body for Fetched {
     fn put(&self, out: &mut Vec<u8>) {
-        out.put_flag(self.recovering);
+        out.put_byte(flag(RECOVERING, self.recovering) | flag(HAS_SUBKEYS, self.has_subkeys));
         self.clock.encode(out);
         out.put_entry(&self.entry);
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
-        let recovering = fields.flag()?;
+        let flags = fields.reader.byte()?;
+        if flags > RECOVERING | HAS_SUBKEYS {
+            return Err(Malformed("an answer with unknown flags"));
+        }
+        let (recovering, has_subkeys) = (flags & RECOVERING != 0, flags & HAS_SUBKEYS != 0);
         let clock = fields.set()?;
         let entry = fields.entry()?;
-        Ok(Fetched { recovering, clock, entry })
+        Ok(Fetched { recovering, has_subkeys, clock, entry })
     }
 }

@@ -56,7 +56,7 @@ impl Body for Write {
         let timeout_ms = fields.reader.u32_le()?;
         let operation = fields.reader.u128_le()?;
         let writer = fields.reader.text()?;
-        let key = fields.key()?;
+        let key = fields.client_key()?;
         let basis = match options & !(STRICT | HAS_VALUE | AGAIN | HAS_TTL | HAS_DEADLINE) {
             0 => Basis::Blind,
             OVERWRITE => Basis::Overwrite,

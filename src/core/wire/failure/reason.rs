@@ -11,6 +11,7 @@ use super::{Denial, FailureCode};
 use crate::causality::{ContextError, Dot};
 use crate::key::KeyError;
 use crate::ring::steps;
+use crate::types::DataType;
 use crate::wire::Level;
 
 /// Why a request was refused. A refused request had no effect, and will have none.
@@ -43,6 +44,20 @@ pub enum FailureReason {
         bytes: usize,
         /// The size of the largest value allowed.
         limit_bytes: usize,
+    },
+    /// A member of a collection is longer than a member may be.
+    #[non_exhaustive]
+    MemberTooLong {
+        /// The length of the member.
+        bytes: usize,
+        /// The length of the longest member allowed.
+        limit_bytes: usize,
+    },
+    /// A plain read has found a collection.
+    #[non_exhaustive]
+    WrongType {
+        /// The type of the key.
+        data_type: DataType,
     },
     /// The level asks for more replicas than the key has, so it can never be met.
     #[non_exhaustive]
@@ -302,6 +317,8 @@ impl FailureReason {
             | Self::InvalidWrite { .. }
             | Self::InvalidCursor
             | Self::ValueTooLarge { .. }
+            | Self::MemberTooLong { .. }
+            | Self::WrongType { .. }
             | Self::LevelTooHigh { .. }
             | Self::StrictLocalWrite
             | Self::OperationIdReused

@@ -85,6 +85,16 @@ impl FailureReason {
                 NOT_WRITTEN,
                 format!("use at most {limit_bytes}"),
             ),
+            Self::MemberTooLong { bytes, limit_bytes } => full(
+                format!("the member has {bytes} bytes"),
+                NOT_DONE,
+                format!("use at most {limit_bytes}"),
+            ),
+            Self::WrongType { data_type } => full(
+                format!("the key is a {data_type}, which has no single value"),
+                NOT_DONE,
+                format!("read it with the commands for a {data_type}"),
+            ),
             Self::LevelTooHigh { level, needed, replicas } => full(
                 format!("level {level} needs {needed} replicas, and the key has {replicas}"),
                 NOT_DONE,

@@ -14,6 +14,7 @@ use crate::fields::{Malformed, Reader};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{HintId, ValuePointer};
+use crate::types::Subkey;
 
 /// The record kinds that change only one slot, which is their first field.
 const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET];
@@ -197,7 +198,7 @@ impl<'a> Fields<'a> {
         }
         let slot = self.slot().ok()?;
         let _token = self.reader.u64_le().ok()?;
-        let key = self.reader.run().ok().filter(|key| Key::check_bytes(key).is_ok())?;
+        let key = self.reader.run().ok().filter(|key| Subkey::check_stored(key).is_ok())?;
         let extras = self.reader.varint().ok()?;
         let dots = self.reader.varint().ok()?;
         let added = (dots == 1).then(|| self.dot().ok()).flatten();
@@ -347,5 +348,5 @@ impl<'a> Fields<'a> {
 }
 
 fn to_key(bytes: &[u8]) -> Result<Key, Malformed> {
-    Key::from_bytes(bytes.to_vec().into()).map_err(|_| Malformed("an invalid key"))
+    Subkey::stored_key(bytes.to_vec().into()).map_err(|_| Malformed("an invalid key"))
 }

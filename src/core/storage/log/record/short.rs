@@ -16,9 +16,10 @@
 
 use crate::causality::{Actor, Dot};
 use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::{DEFAULT_FRONT, KEY_BYTES_MAX, Key};
+use crate::key::{DEFAULT_FRONT, KEY_BYTES_MAX};
 use crate::ring::Slot;
 use crate::storage::ValuePointer;
+use crate::types::Subkey;
 
 const VALUE: u8 = 128;
 const KEY_FILE_RECORD: u8 = 136;
@@ -61,7 +62,7 @@ impl<'a> ShortKey<'a> {
         if self.in_default {
             (1..=KEY_BYTES_MAX).contains(&self.rest.len())
         } else {
-            Key::check_bytes(self.rest).is_ok()
+            Subkey::check_stored(self.rest).is_ok()
         }
     }
 }

@@ -1,0 +1,88 @@
+//! Reads that lead to commands on a counter or a collection.
+//!
+//! A survey only collects the replicas' clocks. Any other read that finds subkeys on a replica is
+//! handed over as well, because its plain values alone would be a wrong answer.
+//!
+//! Not here: the commands (`shard::types`).
+
+use bytes::Bytes;
+
+use super::{GetRequest, Purpose};
+use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
+use crate::storage::Disk;
+use crate::types::DataType;
+use crate::wire::{Command, Get, Level, Read};
+
+impl GetRequest {
+    /// Whether the read ends with its clocks, and not with its values.
+    pub(super) fn is_typed<D: Disk>(&self, core: &Core<D>) -> bool {
+        let has_subkeys = || {
+            self.met_subkeys && holds(Rule::ReportSubkeys)
+                || core.store.is_typed(self.token, self.key.as_bytes())
+        };
+        match &self.purpose {
+            Purpose::Survey(_) => true,
+            Purpose::ShowPlain => false,
+            // A context selects plain values.
+            Purpose::Renew(requested) => requested.only.is_none() && has_subkeys(),
+            Purpose::Show | Purpose::Remove(_) => has_subkeys(),
+        }
+    }
+
+    /// Passes a read that has enough answers on to the commands.
+    pub(super) fn hand_over<D: Disk>(&mut self, core: &mut Core<D>) {
+        let Some(reply_to) = self.reply_to.take() else { return };
+        let replicas =
+            core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
+        let mut ahead = std::mem::take(&mut self.ahead);
+        ahead.retain(|(member, _)| {
+            self.answers.contains_key(member) && !self.recovering.contains(member)
+        });
+        let is_majority = self.counted() >= Level::Quorum.needed(replicas);
+        let survey = Survey {
+            began_ms: self.began_ms,
+            ahead,
+            answered: self.reported_answers(),
+            is_majority,
+        };
+        let (key, terms, deadline) = (self.key.clone(), (self.level, self.options), self.deadline);
+        let request = match std::mem::replace(&mut self.purpose, Purpose::Show) {
+            Purpose::Survey(id) => return core.ready.push_back(Ready::Surveyed(id, survey)),
+            Purpose::Remove(_) => TypedRequest::reading(
+                (reply_to, ReplyForm::Sweep(Vec::new())),
+                key,
+                Vec::new(),
+                terms,
+                deadline,
+            ),
+            Purpose::Renew(requested) => {
+                TypedRequest::renewal(reply_to, requested.write, &requested.renew, deadline)
+            }
+            Purpose::Show | Purpose::ShowPlain => {
+                let get = Get {
+                    key: key.clone(),
+                    floor: Bytes::new(),
+                    level: self.level,
+                    timeout_ms: 0,
+                    forwarded: false,
+                };
+                let plain =
+                    Box::new((Read::from(get).with_options(self.options), self.floor.clone()));
+                let explain =
+                    Command::Explain { data_type: DataType::String, member: Bytes::new() };
+                let commands = vec![Command::Describe, Command::GET, explain];
+                TypedRequest::reading(
+                    (reply_to, ReplyForm::Read(plain)),
+                    key,
+                    commands,
+                    terms,
+                    deadline,
+                )
+            }
+        };
+        core.ready.push_back(Ready::Typed(Box::new((request, Some(survey)))));
+    }
+}

@@ -1,0 +1,92 @@
+//! Replicates the batch of a typed request like any other write, and hands overwrites of typed keys
+//! over to the commands.
+//!
+//! Not here: making the batch (`shard::types`).
+
+use bytes::Bytes;
+
+use super::plan::{Plan, plan_put};
+use super::{PutRequest, Puts};
+use crate::key::Key;
+use crate::shard::core::Core;
+use crate::shard::hints::Hints;
+use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::typed::TypedRequest;
+use crate::shard::replies::ReplyTo;
+use crate::storage::Disk;
+use crate::wire::{Basis, FailureReason, Level, Options, Put, Ttl, Write, WriteBatch};
+
+/// The terms of a batch that enough nodes can be reached for.
+pub(in crate::shard) struct BatchPlan(Write, Plan);
+
+/// A blind delete without an operation ID, which only supplies its terms.
+fn write_with(
+    key: &Key,
+    (level, strict): (Level, bool),
+    options: Options,
+    timeout_ms: u32,
+) -> Write {
+    let (key, value, basis, writer) = (key.clone(), None::<Bytes>, Basis::Blind, String::new());
+    let put = Put {
+        key,
+        value,
+        basis,
+        level,
+        strict,
+        operation: 0,
+        again: false,
+        writer,
+        timeout_ms,
+        forwarded: false,
+    };
+    Write::from(put).with_options(options)
+}
+
+impl BatchPlan {
+    /// Checks that a batch for a key could meet this level, strictly or not.
+    pub(in crate::shard) fn of<D: Disk>(
+        core: &Core<D>,
+        hints: &Hints,
+        key: &Key,
+        level: (Level, bool),
+        options: Options,
+        timeout_ms: u32,
+    ) -> Result<Self, FailureReason> {
+        let write = write_with(key, level, options, timeout_ms);
+        plan_put(core, hints, &write, None).map(|plan| BatchPlan(write, plan))
+    }
+}
+
+impl Puts {
+    /// Sends a batch that is applied here already to the other replicas.
+    pub(in crate::shard) fn write_batch<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &mut Hints,
+        reply_to: ReplyTo,
+        BatchPlan(write, plan): BatchPlan,
+        batch: WriteBatch,
+    ) {
+        // The first delta stands for the batch wherever a write needs a dot.
+        let earlier = batch.deltas.first().map(|(_, delta)| delta.clone());
+        let batch = Some(Box::new(WriteBatch { local: write.options.local, ..batch }));
+        self.execute(core, hints, reply_to, write, Plan { earlier, batch, ..plan });
+    }
+
+    /// Ends an overwrite whose key has subkeys on a replica. It is repeated as a command, which
+    /// removes those as well.
+    pub(super) fn hand_over<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut put: PutRequest) {
+        self.waiting.remove(id);
+        let Some(reply_to) = put.reply_to.take() else { return };
+        let mut write = write_with(&put.key, (put.level, !put.acks.is_sloppy()), put.options, 0);
+        if let Some((_, value)) = put.delta.values.pop() {
+            write.ttl = value.meta.expires_at().map(|at| Ttl::until(at, core.now.wall_ms));
+            (write.put.value, write.put.writer) = (Some(value.bytes), value.meta.writer);
+        }
+        let request = TypedRequest {
+            has_written: true,
+            ..TypedRequest::overwrite(reply_to, write, put.deadline)
+        };
+        core.ready.push_back(Ready::Typed(Box::new((request, None))));
+    }
+}

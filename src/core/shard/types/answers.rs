@@ -1,0 +1,201 @@
+//! Answers typed requests, each in the form that its client expects.
+
+use bytes::Bytes;
+
+use super::group::{Group, Job};
+use super::survey::timeout_ms;
+use crate::causality::{DotSet, Meta, Value};
+use crate::ring::Token;
+use crate::shard::Shard;
+use crate::shard::get::Purpose;
+use crate::shard::in_flight::typed::ReplyForm;
+use crate::shard::replies::ReplyTo;
+use crate::storage::Disk;
+use crate::types::DataType;
+use crate::wire::{
+    CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Response,
+    Results, Source,
+};
+
+/// The answer of a write that is done, or of one whose outcome is unknown.
+fn put_reply(outcome: Outcome, (owners, needed): (u8, u8)) -> PutReply {
+    PutReply {
+        outcome,
+        dot: None,
+        context: Bytes::new(),
+        owners,
+        fallbacks: 0,
+        needed,
+        siblings: 0,
+    }
+}
+
+/// A counter as a plain read shows it: one value, with the metadata of the latest increment. There
+/// is no context, because none could name the increments that a later write should replace.
+fn counter_reply(
+    about: &Description,
+    results: Vec<CommandResult>,
+    (answered, needed): (u8, u8),
+) -> Option<GetReply> {
+    let [_, CommandResult::Content(content), CommandResult::Contributions(writes)] =
+        <[_; 3]>::try_from(results).ok()?
+    else {
+        return None;
+    };
+    let latest = writes.into_iter().max_by_key(|it| (it.written_at, it.dot))?;
+    let (stamp, ttl_ms) =
+        (latest.written_at, about.expires_at.map(|at| at.saturating_sub(latest.written_at)));
+    let meta = Meta { operation: 0, stamp, writer: latest.writer, ttl_ms, context: DotSet::EMPTY };
+    let values = vec![(latest.dot, Value { meta, bytes: content?.into_bytes() })];
+    Some(GetReply {
+        values,
+        omitted: 0,
+        context: Bytes::new(),
+        answered,
+        needed,
+        source: Source::Owners,
+    })
+}
+
+impl<D: Disk> Shard<D> {
+    /// Ends a group, and all of its requests.
+    pub(super) fn fail_group(&mut self, id: u64, group: Group, reason: &FailureReason) {
+        self.types.groups.remove(id);
+        self.types.behind.remove(&(group.token.slot(), id));
+        for job in group.jobs {
+            self.fail_job(job, group.token, reason.clone());
+        }
+    }
+
+    /// Refuses a request, or reports its outcome as unknown if it has written something.
+    pub(super) fn fail_job(&mut self, job: Job, token: Token, reason: FailureReason) {
+        let response = match job.request.has_written {
+            true => Response::PutReply(put_reply(Outcome::Unknown, (0, 1))),
+            false => Response::Failure(reason),
+        };
+        self.core.metrics.unknowns += u64::from(job.request.has_written);
+        self.core.metrics.failures += u64::from(!job.request.has_written);
+        self.respond(job.request.reply_to, token, response);
+    }
+
+    fn respond(&mut self, reply_to: ReplyTo, token: Token, response: Response) {
+        match reply_to {
+            ReplyTo::Sweeper => self.types.sweeper.on_finished(token),
+            _ => self.core.reply(reply_to, token, response),
+        }
+    }
+
+    /// Answers the requests of a group that have run. `batch` is the outcome of what they wrote.
+    pub(super) fn answer_finished(&mut self, group: &mut Group, batch: Option<&PutReply>) {
+        let (writes, options) = (group.terms.write.is_some(), group.terms.options);
+        let is_unknown = batch.is_some_and(|reply| reply.outcome == Outcome::Unknown);
+        for mut job in std::mem::take(&mut group.finished) {
+            match batch.filter(|_| is_unknown) {
+                // Even a request that changed nothing may owe its result to one that did.
+                Some(reply) if writes => self.respond(
+                    job.request.reply_to,
+                    group.token,
+                    Response::PutReply(reply.clone()),
+                ),
+                // A later read could show what this one has left out as expired.
+                Some(_) if !options.available => {
+                    self.fail_job(job, group.token, FailureReason::ExpiryNotConfirmed)
+                }
+                _ => {
+                    let (answered, needed) = group.survey.answered;
+                    job.is_short |=
+                        is_unknown || answered < needed || batch.is_some_and(PutReply::is_short);
+                    job.is_short &= options.available;
+                    self.answer(group, job, batch);
+                }
+            }
+        }
+    }
+
+    fn answer(&mut self, group: &Group, job: Job, batch: Option<&PutReply>) {
+        let Job { request, results, last_dot, is_short, .. } = job;
+        let below_level = |count: u8, needed: u8| {
+            if is_short { count.min(needed.saturating_sub(1)) } else { count }
+        };
+        let about = match results.first() {
+            Some(CommandResult::Description(about)) => *about,
+            _ => None,
+        };
+        let acknowledged = || match batch {
+            Some(reply) if !is_short || reply.is_short() => reply.clone(),
+            Some(reply) => {
+                put_reply(Outcome::Ok, (below_level(reply.owners, reply.needed), reply.needed))
+            }
+            None => put_reply(Outcome::Ok, (0, is_short.into())),
+        };
+        let response = match request.form {
+            ReplyForm::Results | ReplyForm::Sweep(_) => {
+                Response::Results(Results { results, wrote: request.has_written, is_short })
+            }
+            ReplyForm::Overwrite => {
+                let slot = group.token.slot();
+                // The context covers this write, and no sibling that has arrived since.
+                let context = last_dot.map(|dot| {
+                    let mut context = self
+                        .core
+                        .local_entry(slot, &group.key)
+                        .context(self.core.store.clock(slot));
+                    context =
+                        context.minus(&self.core.local_entry(slot, &group.key).dots().collect());
+                    context.insert(dot);
+                    self.core.seal_context(&group.key, &context)
+                });
+                let siblings =
+                    u16::try_from(self.core.local_entry(slot, &group.key).values().len())
+                        .unwrap_or(u16::MAX);
+                Response::PutReply(PutReply {
+                    dot: last_dot,
+                    context: context.unwrap_or_default(),
+                    siblings,
+                    ..acknowledged()
+                })
+            }
+            ReplyForm::Renewal => {
+                let dot = last_dot.filter(|_| results.last() == Some(&CommandResult::Count(1)));
+                Response::PutReply(PutReply {
+                    dot,
+                    siblings: about.is_some().into(),
+                    ..acknowledged()
+                })
+            }
+            ReplyForm::Read(plain) => {
+                let (answered, needed) = group.survey.answered;
+                let counter = about.filter(|about| about.is_counter);
+                let counter = counter.and_then(|about| {
+                    counter_reply(&about, results, (below_level(answered, needed), needed))
+                });
+                match (counter, about.map(|about| about.data_type)) {
+                    (Some(reply), _) => Response::GetReply(reply),
+                    (None, None | Some(DataType::String)) => {
+                        return self.read_plain(request.reply_to, group, *plain);
+                    }
+                    (None, Some(data_type)) => {
+                        Response::Failure(FailureReason::WrongType { data_type })
+                    }
+                }
+            }
+        };
+        self.respond(request.reply_to, group.token, response);
+    }
+
+    /// Repeats a plain read of a key that has turned out to have neither members nor increments.
+    fn read_plain(&mut self, reply_to: ReplyTo, group: &Group, (mut read, floor): (Read, DotSet)) {
+        if !self.core.view.as_ref().is_some_and(|view| view.is_replica(group.token.slot())) {
+            return self.core.refuse(reply_to, group.token, FailureReason::NotAReplicaAfterRead);
+        }
+        read.get.timeout_ms = timeout_ms(self.core.now.elapsed, group.deadline);
+        self.gets.coordinate(
+            &mut self.core,
+            reply_to,
+            group.token,
+            read,
+            floor,
+            Purpose::ShowPlain,
+        );
+    }
+}

@@ -1,0 +1,126 @@
+//! Brings the local copy up to the clocks of a survey, and handles the timers of groups.
+//!
+//! The missing writes are usually in flight, so the group first waits a moment. After that it pulls
+//! the slot, as anti-entropy does.
+//!
+//! Invariant: commands run only on a copy that has all that the surveyed replicas had, unless the
+//! request is available. Its answer is then short.
+
+use std::time::Duration;
+
+use super::group::{Group, Stage};
+use crate::ring::{MemberNumber, Slot};
+use crate::rules::{Rule, holds};
+use crate::shard::Shard;
+use crate::storage::Disk;
+use crate::wire::FailureReason;
+
+/// How long a group waits for writes in flight before it pulls the slot.
+const IN_FLIGHT_WAIT: Duration = Duration::from_millis(2);
+/// The interval at which a pull that has ended without the missing writes is repeated.
+pub(super) const PULL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl<D: Disk> Shard<D> {
+    /// Runs a group's commands if the local copy is up to date, and otherwise lets it wait.
+    pub(super) fn catch_up(&mut self, id: u64, mut group: Group) {
+        let (slot, now) = (group.token.slot(), self.core.now.elapsed);
+        let clock = self.core.store.clock(slot);
+        group
+            .survey
+            .ahead
+            .retain(|(_, theirs)| !theirs.is_within(clock) && holds(Rule::SurveyFirst));
+        let until = match group.stage {
+            Stage::CatchingUp(until) => until,
+            _ if group.survey.ahead.is_empty() => return self.run_group(id, group),
+            _ => {
+                let share =
+                    if group.terms.options.available { self.core.config.hedge_divisor } else { 1 };
+                let until = now + group.deadline.saturating_sub(now) / share;
+                (group.stage, group.had) = (Stage::CatchingUp(until), clock.clone());
+                // A write that a later one has overtaken is not in flight.
+                let has_gap = group.survey.ahead.iter().any(|(_, theirs)| clock.has_gap_in(theirs));
+                if has_gap {
+                    self.pull_for(&group);
+                }
+                self.types.behind.insert((slot, id));
+                self.types.groups.rearm(id, now + IN_FLIGHT_WAIT);
+                return self.types.groups.restore(id, group);
+            }
+        };
+        if !group.survey.ahead.is_empty() && now < until {
+            return self.types.groups.restore(id, group);
+        }
+        self.types.behind.remove(&(slot, id));
+        let (missed, (answered, needed)) = (group.survey.ahead.len(), group.survey.answered);
+        if missed > 0 {
+            let answered = answered.saturating_sub(missed as u8).min(needed.saturating_sub(1));
+            if !group.terms.options.available {
+                let (answered, needed) = (answered.into(), needed.into());
+                return self.fail_group(
+                    id,
+                    group,
+                    &FailureReason::TooFewAnswers { answered, needed, catching_up: 1 },
+                );
+            }
+            (group.survey.answered, group.survey.is_majority) = ((answered, needed), false);
+        }
+        self.run_group(id, group);
+    }
+
+    fn pull_for(&mut self, group: &Group) {
+        // One at a time, because the first replica often has all that the others have.
+        if let Some((member, _)) = group.survey.ahead.first() {
+            self.anti_entropy.pull_now(&mut self.core, group.token.slot(), *member);
+        }
+    }
+
+    /// Continues the groups and acknowledgements that waited for writes in a slot.
+    pub(in crate::shard) fn on_clock_grown(&mut self, slot: Slot) {
+        let behind = self.types.behind.range((slot, 0)..=(slot, u64::MAX));
+        for id in Vec::from_iter(behind.map(|(_, id)| *id)) {
+            if let Some(group) = self.types.groups.take(id) {
+                self.catch_up(id, group);
+            } else if let Some(held) = self.types.held_acks.take(id) {
+                self.release_if_covered(id, held);
+            }
+        }
+    }
+
+    /// Handles a group's timer.
+    pub(in crate::shard) fn on_group_timer(&mut self, id: u64, group: Group) {
+        match group.stage {
+            Stage::Gathering => self.begin_survey(id, group),
+            Stage::Paused => self.run_group(id, group),
+            Stage::CatchingUp(until) => {
+                let (now, clock) =
+                    (self.core.now.elapsed, self.core.store.clock(group.token.slot()));
+                // Plain writes on the fast path do not report that the clock has grown.
+                let mut group = group;
+                group.survey.ahead.retain(|(_, theirs)| !theirs.is_within(clock));
+                self.pull_for(&group);
+                let next = now + PULL_INTERVAL;
+                self.types.groups.rearm(id, if until > now { next.min(until) } else { next });
+                self.catch_up(id, group);
+            }
+            // The read and the write have their own timers, and always end.
+            Stage::Surveying | Stage::Writing => {
+                self.types.groups.rearm(id, self.timer_after(&group));
+                self.types.groups.restore(id, group);
+            }
+        }
+    }
+
+    /// Asks other replicas if a group waits for the writes of one that is lost.
+    pub(in crate::shard) fn on_group_peer_lost(
+        &mut self,
+        id: u64,
+        group: Group,
+        lost: MemberNumber,
+    ) {
+        let is_awaited = group.survey.ahead.iter().any(|(member, _)| *member == lost);
+        match group.stage {
+            Stage::CatchingUp(_) if is_awaited => self.begin_survey(id, group),
+            _ => self.types.groups.restore(id, group),
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Reads and writes the entries of one key: its plain entry, and the cells under its subkeys.
+
+use bytes::Bytes;
+
+use super::{Execution, Stop};
+use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
+use crate::key::Key;
+use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
+use crate::storage::{Collection, Disk, ValuePointer};
+use crate::types::{Cell, Content, DataType, Run, Section, Subkey};
+use crate::wire::CommandError;
+
+/// Reading this many bytes counts as one more step.
+const BYTES_PER_STEP: u32 = 4096;
+
+/// The entries of one cell.
+pub(super) struct StoredCell {
+    /// The key of the member's entry. For a string it is the client's key.
+    pub(super) key: Key,
+    pub(super) entry: Entry<ValuePointer>,
+    pub(super) runs: Vec<(Key, Entry<ValuePointer>)>,
+}
+
+/// A cell that a pass over the subkeys has come to.
+pub(super) struct FoundCell {
+    pub(super) data_type: DataType,
+    pub(super) hash: u64,
+    pub(super) member: Bytes,
+    /// Its first subkey.
+    pub(super) first: Key,
+    pub(super) is_live: bool,
+}
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn clock(&self) -> &DotSet {
+        self.core.store.clock(self.token.slot())
+    }
+
+    pub(super) fn collection(&self) -> Option<&Collection> {
+        self.core.store.collection(self.token, self.key)
+    }
+
+    pub(super) fn entry(&self, key: &Key) -> Entry<ValuePointer> {
+        self.core.local_entry(self.token.slot(), key)
+    }
+
+    /// Whether a value of the plain entry, or of a subkey, is shown.
+    pub(super) fn shows(&self, key: &Key, dot: Dot) -> bool {
+        let hides_all = self.hidden.rest.as_ref().is_some_and(|rest| rest.deadline.is_none());
+        !self.hidden.dots.contains(&dot)
+            && Subkey::of(key).is_none_or(|it| !hides_all && it.is_live(dot))
+    }
+
+    /// The number of members under the subkeys of one type.
+    pub(super) fn member_count(&self, data_type: DataType) -> u64 {
+        match &self.hidden.rest {
+            Some(rest) => rest.members[data_type as usize],
+            None => self.collection().map_or(0, |it| it.members(data_type)),
+        }
+    }
+
+    fn has(&self, data_type: DataType) -> bool {
+        self.member_count(data_type) > 0
+            || data_type == DataType::String
+                && self.entry(self.key).dots().any(|dot| self.shows(self.key, dot))
+    }
+
+    /// The key's type, if it exists.
+    pub(super) fn data_type(&self) -> Option<DataType> {
+        DataType::ALL.into_iter().find(|data_type| self.has(*data_type))
+    }
+
+    /// Concurrent writes can give a key several types. A command then sees its own.
+    pub(super) fn check_type(&self, wanted: DataType) -> Result<(), Stop> {
+        let other = if self.has(wanted) { None } else { self.data_type() };
+        other.map_or(Ok(()), |other| Err(CommandError::WrongType(other).into()))
+    }
+
+    /// Reads those values of an entry that are `wanted`.
+    pub(super) fn read(
+        &mut self,
+        key: &Key,
+        entry: &Entry<ValuePointer>,
+        wanted: impl Fn(&Self, Dot) -> bool,
+    ) -> Result<Vec<(Dot, Value)>, Stop> {
+        let mut values = Vec::with_capacity(entry.values().len());
+        for (dot, pointer) in entry.values() {
+            if wanted(self, *dot) {
+                self.steps = self.steps.saturating_sub((pointer.len / BYTES_PER_STEP) as usize);
+                let value = self.core.store.read_now(*pointer);
+                values.push((*dot, value.map_err(|_| self.unreadable(key, *dot))?));
+            }
+        }
+        Ok(values)
+    }
+
+    fn unreadable(&mut self, key: &Key, dot: Dot) -> Stop {
+        self.core.report_corrupt(self.token.slot(), key);
+        Stop::Unreadable(dot)
+    }
+
+    /// Reads and joins the values of a run.
+    pub(super) fn run_at(&mut self, key: &Key, entry: &Entry<ValuePointer>) -> Result<Run, Stop> {
+        let id = Subkey::of(key).and_then(|it| it.run).expect("the subkey of a run");
+        let values = self.read(key, entry, |_, _| true)?;
+        let mut run = Run::join(id, values).map_err(Stop::Unreadable)?;
+        run.latest.take_if(|(dot, _)| !self.shows(key, *dot));
+        Ok(run)
+    }
+
+    /// The entries of a cell, without their values.
+    pub(super) fn stored_cell(&self, data_type: DataType, member: &[u8]) -> StoredCell {
+        let subkey = Subkey::member(data_type, member);
+        let first = subkey.key(self.key);
+        let in_cell =
+            |(key, _): &(&Key, _)| Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey));
+        let mut entries =
+            self.core.store.subkeys(self.token, &first).take_while(in_cell).peekable();
+        let own = entries.next_if(|(key, _)| **key == first).map(|(_, entry)| entry);
+        let runs = entries.filter(|(_, entry)| !entry.values().is_empty());
+        let runs = runs.map(|(key, entry)| (key.clone(), entry)).collect();
+        match data_type {
+            DataType::String => {
+                StoredCell { key: self.key.clone(), entry: self.entry(self.key), runs }
+            }
+            _ => StoredCell { key: first, entry: own.unwrap_or_default(), runs },
+        }
+    }
+
+    /// Whether the member of a cell exists.
+    pub(super) fn is_live(&self, cell: &StoredCell) -> bool {
+        let entries =
+            cell.runs.iter().map(|(key, entry)| (key, entry)).chain([(&cell.key, &cell.entry)]);
+        entries.into_iter().any(|(key, entry)| entry.dots().any(|dot| self.shows(key, dot)))
+    }
+
+    /// A cell with its values and runs.
+    pub(super) fn cell(&mut self, data_type: DataType, member: &[u8]) -> Result<Cell, Stop> {
+        let stored = self.stored_cell(data_type, member);
+        self.read_cell(data_type, &stored)
+    }
+
+    pub(super) fn read_cell(
+        &mut self,
+        data_type: DataType,
+        stored: &StoredCell,
+    ) -> Result<Cell, Stop> {
+        let values = self.read(&stored.key, &stored.entry, |it, dot| it.shows(&stored.key, dot))?;
+        let runs = stored.runs.iter().map(|(key, entry)| self.run_at(key, entry));
+        Ok(Cell { data_type, values, runs: runs.collect::<Result<_, _>>()? })
+    }
+
+    /// What a member or the string shows, if it exists.
+    pub(super) fn content(
+        &mut self,
+        data_type: DataType,
+        member: &[u8],
+    ) -> Result<Option<Content>, Stop> {
+        Ok(self.cell(data_type, member)?.content(self.core.store.retired()))
+    }
+
+    /// The cells from a subkey or a position on, in order, void ones included.
+    pub(super) fn cells_from<'s>(&'s self, from: &Key) -> Box<dyn Iterator<Item = FoundCell> + 's> {
+        let mut entries = self.core.store.subkeys(self.token, from).peekable();
+        let is_live = |key: &Key, entry: &Entry<_>| entry.dots().any(|dot| self.shows(key, dot));
+        Box::new(std::iter::from_fn(move || {
+            let (first, entry, subkey, data_type) = entries.find_map(|(key, entry)| {
+                let subkey = Subkey::of(key)?;
+                let Section::Cells(data_type) = subkey.section else { return None };
+                Some((key, entry, subkey, data_type))
+            })?;
+            let mut has_live = is_live(first, &entry);
+            let in_cell =
+                |(key, _): &(&Key, _)| Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey));
+            while let Some((key, entry)) = entries.next_if(in_cell) {
+                has_live |= is_live(key, &entry);
+            }
+            // An empty slice has no place in the key's bytes.
+            let member = if subkey.member.is_empty() {
+                Bytes::new()
+            } else {
+                first.to_bytes().slice_ref(subkey.member)
+            };
+            Some(FoundCell {
+                data_type,
+                hash: subkey.hash,
+                member,
+                first: first.clone(),
+                is_live: has_live,
+            })
+        }))
+    }
+
+    /// The cells of one type from a hash on.
+    pub(super) fn cells_of(
+        &self,
+        data_type: DataType,
+        hash: u64,
+    ) -> impl Iterator<Item = FoundCell> {
+        let from = Subkey::position(self.key, Section::Cells(data_type), hash);
+        self.cells_from(&from).take_while(move |cell| cell.data_type == data_type)
+    }
+
+    /// The context that replaces all values of an entry. A new subkey gets none: a context that is
+    /// ahead of a replica's clock would stay there as a residual context.
+    pub(super) fn context_of(&self, key: &Key, entry: &Entry<ValuePointer>) -> DotSet {
+        if key.is_subkey() && entry.is_empty() {
+            DotSet::EMPTY
+        } else {
+            entry.context(self.clock())
+        }
+    }
+
+    /// Writes a value that expires at `deadline`, and returns its dot and metadata.
+    pub(super) fn write(
+        &mut self,
+        key: Key,
+        bytes: Bytes,
+        deadline: Option<u64>,
+        context: DotSet,
+    ) -> (Dot, Meta) {
+        // The stamp is from after the read, or a slow command could date its write back into a
+        // lifetime that has ended.
+        let stamp = self.core.now.wall_ms;
+        let (writer, ttl_ms) =
+            (self.request.writer.clone(), deadline.map(|at| at.saturating_sub(stamp)));
+        let meta = Meta { operation: 0, stamp, writer, ttl_ms, context: context.clone() };
+        let dot = self.core.mint(self.token.slot());
+        self.apply(key, Delta::put(dot, Value { meta: meta.clone(), bytes }, context));
+        (dot, meta)
+    }
+
+    /// Deletes the values that `context` covers.
+    pub(super) fn delete_covered(&mut self, key: Key, context: DotSet) {
+        let dot = self.core.mint(self.token.slot());
+        self.apply(key, Delta::delete(dot, context));
+    }
+
+    /// Deletes all values of an entry, if it has any.
+    pub(super) fn delete_entry(&mut self, key: &Key, entry: &Entry<ValuePointer>) {
+        if !entry.values().is_empty() {
+            self.delete_covered(key.clone(), self.context_of(key, entry));
+        }
+    }
+
+    /// Applies a delta here, and adds it to the batch.
+    pub(super) fn apply(&mut self, key: Key, delta: Delta<Value>) {
+        let value = |(_, it): &(Dot, Value)| (it.bytes.len() + it.meta.writer.len()) as u64;
+        let contexts = 2 * set_bytes(&delta.context) + delta.renewals.bytes() + 4 * DOT_BYTES;
+        self.draft.bytes +=
+            key.as_bytes().len() as u64 + contexts + delta.values.iter().map(value).sum::<u64>();
+        self.core.apply(self.token.slot(), &key, delta.clone());
+        self.draft.deltas.push((key, delta));
+    }
+}

@@ -1,0 +1,223 @@
+//! Increments, resets, and keeping counters small. `types::run` explains runs and floors.
+//!
+//! Every restart under a new actor ID leaves a run behind. Once such actors are folded in the slot's
+//! clock, the next increment makes its own run *inherit* their sum, and a later one deletes them.
+//!
+//! Both steps need a *stable* clock: one that every replica had on its disk, at a time since which
+//! this replica has received all that they had.
+//!
+//! - The inheritance waits until the stable clock has folded the actors and has the heir's first
+//!   dot. A reset is then either known here, or leaves a floor in the heir that voids the
+//!   inheritance.
+//! - The delete waits until the stable clock has the inheritance. So no replica can ever have the
+//!   delete without it.
+
+use super::cells::StoredCell;
+use super::{Execution, Stop};
+use crate::causality::{Dot, Entry};
+use crate::key::Key;
+use crate::rules::{Rule, holds};
+use crate::storage::{Disk, ValuePointer};
+use crate::types::{
+    Amount, Cell, Content, DataType, Decimal, Run, RunState, Score, Subkey, parse_integer,
+};
+use crate::wire::{CommandError, CommandResult, Increment, ScoreConditions};
+
+/// A stable clock is asked for when a cell has this many runs of folded actors.
+const FOLDED_RUNS_MAX: usize = 2;
+
+/// The amount of an increment, if it can be added to `content`. `is_sum` says whether the content
+/// includes increments.
+fn amount_of(
+    by: Increment,
+    content: Option<&Content>,
+    is_sum: bool,
+) -> Result<Amount, CommandError> {
+    let text = match content {
+        Some(Content::Bytes(text)) => &text[..],
+        Some(Content::Score(_)) | None => b"0",
+    };
+    let (before, step) = match by {
+        Increment::Integer(step) => {
+            // Concurrent increments can take a sum beyond 64 bits, and it must be able to come back.
+            let is_integer = parse_integer(text).is_some() || is_sum && !text.contains(&b'.');
+            let before = Decimal::parse(text).filter(|_| is_integer);
+            (before.ok_or(CommandError::NotAnInteger)?, Decimal::from(step))
+        }
+        Increment::Decimal(step) => (Decimal::parse(text).ok_or(CommandError::NotANumber)?, step),
+        Increment::Score(step) => return Ok(Amount::Score(step)),
+    };
+    before.checked_add(step).map(|_| Amount::Decimal(step)).ok_or(CommandError::Overflow)
+}
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn increment(
+        &mut self,
+        data_type: DataType,
+        member: &[u8],
+        by: Increment,
+        conditions: ScoreConditions,
+    ) -> Result<CommandResult, Stop> {
+        self.check_type(data_type)?;
+        self.step(member.len())?;
+        let stored = self.stored_cell(data_type, member);
+        let mut cell = self.read_cell(data_type, &stored)?;
+        let before = cell.content(self.core.store.retired());
+        let amount = amount_of(by, before.as_ref(), cell.has_increments())?;
+        if let Increment::Score(step) = by {
+            let old = before.and_then(|it| it.score());
+            let new = Score::new(old.unwrap_or_default().get() + step.get());
+            // Redis tests whether the member exists before it adds.
+            let is_wanted = if old.is_some() { !conditions.absent } else { !conditions.present };
+            if !is_wanted || !conditions.hold(old, new.ok_or(CommandError::UndefinedScore)?) {
+                return Ok(CommandResult::Content(None));
+            }
+        }
+        let deadline = self.deadline_for_write()?;
+        self.add(&mut cell, (member, &stored), amount, deadline);
+        Ok(CommandResult::Content(cell.content(self.core.store.retired())))
+    }
+
+    /// Adds to this actor's run in a cell, and updates `cell`.
+    fn add(
+        &mut self,
+        cell: &mut Cell,
+        (member, stored): (&[u8], &StoredCell),
+        amount: Amount,
+        deadline: Option<u64>,
+    ) {
+        let actor = self.core.next_dot(self.token.slot()).actor;
+        // A floor may still be on its way to a void run, and would swallow what is added to it.
+        let may_continue = |run: &Run| {
+            run.id.actor == actor && (run.latest.is_some() || !holds(Rule::VoidRunEnds))
+        };
+        let own = cell.runs.iter().rposition(may_continue);
+        let mut state = own.map_or(RunState::NEW, |at| cell.runs[at].state);
+        if let Some(at) = own {
+            self.delete_inherited(cell, stored, &cell.runs[at]);
+            self.inherit(cell, cell.runs[at].id, &mut state);
+        }
+        state.total = state.total + amount;
+        let (id, key, context) = match own {
+            Some(at) => {
+                let (key, entry) = &stored.runs[at];
+                (cell.runs[at].id, key.clone(), self.context_of(key, entry))
+            }
+            None => {
+                let id = self.core.next_dot(self.token.slot());
+                (
+                    id,
+                    Subkey::member(cell.data_type, member).with_run(id).key(self.key),
+                    Default::default(),
+                )
+            }
+        };
+        let latest = Some(self.write(key, state.encode(), deadline, context));
+        let run = Run { id, latest, state };
+        match own {
+            Some(at) => cell.runs[at] = run,
+            None => cell.runs.push(run),
+        }
+    }
+
+    /// Whether a run belongs to one of the first `actors` retired actors.
+    fn is_among(&self, run: &Run, actors: u32) -> bool {
+        actors > 0
+            && self.core.store.retired().place(run.id.actor).is_some_and(|place| place <= actors)
+    }
+
+    /// Makes the run `heir`, whose next value is `state`, take over the runs of folded actors.
+    fn inherit(&mut self, cell: &Cell, heir: Dot, state: &mut RunState) {
+        let (folded, inherited) = (self.clock().closed(), cell.inherited_actors());
+        let count = |actors| {
+            cell.runs
+                .iter()
+                .filter(|run| self.is_among(run, actors) && !self.is_among(run, inherited))
+                .count()
+        };
+        let stable =
+            self.stable.filter(|stable| stable.contains(heir)).map_or(0, |stable| stable.closed());
+        let actors = if holds(Rule::InheritWaits) { stable } else { folded };
+        if count(actors) == 0 {
+            self.wants_stable |= count(folded) >= FOLDED_RUNS_MAX;
+            return;
+        }
+        let taken = cell.counted(self.core.store.retired()).map(|(run, inherited)| {
+            let own = if self.is_among(run, actors) { run.own() } else { Amount::ZERO };
+            own + inherited.unwrap_or(Amount::ZERO)
+        });
+        state.inherited = taken.fold(Amount::ZERO, |sum, amount| sum + amount);
+        state.inherited_actors = actors;
+        state.inherited_since = self.core.next_dot(self.token.slot()).counter;
+    }
+
+    /// Deletes the runs that `heir` has taken over, once all replicas know of that.
+    fn delete_inherited(&mut self, cell: &Cell, stored: &StoredCell, heir: &Run) {
+        let RunState { inherited_actors, inherited_since, .. } = heir.state;
+        let is_known =
+            self.stable.is_some_and(|it| it.contains(Dot::new(heir.id.actor, inherited_since)));
+        for (run, (key, entry)) in cell.runs.iter().zip(&stored.runs) {
+            match self.is_among(run, inherited_actors) {
+                true if is_known => self.delete_entry(key, entry),
+                true => self.wants_stable = true,
+                false => {}
+            }
+        }
+    }
+
+    /// Whether no other replica can add to a run any more: it is this actor's, or its actor is
+    /// folded.
+    pub(super) fn has_ended(&self, id: Dot) -> bool {
+        self.core.actor() == Some(id.actor) || self.clock().covers_all_of(id.actor)
+    }
+
+    /// Removes all that is known of a run, and what the first `voided` retired actors have counted.
+    pub(super) fn reset_run(
+        &mut self,
+        (key, entry): &(Key, Entry<ValuePointer>),
+        run: &Run,
+        voided: u32,
+    ) {
+        let floor = run.floor(voided);
+        if self.has_ended(run.id) {
+            self.delete_entry(key, entry);
+        } else if run.latest.is_some() || floor.voided_actors > run.state.voided_actors {
+            self.write(key.clone(), floor.encode(), None, self.context_of(key, entry));
+        }
+    }
+
+    /// Removes the increments of a cell. Concurrent ones survive.
+    pub(super) fn reset_runs(&mut self, stored: &StoredCell) -> Result<(), Stop> {
+        let mut runs = Vec::with_capacity(stored.runs.len());
+        for (key, entry) in &stored.runs {
+            // A run that no replica can read would otherwise keep its key from ever being deleted.
+            let is_lost = self.core.unreadable.contains_key(key);
+            runs.push(if is_lost { None } else { Some(self.run_at(key, entry)?) });
+        }
+        let inherited = runs.iter().flatten().map(|run| run.state.inherited_actors);
+        let voided = if holds(Rule::FloorVoidsInheritance) {
+            inherited.fold(self.clock().closed(), u32::max)
+        } else {
+            0
+        };
+        for (stored, run) in stored.runs.iter().zip(runs) {
+            match run {
+                Some(run) => self.reset_run(stored, &run, voided),
+                None => self.delete_entry(&stored.0, &stored.1),
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes those of these runs that are still void, and that no other replica can continue.
+    pub(in crate::shard::types) fn delete_void_runs(&mut self, keys: &[Key]) {
+        for key in keys {
+            let (subkey, entry) = (Subkey::of(key).expect("the subkey of a run"), self.entry(key));
+            let has_ended =
+                subkey.run.is_some_and(|id| self.has_ended(id)) || !holds(Rule::FloorStays);
+            if has_ended && !entry.dots().any(|dot| subkey.is_live(dot)) && self.step(0).is_ok() {
+                self.delete_entry(key, &entry);
+            }
+        }
+    }
+}

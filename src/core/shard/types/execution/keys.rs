@@ -1,0 +1,172 @@
+//! The commands for whole keys and for strings.
+
+use bytes::Bytes;
+
+use super::{Execution, Progress, Stop};
+use crate::causality::Delta;
+use crate::storage::Disk;
+use crate::types::{DataType, Section, Subkey};
+use crate::wire::{CommandResult, Conditions, Description, Expiry};
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn describe(&mut self) -> Result<Option<Description>, Stop> {
+        let Some(data_type) = self.data_type() else { return Ok(None) };
+        let members = self.member_count(data_type);
+        let is_counter = data_type == DataType::String && members > 0;
+        let expires_at = self.deadline()?.flatten();
+        Ok(Some(Description { data_type, members: members.max(1), is_counter, expires_at }))
+    }
+
+    /// The deadline that an expiry stands for, given the key's `current` one. A TTL starts after the
+    /// read, so that a slow read cannot turn a short TTL into a delete.
+    fn deadline_by(&self, expiry: Expiry, current: Option<u64>) -> Option<u64> {
+        match expiry {
+            Expiry::Kept => current,
+            Expiry::Never => None,
+            Expiry::In(ms) => Some(self.core.now.wall_ms.saturating_add(ms)),
+            Expiry::At(at) => Some(at),
+        }
+    }
+
+    fn has_passed(&self, deadline: Option<u64>) -> bool {
+        deadline.is_some_and(|at| at <= self.core.now.wall_ms)
+    }
+
+    /// Removes the key's members, increments and lifetime.
+    fn delete_subkeys(&mut self, progress: &mut Progress) -> Result<(), Stop> {
+        if self.collection().is_none() {
+            return Ok(());
+        }
+        let from = progress
+            .cursor
+            .take()
+            .unwrap_or_else(|| Subkey::position(self.key, Section::Lifetime, 0));
+        // One cell more than there are steps, so that the loop pauses unless it is the end.
+        for cell in Vec::from_iter(self.cells_from(&from).take(self.steps + 1)) {
+            progress.cursor = Some(cell.first);
+            self.step(0)?;
+            let stored = self.stored_cell(cell.data_type, &cell.member);
+            self.reset_runs(&stored)?;
+            if cell.data_type != DataType::String {
+                self.delete_entry(&stored.key, &stored.entry);
+            }
+        }
+        let lifetime = Subkey::lifetime().key(self.key);
+        self.delete_entry(&lifetime, &self.entry(&lifetime));
+        Ok(())
+    }
+
+    /// Deletes the key. The result is the one that `progress` has from before.
+    fn delete_all(&mut self, progress: &mut Progress) -> Result<CommandResult, Stop> {
+        self.delete_subkeys(progress)?;
+        self.delete_entry(self.key, &self.entry(self.key));
+        Ok(progress.before.take().expect("the command has noted its result").0)
+    }
+
+    pub(super) fn delete(&mut self, progress: &mut Progress) -> Result<CommandResult, Stop> {
+        progress
+            .before
+            .get_or_insert_with(|| (CommandResult::Count(self.data_type().is_some().into()), None));
+        self.delete_all(progress)
+    }
+
+    pub(super) fn expire(
+        &mut self,
+        expiry: Expiry,
+        conditions: Conditions,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        if progress.before.is_some() {
+            return self.delete_all(progress);
+        }
+        // A new lifetime would replace the one that has ended, and so revive what is only hidden.
+        let Some(current) = self.deadline()?.filter(|_| !self.hides_any()) else {
+            return Ok(CommandResult::Count(0));
+        };
+        let deadline = self.deadline_by(expiry, current);
+        if !conditions.hold(current, deadline) {
+            return Ok(CommandResult::Count(0));
+        }
+        self.change_deadline(deadline, CommandResult::Count(1), progress)
+    }
+
+    /// Gives an existing key a new deadline, or deletes it if that has passed. Returns `result`.
+    fn change_deadline(
+        &mut self,
+        deadline: Option<u64>,
+        result: CommandResult,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        if self.has_passed(deadline) {
+            progress.before = Some((result, None));
+            return self.delete_all(progress);
+        }
+        self.step(0)?;
+        if self.collection().is_some_and(|it| it.is_live()) {
+            let (key, began) =
+                (Subkey::lifetime().key(self.key), self.lifetimes()?.next(self.now_ms));
+            // The context also tells which members the writer had seen, so it is never empty.
+            let context = self.entry(&key).context(self.clock());
+            self.write(key, began, deadline, context);
+        }
+        let (plain, bases) = (self.entry(self.key), self.clock().bases());
+        let renewals =
+            plain.dots().map(|dot| plain.renewals().next(dot, deadline, &bases, self.now_ms));
+        let renewals =
+            Vec::from_iter(renewals.map(|renewal| (self.core.mint(self.token.slot()), renewal)));
+        if !renewals.is_empty() {
+            self.apply(self.key.clone(), Delta::renew(renewals.into_iter().collect()));
+        }
+        Ok(result)
+    }
+
+    pub(super) fn get(
+        &mut self,
+        expiry: Expiry,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        if progress.before.is_some() {
+            return self.delete_all(progress);
+        }
+        self.check_type(DataType::String)?;
+        self.step(0)?;
+        let content = self.content(DataType::String, b"")?;
+        let (exists, result) = (content.is_some(), CommandResult::Content(content));
+        if !exists || expiry == Expiry::Kept {
+            return Ok(result);
+        }
+        // Reading a large value may have used up the steps, and would do so again after a pause.
+        self.steps = self.steps.max(1);
+        let current = self.deadline()?.flatten();
+        match self.deadline_by(expiry, current) {
+            None if current.is_none() => Ok(result),
+            deadline => self.change_deadline(deadline, result, progress),
+        }
+    }
+
+    pub(super) fn set(
+        &mut self,
+        value: &Bytes,
+        expiry: Expiry,
+        get: bool,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        if progress.before.is_none() {
+            let old =
+                if get { self.get(Expiry::Kept, progress)? } else { CommandResult::Content(None) };
+            let current = if expiry == Expiry::Kept { self.deadline()? } else { None };
+            let deadline = current
+                .unwrap_or_else(|| self.deadline_by(expiry, None).or(self.default_deadline()));
+            progress.before = Some((old, deadline));
+        }
+        let deadline = progress.before.as_ref().and_then(|(_, deadline)| *deadline);
+        if self.has_passed(deadline) {
+            return self.delete_all(progress);
+        }
+        self.delete_subkeys(progress)?;
+        self.step(value.len())?;
+        let context = self.context_of(self.key, &self.entry(self.key));
+        self.write(self.key.clone(), value.clone(), deadline, context);
+        Ok(progress.before.take().expect("it was noted above").0)
+    }
+}

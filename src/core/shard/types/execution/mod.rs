@@ -1,0 +1,243 @@
+//! Runs commands on the local copy of one key, as a single Redis would.
+//!
+//! Each change is minted, applied to the store and added to the batch at once, so later commands see
+//! it. Values are read synchronously. Work that would hold up other keys for long stops after a
+//! bounded number of steps, and goes on from its [`Progress`] when it is called again.
+//!
+//! Invariant: a command that fails has written nothing. Not here: bringing the copy up to date
+//! before, and replicating the batch afterwards (`types`).
+
+mod cells;
+mod counters;
+mod expiry;
+mod keys;
+mod members;
+mod sorted;
+
+use std::collections::BTreeSet;
+
+use crate::causality::{Delta, Dot, DotSet, Value};
+use crate::key::Key;
+use crate::ring::Token;
+use crate::shard::core::Core;
+use crate::storage::Disk;
+use crate::types::DataType;
+use crate::wire::{Command, CommandError, CommandResult, Commands};
+
+/// Why a command has no result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    /// The steps or the batch are used up. The command goes on later.
+    Pause,
+    /// The command is not possible. That is its result.
+    Error(CommandError),
+    /// The value with this dot cannot be read from the disk.
+    Unreadable(Dot),
+}
+
+impl From<CommandError> for Stop {
+    fn from(error: CommandError) -> Self {
+        Stop::Error(error)
+    }
+}
+
+/// How far a command has got.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// The subkey at which a pass over the key goes on.
+    cursor: Option<Key>,
+    /// How many of the command's members are done.
+    done: usize,
+    /// The counts of the result so far.
+    counts: (u64, u64),
+    /// The result, and the key's deadline, as they were before the command began to write.
+    before: Option<(CommandResult, Option<u64>)>,
+    /// The first rank of a range that is being removed, and how many members it had.
+    span: Option<(usize, usize)>,
+}
+
+/// The deltas that commands have made, which are replicated together.
+#[derive(Debug, Default)]
+pub(super) struct Draft {
+    pub(super) deltas: Vec<(Key, Delta<Value>)>,
+    /// An upper bound of their bytes in a frame.
+    bytes: u64,
+}
+
+impl Draft {
+    /// An upper bound of the batch's bytes in a frame.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+/// What a read hides as expired, because it may not delete it.
+#[derive(Debug, Default)]
+struct Hidden {
+    dots: BTreeSet<Dot>,
+    /// What is left of the subkeys; `None` if nothing of them is hidden.
+    rest: Option<Visible>,
+}
+
+/// The members and increments that have not expired.
+#[derive(Debug, Default)]
+struct Visible {
+    members: [u64; DataType::ALL.len()],
+    /// When the last of them expires, if there are any.
+    deadline: Option<Option<u64>>,
+}
+
+/// The commands of one request, at work on the local copy.
+pub(super) struct Execution<'a, D: Disk> {
+    core: &'a mut Core<D>,
+    key: &'a Key,
+    token: Token,
+    request: &'a Commands,
+    /// The time by which expiry is judged, in milliseconds since 1970.
+    now_ms: u64,
+    draft: &'a mut Draft,
+    /// How many more members may be visited before a pause.
+    steps: usize,
+    /// The bytes of the results in the answer so far.
+    answer_bytes: usize,
+    hidden: Hidden,
+    /// A clock that all replicas have on their disks: see `counters`.
+    stable: Option<&'a DotSet>,
+    /// Whether a counter could be made smaller with a newer `stable`.
+    wants_stable: bool,
+}
+
+impl<'a, D: Disk> Execution<'a, D> {
+    pub(super) fn new(
+        core: &'a mut Core<D>,
+        (token, key): (Token, &'a Key),
+        request: &'a Commands,
+        (now_ms, stable): (u64, Option<&'a DotSet>),
+        draft: &'a mut Draft,
+    ) -> Self {
+        let (steps, hidden) = (core.config.members_per_step, Hidden::default());
+        let (answer_bytes, wants_stable) = (0, false);
+        Execution {
+            core,
+            key,
+            token,
+            request,
+            now_ms,
+            draft,
+            steps,
+            answer_bytes,
+            hidden,
+            stable,
+            wants_stable,
+        }
+    }
+
+    /// How many steps were taken.
+    pub(super) fn steps_taken(&self) -> usize {
+        self.core.config.members_per_step - self.steps
+    }
+
+    /// Whether a counter could be made smaller if a newer clock were known to be on all replicas.
+    pub(super) fn wants_stable(&self) -> bool {
+        self.wants_stable
+    }
+
+    /// Runs the commands that have no result yet. It ends early, without an error, when the answer
+    /// is full or a result is incomplete. The client then sends the rest again.
+    pub(super) fn run(
+        &mut self,
+        results: &mut Vec<CommandResult>,
+        progress: &mut Progress,
+    ) -> Result<(), Stop> {
+        self.answer_bytes = results.iter().map(CommandResult::size).sum();
+        for command in &self.request.commands[results.len()..] {
+            if !results.is_empty() && !self.has_room_for_answer_of(command) {
+                break;
+            }
+            let result = match self.run_one(command, progress) {
+                Ok(result) => result,
+                Err(Stop::Error(error)) => CommandResult::Error(error),
+                Err(stop) => return Err(stop),
+            };
+            *progress = Progress::default();
+            // A later command must not change what the rest of this result is read from.
+            let is_incomplete = command.rest(&result).is_some();
+            self.answer_bytes += result.size();
+            results.push(result);
+            if is_incomplete {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn has_room_for_answer_of(&self, command: &Command) -> bool {
+        let returns_string =
+            matches!(command, Command::Get { .. } | Command::Set { get: true, .. });
+        let plain = returns_string.then(|| self.entry(self.key));
+        let largest = plain.iter().flat_map(|it| it.values()).map(|(_, pointer)| pointer.len).max();
+        self.answer_has_room(largest.unwrap_or(0) as usize)
+    }
+
+    /// Whether the answer can take this many more bytes. The first result always fits.
+    fn answer_has_room(&self, bytes: usize) -> bool {
+        self.answer_bytes == 0
+            || (self.answer_bytes + bytes) as u64 <= self.core.config.frame_values_max / 2
+    }
+
+    fn run_one(
+        &mut self,
+        command: &Command,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        match *command {
+            Command::Describe => Ok(CommandResult::Description(self.describe()?)),
+            Command::Delete => self.delete(progress),
+            Command::Expire { expiry, conditions } => self.expire(expiry, conditions, progress),
+            Command::Get { expiry } => self.get(expiry, progress),
+            Command::Set { ref value, expiry, get } => self.set(value, expiry, get, progress),
+            Command::Increment { data_type, ref member, by, conditions } => {
+                self.increment(data_type, member, by, conditions)
+            }
+            Command::Put { data_type, ref members, conditions } => {
+                self.put(data_type, members, conditions, progress)
+            }
+            Command::Remove { data_type, ref members } => self.remove(data_type, members, progress),
+            Command::Lookup { data_type, ref members, contents } => {
+                self.lookup(data_type, members, contents)
+            }
+            Command::Count { data_type } => self
+                .check_type(data_type)
+                .map(|()| CommandResult::Count(self.member_count(data_type))),
+            Command::Scan { data_type, cursor, limit, contents } => {
+                self.scan(data_type, cursor, limit, contents)
+            }
+            Command::Sample { data_type, count, distinct, contents } => {
+                self.sample(data_type, count, distinct, contents)
+            }
+            Command::Rank { ref member, reverse } => self.rank(member, reverse),
+            Command::Range { ref range, reverse, ref after, skip, limit } => {
+                self.range(range, reverse, after.as_ref(), skip, limit)
+            }
+            Command::CountRange { ref range } => {
+                self.with_order(|order| CommandResult::Count(order.span(range, false).len() as u64))
+            }
+            Command::RemoveRange { ref range } => self.remove_range(range, progress),
+            Command::Explain { data_type, ref member } => {
+                self.check_type(data_type)?;
+                let cell = self.cell(data_type, member)?;
+                Ok(CommandResult::Contributions(cell.contributions(self.core.store.retired())))
+            }
+        }
+    }
+
+    /// Takes one step that may write this many bytes, or pauses.
+    fn step(&mut self, bytes: usize) -> Result<(), Stop> {
+        let is_full = self.draft.bytes + bytes as u64 > self.core.config.frame_values_max;
+        if self.steps == 0 || is_full && !self.draft.deltas.is_empty() {
+            return Err(Stop::Pause);
+        }
+        self.steps -= 1;
+        Ok(())
+    }
+}

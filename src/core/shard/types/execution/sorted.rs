@@ -1,0 +1,145 @@
+//! The commands that need the members of a sorted set in the order of their scores.
+
+use bytes::Bytes;
+
+use super::{Execution, Progress, Stop};
+use crate::shard::core::orders::CachedOrder;
+use crate::storage::Disk;
+use crate::types::DataType::SortedSet;
+use crate::types::{Content, Order, Range, Score};
+use crate::wire::CommandResult;
+
+/// The order of a sorted set with up to this many entries is built for each command, and not kept.
+const UNCACHED_MAX: u64 = 32;
+
+impl<D: Disk> Execution<'_, D> {
+    fn update_score(&mut self, order: &mut Order, member: &[u8]) -> Result<(), Stop> {
+        order.set(member, self.content(SortedSet, member)?.and_then(|it| it.score()));
+        Ok(())
+    }
+
+    /// Goes on building an order, and brings it up to date.
+    fn refresh(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
+        if let Some(from) = cached.unbuilt_from {
+            // One cell more than there are steps, so that the loop pauses unless it is the end.
+            for cell in Vec::from_iter(self.cells_of(SortedSet, from).take(self.steps + 1)) {
+                cached.unbuilt_from = Some(cell.hash);
+                self.step(0)?;
+                self.update_score(&mut cached.order, &cell.member)?;
+            }
+            cached.unbuilt_from = None;
+        }
+        while let Some(member) = cached.changed.first().cloned() {
+            self.step(0)?;
+            self.update_score(&mut cached.order, &member)?;
+            cached.changed.pop_first();
+        }
+        Ok(())
+    }
+
+    /// Calls `look` with the order of the key's sorted set.
+    pub(super) fn with_order<T>(&mut self, look: impl FnOnce(&Order) -> T) -> Result<T, Stop> {
+        self.check_type(SortedSet)?;
+        let (at, entries) =
+            ((self.token, self.key.clone()), self.collection().map_or(0, |it| it.entries()));
+        // What is hidden differs from request to request. Such a key is small, or hidden whole.
+        if entries <= UNCACHED_MAX || self.hidden.rest.is_some() {
+            let (mut order, len) = (Order::default(), self.member_count(SortedSet) as usize);
+            for cell in
+                Vec::from_iter(self.cells_of(SortedSet, 0).filter(|it| it.is_live).take(len))
+            {
+                self.update_score(&mut order, &cell.member)?;
+            }
+            return Ok(look(&order));
+        }
+        let mut cached = self.core.orders.take(&at);
+        let result = self.refresh(&mut cached).map(|()| look(&cached.order));
+        self.core.orders.keep(at, cached);
+        result
+    }
+
+    pub(super) fn rank(&mut self, member: &[u8], reverse: bool) -> Result<CommandResult, Stop> {
+        self.with_order(|order| {
+            CommandResult::Rank(order.score(member).map(|score| {
+                let rank = order.rank(score, member);
+                (if reverse { order.len() - 1 - rank } else { rank } as u64, score)
+            }))
+        })
+    }
+
+    pub(super) fn range(
+        &mut self,
+        range: &Range,
+        reverse: bool,
+        after: Option<&(Score, Bytes)>,
+        skip: u64,
+        limit: Option<u64>,
+    ) -> Result<CommandResult, Stop> {
+        let page = self.core.config.members_per_step;
+        let (found, wanted) = self.with_order(|order| {
+            let mut span = order.span(range, reverse);
+            if let Some((score, name)) = after {
+                let rank = order.rank(*score, name);
+                match reverse {
+                    true => span.end = span.end.min(rank),
+                    false => {
+                        span.start =
+                            span.start.max(rank + usize::from(order.score(name) == Some(*score)))
+                    }
+                }
+            }
+            let skip = skip.min(span.len() as u64) as usize;
+            let wanted = limit.unwrap_or(u64::MAX).min((span.len() - skip) as u64) as usize;
+            let count = wanted.min(page);
+            let first = if reverse { span.end - skip - count } else { span.start + skip };
+            let mut found = order.members(first..first + count);
+            if reverse {
+                found.reverse();
+            }
+            (found, wanted)
+        })?;
+        // Bringing the order up to date may have used up the steps, and must not be in vain.
+        self.steps = self.steps.max(1);
+        self.paged(|it| {
+            it.steps = it.steps.saturating_sub(found.len());
+            let fitting =
+                found.into_iter().take_while(|(_, name)| it.add_to_answer(name.len() + 8));
+            let members =
+                Vec::from_iter(fitting.map(|(score, name)| (name, Content::Score(score))));
+            let next = Some((wanted - members.len()) as u64).filter(|left| *left > 0);
+            Ok(CommandResult::Members { members, next })
+        })
+    }
+
+    pub(super) fn remove_range(
+        &mut self,
+        range: &Range,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        loop {
+            // Updating the order after these removals takes as many steps again.
+            let page = self.core.config.members_per_step.div_ceil(2);
+            let (span, done) = (&mut progress.span, progress.done);
+            let members = self.with_order(|order| {
+                let now = order.span(range, false);
+                // The ranks behind the removed members move up, and new members must not keep the
+                // command going for ever.
+                let (first, len) = *span.get_or_insert((now.start, now.len()));
+                let now = if matches!(range, Range::Ranks(..)) {
+                    first..order.len().max(first)
+                } else {
+                    now
+                };
+                order.members(now.start..now.start + now.len().min(len - done).min(page))
+            })?;
+            for (_, member) in &members {
+                progress.counts.0 += u64::from(self.remove_member(SortedSet, member)?);
+                progress.done += 1;
+            }
+            if members.is_empty() || progress.span.is_some_and(|(_, len)| progress.done == len) {
+                self.delete_unused_lifetimes(false)?;
+                return Ok(CommandResult::Count(progress.counts.0));
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! A group of requests for one key with the same terms, and how far it has got.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::execution::Progress;
+use crate::causality::{Dot, DotSet};
+use crate::key::Key;
+use crate::ring::Token;
+use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
+use crate::wire::CommandResult;
+
+/// One request of a group.
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) request: TypedRequest,
+    /// The results of the commands that have run.
+    pub(super) results: Vec<CommandResult>,
+    pub(super) progress: Progress,
+    /// Whether the request has begun to run. It then runs to its end, however late that is.
+    pub(super) has_begun: bool,
+    /// Whether the values that had expired are deleted.
+    pub(super) has_deleted_expired: bool,
+    /// The last dot that the request has minted.
+    pub(super) last_dot: Option<Dot>,
+    /// Whether one of the request's batches was acknowledged below its level.
+    pub(super) is_short: bool,
+}
+
+impl Job {
+    pub(super) fn new(request: TypedRequest) -> Self {
+        let (results, progress) = (Vec::new(), Progress::default());
+        Job {
+            request,
+            results,
+            progress,
+            has_begun: false,
+            has_deleted_expired: false,
+            last_dot: None,
+            is_short: false,
+        }
+    }
+}
+
+/// What a group waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The end of the previous survey of its key. Meanwhile requests can join it.
+    Gathering,
+    /// The replicas' clocks.
+    Surveying,
+    /// The writes that other replicas have, at most until this time.
+    CatchingUp(Duration),
+    /// Its timer, while other keys have their turn.
+    Paused,
+    /// The acknowledgements of its batch.
+    Writing,
+}
+
+/// Requests that share a survey and a batch.
+#[derive(Debug)]
+pub(in crate::shard) struct Group {
+    pub(super) key: Key,
+    pub(super) token: Token,
+    pub(super) terms: Terms,
+    pub(super) stage: Stage,
+    /// The requests that have yet to run to their end, in the order of their arrival.
+    pub(super) jobs: VecDeque<Job>,
+    /// The requests that have run, and wait for the batch.
+    pub(super) finished: Vec<Job>,
+    /// The latest deadline of the requests.
+    pub(super) deadline: Duration,
+    pub(super) survey: Survey,
+    /// Whether the survey asks a majority, whatever the terms, because something has expired.
+    pub(super) asks_majority: bool,
+    /// What the local copy had when the group began to wait. A copy that lacks it has been reset.
+    pub(super) had: DotSet,
+    /// If the group has no requests and only finds out that a clock is stable, that clock.
+    pub(super) stabilises: Option<DotSet>,
+}
+
+impl Group {
+    /// A group without requests.
+    pub(super) fn new(key: Key, terms: Terms, deadline: Duration) -> Self {
+        Group {
+            token: Token::of(&key),
+            key,
+            terms,
+            stage: Stage::Gathering,
+            jobs: VecDeque::new(),
+            finished: Vec::new(),
+            deadline,
+            survey: Survey::default(),
+            asks_majority: false,
+            had: DotSet::EMPTY,
+            stabilises: None,
+        }
+    }
+
+    /// Whether the survey goes on with the replicas that it can reach. A sloppy write needs no
+    /// quorum of replicas, so neither does its survey.
+    pub(super) fn makes_do(&self) -> bool {
+        self.terms.options.available || self.terms.write.is_some_and(|(_, strict)| !strict)
+    }
+}
+
+/// A survey in flight.
+#[derive(Debug)]
+pub(super) struct OpenSurvey {
+    pub(super) key: Key,
+    pub(super) terms: Terms,
+    /// The group that gathers for the next survey.
+    pub(super) next: Option<u64>,
+}

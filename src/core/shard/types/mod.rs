@@ -1,0 +1,50 @@
+//! Coordinates the commands on counters, hashes, sets and sorted sets.
+//!
+//! ```text
+//! requests ─▶ survey (`get`) ─▶ catch up ─▶ run on the local copy ─▶ write batch (`put`) ─▶ answers
+//! ```
+//!
+//! 1. The *survey* is an ordinary read of the key at the read level. It brings the replicas' clocks.
+//! 2. If one of them is ahead, the coordinator waits for the writes in flight, or pulls the slot
+//!    (`catch_up`).
+//! 3. The commands run on the local copy, which gives their results (`execution`).
+//! 4. All that they have written is replicated as one batch (`replica`).
+//!
+//! The requests for a key that arrive during a survey form a *group*, which shares the next survey
+//! and one batch. So a hot key costs two round trips and one fsync for many requests.
+//!
+//! Invariant: a request's survey begins after the request has arrived, and once a request has
+//! written anything it is never refused. Not here: how the types are stored (`crate::types`).
+
+mod answers;
+mod catch_up;
+mod execution;
+mod group;
+mod replica;
+mod run;
+mod survey;
+mod sweep;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::in_flight::waiting::Waiting;
+use crate::causality::DotSet;
+use crate::ring::{Epoch, Slot, Token};
+
+use group::{Group, OpenSurvey};
+use replica::HeldAck;
+use sweep::Sweeper;
+
+/// The typed requests that a shard coordinates, and the batches that it has yet to acknowledge.
+#[derive(Debug, Default)]
+pub(super) struct Types {
+    pub(super) groups: Waiting<Group>,
+    /// The surveys in flight, by their key's token and their group's ID.
+    surveys: BTreeMap<(Token, u64), OpenSurvey>,
+    pub(super) held_acks: Waiting<HeldAck>,
+    /// The groups and acknowledgements that wait for the clock of a slot to grow.
+    behind: BTreeSet<(Slot, u64)>,
+    /// For some slots, a clock that all replicas of the set with this epoch have on their disks.
+    stable: BTreeMap<Slot, (Epoch, DotSet)>,
+    pub(super) sweeper: Sweeper,
+}

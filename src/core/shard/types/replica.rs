@@ -1,0 +1,130 @@
+//! The replica's side of a write batch.
+//!
+//! A replica applies a batch at once, but acknowledges it only when it also has all that the
+//! coordinator had. Otherwise a quorum could have a command without the delete that came before it,
+//! and a new lifetime would revive the members of a hash that had expired.
+//!
+//! Invariant: the deltas of a batch are applied in one step, and are in one batch of the log.
+
+use std::time::Duration;
+
+use super::catch_up::PULL_INTERVAL;
+use super::run::RECORD_BYTES;
+use crate::causality::DotSet;
+use crate::ring::{MemberNumber, Scope};
+use crate::shard::Shard;
+use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::replies::Head;
+use crate::storage::Disk;
+use crate::wire::{Decline, PeerMessage, StoreReason, WriteBatch};
+
+/// How long a replica waits for writes in flight before it pulls the slot. Its acknowledgement is
+/// often not needed, so it waits longer than a coordinator.
+const IN_FLIGHT_WAIT: Duration = Duration::from_millis(10);
+
+/// The acknowledgement of a batch, which waits for earlier writes.
+#[derive(Debug)]
+pub(in crate::shard) struct HeldAck {
+    coordinator: MemberNumber,
+    head: Head,
+    needs: DotSet,
+    /// When the replica gives up, and declines the batch.
+    deadline: Duration,
+}
+
+impl<D: Disk> Shard<D> {
+    /// Applies a coordinator's batch, or keeps it as hints.
+    pub(in crate::shard) fn on_batch(&mut self, from: MemberNumber, head: Head, batch: WriteBatch) {
+        let head = Head { scope: Scope::of_local(batch.local), ..head };
+        if let Some(owed_to) = batch.owed_to {
+            return self.hints.on_keep_hints(&mut self.core, from, head, owed_to, batch.deltas);
+        }
+        if let Some(decline) = self.reason_to_decline(head, &batch) {
+            return self.core.send(from, head, PeerMessage::Declined(decline));
+        }
+        self.core.store.keep_together(batch.bytes() + RECORD_BYTES * batch.deltas.len() as u64);
+        for (key, delta) in batch.deltas {
+            self.core.apply(head.slot, &key, delta);
+        }
+        self.on_clock_grown(head.slot);
+        // A replica that is still copying has no vote, and gets the earlier writes at its own pace.
+        if batch.needs.is_within(self.core.store.clock(head.slot))
+            || self.core.has_no_vote(head.slot, head.scope)
+        {
+            return self.core.when_synced(AfterFsync::Voted(from, head));
+        }
+        let (id, now) = (self.core.ids.draw(), self.core.now.elapsed);
+        let deadline = now + self.core.config.timeout_default;
+        let held = HeldAck { coordinator: from, head, needs: batch.needs, deadline };
+        self.types.held_acks.insert(id, now + IN_FLIGHT_WAIT, 0, held);
+        self.types.behind.insert((head.slot, id));
+    }
+
+    fn reason_to_decline(&self, head: Head, batch: &WriteBatch) -> Option<Decline> {
+        let core = &self.core;
+        if !core.view.as_ref().is_some_and(|view| view.takes(head.slot)) {
+            Some(Decline::NotMine)
+        } else if batch
+            .deltas
+            .iter()
+            .any(|(key, delta)| core.is_fenced(head.slot, key, delta, StoreReason::Write))
+        {
+            Some(Decline::OtherRing)
+        } else if core.unsynced.len() + self.types.held_acks.len() >= core.config.unsynced_max {
+            Some(Decline::Overloaded)
+        } else if core.store.poisoned().is_some() {
+            Some(Decline::ReadOnly)
+        } else {
+            let adds = batch.adds();
+            let is_full =
+                core.check_disk(batch.bytes(), adds).is_err() || adds && core.is_key_memory_full();
+            is_full.then_some(Decline::Full)
+        }
+    }
+
+    /// Acknowledges a batch if the earlier writes have arrived.
+    pub(super) fn release_if_covered(&mut self, id: u64, held: HeldAck) {
+        if !held.needs.is_within(self.core.store.clock(held.head.slot)) {
+            return self.types.held_acks.restore(id, held);
+        }
+        self.forget_held(id, &held);
+        self.core.when_synced(AfterFsync::Voted(held.coordinator, held.head));
+    }
+
+    fn forget_held(&mut self, id: u64, held: &HeldAck) {
+        self.types.held_acks.remove(id);
+        self.types.behind.remove(&(held.head.slot, id));
+    }
+
+    /// Pulls the writes that an acknowledgement still waits for, or gives up.
+    pub(in crate::shard) fn on_held_timer(&mut self, id: u64, held: HeldAck) {
+        let (now, slot) = (self.core.now.elapsed, held.head.slot);
+        if !held.needs.is_within(self.core.store.clock(slot)) {
+            if now >= held.deadline || !self.core.view.as_ref().is_some_and(|view| view.takes(slot))
+            {
+                self.forget_held(id, &held);
+                return self.core.send(
+                    held.coordinator,
+                    held.head,
+                    PeerMessage::Declined(Decline::Overloaded),
+                );
+            }
+            self.anti_entropy.pull_now(&mut self.core, slot, held.coordinator);
+        }
+        self.types.held_acks.rearm(id, now + PULL_INTERVAL);
+        self.release_if_covered(id, held);
+    }
+
+    /// Drops an acknowledgement that its coordinator no longer waits for.
+    pub(in crate::shard) fn on_held_peer_lost(
+        &mut self,
+        id: u64,
+        held: HeldAck,
+        lost: MemberNumber,
+    ) {
+        match held.coordinator == lost {
+            true => self.forget_held(id, &held),
+            false => self.types.held_acks.restore(id, held),
+        }
+    }
+}

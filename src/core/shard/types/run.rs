@@ -1,0 +1,302 @@
+//! Runs the requests of a group on the local copy, and replicates what they write.
+//!
+//! Invariant: every check that can refuse a write comes before its first dot is minted. A request is
+//! split over several batches only if it alone is too large for one.
+
+use std::time::Duration;
+
+use super::execution::{Draft, Execution, Stop};
+use super::group::{Group, Job, Stage};
+use super::survey::timeout_ms;
+use crate::causality::DotSet;
+use crate::rules::{Rule, holds};
+use crate::shard::Shard;
+use crate::shard::in_flight::typed::{ReplyForm, Survey};
+use crate::shard::put::BatchPlan;
+use crate::shard::replies::ReplyTo;
+use crate::storage::Disk;
+use crate::wire::{
+    Command, FailureCode, FailureReason, Level, Options, Outcome, Response, WriteBatch,
+};
+
+/// The pause between two steps of a request that writes nothing, in which other keys are served.
+const STEP_PAUSE: Duration = Duration::from_micros(100);
+/// A generous estimate of what one member adds to the log besides its key and value.
+pub(super) const RECORD_BYTES: u64 = 512;
+
+/// How a request's turn has ended.
+enum Turn {
+    Finished,
+    /// The request has more to do after the batch, or after a pause.
+    Paused,
+    /// Something has expired, and a majority must confirm that before the request may delete it.
+    NeedsMajority,
+    Failed(FailureReason),
+}
+
+/// The state of one run over a group's requests.
+#[derive(Default)]
+struct Round {
+    draft: Draft,
+    steps: usize,
+    /// The checked terms of the batch, once a request has needed them.
+    plan: Option<Result<BatchPlan, FailureReason>>,
+    wants_stable: bool,
+}
+
+impl<D: Disk> Shard<D> {
+    /// Runs as many of a group's requests as fit into one batch. The local copy is up to date.
+    pub(super) fn run_group(&mut self, id: u64, mut group: Group) {
+        let (token, slot) = (group.token, group.token.slot());
+        // The ring may have changed during the survey.
+        if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
+            return self.fail_group(id, group, &FailureReason::NotAReplicaAfterRead);
+        }
+        if !std::mem::take(&mut group.had).is_within(self.core.store.clock(slot)) {
+            return self.fail_group(id, group, &FailureReason::ReplicaReset);
+        }
+        if let Some(stable) = group.stabilises.take() {
+            self.note_stable(slot, stable);
+        }
+        // An actor may continue its runs only on a copy that has all of its dots.
+        if self.core.store.clock(slot).base(self.core.next_dot(slot).actor) < self.core.minted(slot)
+        {
+            self.core.retire_if_dots_are_lost();
+        }
+        let needs = if group.terms.write.is_some() || group.survey.is_majority {
+            self.core.store.clock(slot).clone()
+        } else {
+            DotSet::EMPTY
+        };
+        let (mut round, mut needs_majority) = (Round::default(), false);
+        while round.steps <= self.core.config.members_per_step / 2
+            && let Some(mut job) = group.jobs.pop_front()
+        {
+            match self.take_turn(&group, &mut job, &mut round) {
+                Turn::Finished => group.finished.push(job),
+                Turn::Failed(reason) => self.fail_job(job, token, reason),
+                unfinished @ (Turn::Paused | Turn::NeedsMajority) => {
+                    needs_majority = matches!(unfinished, Turn::NeedsMajority);
+                    group.jobs.push_front(job);
+                    break;
+                }
+            }
+        }
+        if round.wants_stable {
+            self.stabilise(token, &group.key);
+        }
+        if !group.jobs.is_empty() {
+            group.had = self.core.store.clock(slot).clone();
+        }
+        if round.draft.deltas.is_empty() {
+            self.answer_finished(&mut group, None);
+            group.asks_majority |= needs_majority;
+            return if needs_majority {
+                self.begin_survey(id, group)
+            } else {
+                self.pause_or_end(id, group)
+            };
+        }
+        let plan = round.plan.and_then(Result::ok).expect("nothing is written without a plan");
+        let needs = if holds(Rule::BatchInOrder) { needs } else { DotSet::EMPTY };
+        let batch = WriteBatch {
+            key: group.key.clone(),
+            owed_to: None,
+            local: false,
+            needs,
+            deltas: round.draft.deltas,
+        };
+        group.stage = Stage::Writing;
+        self.types.groups.rearm(id, self.timer_after(&group));
+        self.types.groups.restore(id, group);
+        self.puts.write_batch(&mut self.core, &mut self.hints, ReplyTo::Group(id), plan, batch);
+    }
+
+    /// Checks that the group's batch can meet its level. A read that deletes expired values needs a
+    /// majority for that, as a plain read does.
+    fn plan_batch(&self, group: &Group, job: &Job) -> Result<BatchPlan, FailureReason> {
+        let options = group.terms.options;
+        let (level, options) = match (group.terms.write, &job.request.form) {
+            (Some(write), _) => (write, options),
+            (None, ReplyForm::Sweep(runs)) if !runs.is_empty() => {
+                ((Level::One, true), Options::NONE)
+            }
+            (None, _) => ((Level::Quorum, true), Options::NONE.with_local(options.local)),
+        };
+        // A request that has begun goes on past its deadline, so each batch gets the default timeout.
+        let timeout_ms =
+            if job.has_begun { 0 } else { timeout_ms(self.core.now.elapsed, group.deadline) };
+        BatchPlan::of(&self.core, &self.hints, &group.key, level, options, timeout_ms)
+    }
+
+    /// Refuses a write for which the disk or the memory has no room, and otherwise keeps its records
+    /// in one batch of the log.
+    fn make_room(&mut self, group: &Group, job: &Job) -> Result<(), FailureReason> {
+        let commands = &job.request.commands;
+        let adds = commands.commands.iter().any(Command::adds);
+        let entries =
+            self.core.store.collection(group.token, &group.key).map_or(0, |it| it.entries());
+        let clears = |it: &Command| {
+            matches!(it, Command::Delete | Command::Set { .. } | Command::RemoveRange { .. })
+        };
+        let removed = if commands.commands.iter().any(clears) { entries } else { 0 };
+        let named = commands.commands.iter().map(Command::weight).sum::<usize>() as u64;
+        let records = (named + removed).min(self.core.config.members_per_step as u64);
+        let bytes =
+            commands.size() as u64 + records * (RECORD_BYTES + group.key.as_bytes().len() as u64);
+        // A delete may use the disk's reserve, which is too small for the generous estimate.
+        self.core.check_disk(if adds { bytes } else { 0 }, adds)?;
+        if adds && !job.has_begun {
+            self.core.check_member_memory()?;
+        }
+        self.core.store.keep_together(bytes);
+        Ok(())
+    }
+
+    /// Runs one request as far as it gets in this round.
+    fn take_turn(&mut self, group: &Group, job: &mut Job, round: &mut Round) -> Turn {
+        if !job.has_begun && job.request.deadline <= self.core.now.elapsed {
+            let (answered, needed) = group.survey.answered;
+            let (answered, needed) = (answered.min(needed.saturating_sub(1)).into(), needed.into());
+            return Turn::Failed(FailureReason::TooFewAnswers { answered, needed, catching_up: 0 });
+        }
+        let (key, now_ms) = ((group.token, &group.key), group.survey.began_ms);
+        let has_expired = !job.has_deleted_expired && {
+            let commands = &job.request.commands;
+            match Execution::new(&mut self.core, key, commands, (now_ms, None), &mut round.draft)
+                .has_expired()
+            {
+                Ok(has_expired) => has_expired,
+                Err(stop) => return turn_after(stop),
+            }
+        };
+        let writes = group.terms.write.is_some();
+        // A replica that has not answered may have a longer lifetime.
+        let is_confirmed = group.survey.is_majority || !holds(Rule::ExpiryAsksMajority);
+        if has_expired
+            && writes
+            && !is_confirmed
+            && !group.asks_majority
+            && self.reaches_majority(group)
+        {
+            return Turn::NeedsMajority;
+        }
+        let sweeps_runs = matches!(&job.request.form, ReplyForm::Sweep(runs) if !runs.is_empty());
+        // Without a majority, only a command that changes data may delete what seems expired.
+        let changes_data = |it: &Command| it.writes() && !matches!(it, Command::Expire { .. });
+        let mut deletes = has_expired
+            && !sweeps_runs
+            && (is_confirmed || job.request.commands.commands.iter().any(changes_data));
+        if writes || deletes || sweeps_runs {
+            let plan = round.plan.get_or_insert_with(|| self.plan_batch(group, job));
+            match plan
+                .as_ref()
+                .map(drop)
+                .map_err(Clone::clone)
+                .and_then(|()| self.make_room(group, job))
+            {
+                Ok(()) => {}
+                Err(reason) if writes || sweeps_runs => return Turn::Failed(reason),
+                Err(_) if group.terms.options.available => (deletes, job.is_short) = (false, true),
+                Err(_) => return Turn::Failed(FailureReason::ExpiryNotConfirmed),
+            }
+        }
+        // A request that would not fit beside the others begins the next batch, and so stays whole.
+        let size = job.request.commands.size() as u64;
+        if !round.draft.deltas.is_empty()
+            && round.draft.bytes() + size > self.core.config.frame_values_max / 2
+        {
+            return Turn::Paused;
+        }
+        let epoch = self.core.replica_set_epoch(group.token.slot());
+        let stable =
+            self.types.stable.get(&group.token.slot()).filter(|it| it.0 == epoch).map(|it| &it.1);
+        let written_before = round.draft.deltas.len();
+        let Job { request, results, progress, has_deleted_expired, .. } = job;
+        let mut execution = Execution::new(
+            &mut self.core,
+            key,
+            &request.commands,
+            (now_ms, stable),
+            &mut round.draft,
+        );
+        let ended = (|| {
+            match &request.form {
+                ReplyForm::Sweep(runs) if sweeps_runs => execution.delete_void_runs(runs),
+                _ if deletes => execution.delete_expired(progress)?,
+                _ if has_expired => execution.hide_expired()?,
+                _ => {}
+            }
+            *has_deleted_expired |= deletes || !has_expired;
+            execution.run(results, progress)
+        })();
+        round.steps += execution.steps_taken().max(1);
+        round.wants_stable |= execution.wants_stable();
+        job.has_begun = true;
+        if let Some((_, delta)) = round.draft.deltas[written_before..].last() {
+            (job.last_dot, job.request.has_written) = (delta.dots().next(), writes);
+        }
+        ended.map_or_else(turn_after, |()| Turn::Finished)
+    }
+
+    fn reaches_majority(&self, group: &Group) -> bool {
+        let view = self.core.view.as_ref().expect("admitted only with a ring");
+        let replicas = view.ring.replica_set(group.token.slot());
+        replicas.iter().filter(|it| view.is_up(**it)).count()
+            >= Level::Quorum.needed(replicas.len())
+    }
+
+    /// Lets other keys have their turn if a group has more to do, and otherwise ends it.
+    fn pause_or_end(&mut self, id: u64, mut group: Group) {
+        if group.jobs.is_empty() {
+            return self.types.groups.remove(id);
+        }
+        group.stage = Stage::Paused;
+        self.types.groups.rearm(id, self.core.now.elapsed + STEP_PAUSE);
+        self.types.groups.restore(id, group);
+    }
+
+    /// Continues a group whose survey has failed, or whose batch has ended.
+    pub(in crate::shard) fn on_group_answered(&mut self, id: u64, response: Response) {
+        let Some(mut group) = self.types.groups.take(id) else { return };
+        match (group.stage, response) {
+            (Stage::Surveying, Response::Failure(reason)) => {
+                self.end_survey(group.token, id);
+                // The local copy is catching up and cannot tell what the key has, but it can write.
+                let goes_on = group.terms.write.is_some()
+                    && group.makes_do()
+                    && reason.code() == FailureCode::LevelNotMet;
+                if !goes_on {
+                    return self.fail_group(id, group, &reason);
+                }
+                let survey = Survey {
+                    began_ms: self.core.now.wall_ms,
+                    answered: (0, 1),
+                    ..Survey::default()
+                };
+                self.run_group(id, Group { survey, asks_majority: true, ..group });
+            }
+            (Stage::Writing, Response::PutReply(reply)) => {
+                if let Some(job) = group.jobs.front_mut().filter(|job| job.has_begun) {
+                    job.is_short |= reply.is_short();
+                    // The rest of a request must not be written while its beginning is in doubt.
+                    if reply.outcome == Outcome::Unknown {
+                        let job = group.jobs.pop_front().expect("it is the first");
+                        self.fail_job(job, group.token, FailureReason::ExpiryNotConfirmed);
+                    }
+                }
+                self.answer_finished(&mut group, Some(&reply));
+                self.pause_or_end(id, group);
+            }
+            (stage, _) => unreachable!("a group gets no such answer while {stage:?}"),
+        }
+    }
+}
+
+fn turn_after(stop: Stop) -> Turn {
+    match stop {
+        Stop::Pause => Turn::Paused,
+        Stop::Unreadable(dot) => Turn::Failed(FailureReason::CorruptValue { dot }),
+        Stop::Error(_) => unreachable!("the error of a command is its result"),
+    }
+}

@@ -1,0 +1,156 @@
+//! Puts requests into groups, and starts the read with which each group begins.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::group::{Group, Job, OpenSurvey, Stage};
+use crate::key::Key;
+use crate::ring::{Slot, Token};
+use crate::shard::Shard;
+use crate::shard::get::Purpose;
+use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
+use crate::shard::replies::ReplyTo;
+use crate::storage::Disk;
+use crate::wire::{Get, Level, Options, Read};
+
+/// The longest wait for the previous survey of a key. A slow one must not delay all that follow.
+const GATHER_MAX: Duration = Duration::from_millis(5);
+/// The most requests in a group.
+const GROUP_MAX: usize = 256;
+/// How long after its deadline a group's timer fires while its read or write has a timer of its own.
+pub(super) const TIMER_GRACE: Duration = Duration::from_secs(1);
+
+/// The time from `now` until `deadline` as the timeout of a request, for which 0 would mean the
+/// default.
+pub(super) fn timeout_ms(now: Duration, deadline: Duration) -> u32 {
+    u32::try_from(deadline.saturating_sub(now).as_millis()).unwrap_or(u32::MAX).max(1)
+}
+
+impl<D: Disk> Shard<D> {
+    /// Takes on a request for a key of which this node is a replica. A plain read or a renewal has
+    /// its `survey` already.
+    pub(in crate::shard) fn begin_typed(&mut self, request: TypedRequest, survey: Option<Survey>) {
+        let token = Token::of(&request.key);
+        let bytes = (request.key.as_bytes().len() + request.commands.size()) as u64;
+        let of_token =
+            self.types.surveys.range_mut((token, 0)..=(token, u64::MAX)).map(|(_, open)| open);
+        let mut alike =
+            of_token.filter(|open| open.terms == request.terms && open.key == request.key);
+        let open = alike.next_back().filter(|_| survey.is_none());
+        let gathering = open.as_ref().and_then(|open| open.next);
+        if let Some((id, mut group)) =
+            gathering.and_then(|id| Some((id, self.types.groups.take(id)?)))
+        {
+            if group.stage == Stage::Gathering {
+                group.deadline = group.deadline.max(request.deadline);
+                group.jobs.push_back(Job::new(request));
+                self.types.groups.grow(id, bytes);
+                return match group.jobs.len() < GROUP_MAX {
+                    true => self.types.groups.restore(id, group),
+                    false => self.begin_survey(id, group),
+                };
+            }
+            self.types.groups.restore(id, group);
+        }
+        let id = self.core.ids.draw();
+        let mut group = Group::new(request.key.clone(), request.terms, request.deadline);
+        group.jobs.push_back(Job::new(request));
+        if let Some(open) = open {
+            open.next = Some(id);
+            return self.types.groups.insert(id, self.core.now.elapsed + GATHER_MAX, bytes, group);
+        }
+        self.types.groups.begin(id, self.timer_after(&group), bytes);
+        match survey {
+            Some(survey) => self.catch_up(id, Group { survey, ..group }),
+            None => self.begin_survey(id, group),
+        }
+    }
+
+    /// The timer of a group that waits for its read or its write.
+    pub(super) fn timer_after(&self, group: &Group) -> Duration {
+        group.deadline.max(self.core.now.elapsed) + TIMER_GRACE
+    }
+
+    /// Asks the replicas for their clocks.
+    pub(super) fn begin_survey(&mut self, id: u64, mut group: Group) {
+        let (token, now) = (group.token, self.core.now.elapsed);
+        if !self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot())) {
+            return self.fail_group(id, group, &crate::wire::FailureReason::NotAReplicaAfterRead);
+        }
+        self.types.behind.remove(&(token.slot(), id));
+        let (level, options) = match group.asks_majority {
+            true => (Level::Quorum, Options::NONE.with_available(true)),
+            false => (group.terms.read, group.terms.options.with_available(group.makes_do())),
+        };
+        // A request that has begun goes on past its deadline.
+        let has_begun = group.jobs.front().is_some_and(|job| job.has_begun);
+        let timeout_ms = if has_begun { 0 } else { timeout_ms(now, group.deadline) };
+        let get = Get {
+            key: group.key.clone(),
+            floor: Bytes::new(),
+            level,
+            timeout_ms,
+            forwarded: false,
+        };
+        let floor = group.stabilises.clone().unwrap_or_default();
+        self.types.surveys.insert(
+            (token, id),
+            OpenSurvey { key: group.key.clone(), terms: group.terms, next: None },
+        );
+        group.stage = Stage::Surveying;
+        self.types.groups.rearm(id, self.timer_after(&group));
+        self.types.groups.restore(id, group);
+        let read = Read::from(get).with_options(options);
+        self.gets.coordinate(
+            &mut self.core,
+            ReplyTo::Group(id),
+            token,
+            read,
+            floor,
+            Purpose::Survey(id),
+        );
+    }
+
+    /// Starts the survey of the group that has gathered during that of group `id`.
+    pub(super) fn end_survey(&mut self, token: Token, id: u64) {
+        let next = self.types.surveys.remove(&(token, id)).and_then(|open| open.next);
+        match next.and_then(|next| Some((next, self.types.groups.take(next)?))) {
+            Some((next, group)) if group.stage == Stage::Gathering => {
+                self.begin_survey(next, group)
+            }
+            Some((next, group)) => self.types.groups.restore(next, group),
+            None => {}
+        }
+    }
+
+    /// Continues a group whose survey has met its level.
+    pub(in crate::shard) fn on_surveyed(&mut self, id: u64, survey: Survey) {
+        let Some(group) = self.types.groups.take(id) else { return };
+        self.end_survey(group.token, id);
+        self.catch_up(id, Group { survey, ..group });
+    }
+
+    /// Finds out whether all replicas have the local clock of a key's slot on their disks, unless
+    /// that is being done already or cannot succeed.
+    pub(super) fn stabilise(&mut self, token: Token, key: &Key) {
+        let (slot, terms) =
+            (token.slot(), Terms { read: Level::All, write: None, options: Options::NONE });
+        let view = self.core.view.as_ref().expect("admitted only with a ring");
+        let all_are_up = view.ring.replica_set(slot).iter().all(|member| view.is_up(*member));
+        let is_of_slot = |group: &Group| group.stabilises.is_some() && group.token.slot() == slot;
+        if !all_are_up || self.types.groups.any(is_of_slot) {
+            return;
+        }
+        let (id, deadline) =
+            (self.core.ids.draw(), self.core.now.elapsed + self.core.config.timeout_default);
+        let stabilises = Some(self.core.store.clock(slot).clone());
+        self.types.groups.begin(id, deadline, 0);
+        self.begin_survey(id, Group { stabilises, ..Group::new(key.clone(), terms, deadline) });
+    }
+
+    /// Records the stable clock that a group has found.
+    pub(super) fn note_stable(&mut self, slot: Slot, clock: crate::causality::DotSet) {
+        self.types.stable.insert(slot, (self.core.replica_set_epoch(slot), clock));
+    }
+}

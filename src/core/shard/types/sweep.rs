@@ -1,0 +1,179 @@
+//! The background work that leaves nothing behind of counters and collections.
+//!
+//! - Keys that have expired are deleted by a read at quorum, as plain values are (`shard::expiry`).
+//! - Void runs are deleted by their actor, or by any replica once that actor is folded.
+//! - A node that has dropped a slot with runs of its own retires its actor ID, because it can no
+//!   longer delete them.
+//! - Residual contexts that the copy of a large collection has left are stripped, and discarded
+//!   orders are freed.
+//!
+//! Invariant: each step does a bounded amount of work, and requests are served in between.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::key::Key;
+use crate::ring::Token;
+use crate::rules::{Rule, holds};
+use crate::shard::Shard;
+use crate::shard::core::Core;
+use crate::shard::expiry::has_turn;
+use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
+use crate::shard::replies::ReplyTo;
+use crate::storage::{Disk, Due, Position};
+use crate::types::Subkey;
+use crate::wire::{Level, Options};
+
+/// The most keys that are being swept at a time.
+const SWEEPS_IN_FLIGHT_MAX: usize = 32;
+/// The pause between two steps, and between two passes over all keys and runs.
+const STEP_PAUSE: Duration = Duration::from_millis(2);
+const PASS_PAUSE: Duration = Duration::from_secs(1);
+/// The longest wait for a deadline, because the node's wall clock may be set meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+
+/// How far a pass has got.
+#[derive(Debug)]
+enum Cursor {
+    Expired(Option<Due>),
+    VoidRuns(Option<Position>),
+}
+
+/// The state of the background work.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Sweeper {
+    /// `None` between two passes.
+    cursor: Option<Cursor>,
+    /// When the next step of a pass may come.
+    next_pass_step: Duration,
+    /// When the next residual contexts may be stripped, or the next members of an order freed.
+    next_chore: Duration,
+    in_flight: BTreeSet<Token>,
+}
+
+impl Sweeper {
+    /// When the next step is due, if there is any work.
+    pub(in crate::shard) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        if core.store.poisoned().is_some() {
+            return None;
+        }
+        let has_chores = core.orders.has_discarded() || core.entry_counts.has_unstripped();
+        self.next_pass(core).into_iter().chain(has_chores.then_some(self.next_chore)).min()
+    }
+
+    fn next_pass<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        // The end of a sweep makes room for the next.
+        if self.in_flight.len() >= SWEEPS_IN_FLIGHT_MAX {
+            return None;
+        }
+        if self.cursor.is_some() || core.store.void_runs(None).next().is_some() {
+            return Some(self.next_pass_step);
+        }
+        let wait = Duration::from_millis(
+            core.store.due_collections(None).next()?.0.saturating_sub(core.now.wall_ms),
+        );
+        Some(self.next_pass_step.max(core.now.elapsed + wait.min(SLEEP_MAX)))
+    }
+
+    /// Notes that the sweep of a key has ended, whatever its outcome.
+    pub(super) fn on_finished(&mut self, token: Token) {
+        self.in_flight.remove(&token);
+    }
+}
+
+impl<D: Disk> Shard<D> {
+    /// Takes the next step of the background work, if one is due.
+    pub(in crate::shard) fn sweep(&mut self) {
+        let (now, most) = (self.core.now.elapsed, self.core.config.members_per_step);
+        if self.types.sweeper.next_deadline(&self.core).is_none_or(|due| due > now) {
+            return;
+        }
+        if self.types.sweeper.next_chore <= now {
+            self.types.sweeper.next_chore = now + STEP_PAUSE;
+            self.core.orders.free(4 * most);
+            for (slot, key) in self.core.entry_counts.take_unstripped(most) {
+                // A full disk must keep its reserve. The rounds of anti-entropy strip the rest.
+                if self.core.disk_has_room() {
+                    self.core.strip_residual(slot, &key);
+                }
+            }
+        }
+        if self.types.sweeper.next_pass(&self.core).is_some_and(|due| due <= now) {
+            let cursor = match self.types.sweeper.cursor.take().unwrap_or(Cursor::Expired(None)) {
+                Cursor::Expired(after) => Some(self.sweep_expired(after)),
+                Cursor::VoidRuns(after) => self.sweep_void_runs(after),
+            };
+            self.types.sweeper.next_pass_step =
+                now + if cursor.is_some() { STEP_PAUSE } else { PASS_PAUSE };
+            self.types.sweeper.cursor = cursor;
+        }
+    }
+
+    fn sweep_expired(&mut self, mut after: Option<Due>) -> Cursor {
+        for _ in 0..self.core.config.members_per_step {
+            let next = self.core.store.due_collections(after.as_ref()).next();
+            let Some(due) = next.filter(|(at, _)| *at <= self.core.now.wall_ms).cloned() else {
+                return Cursor::VoidRuns(None);
+            };
+            let (at, (token, key)) = after.insert(due).clone();
+            if has_turn(&self.core, at, token) && !self.begin_sweep(token, key, Vec::new()) {
+                break;
+            }
+        }
+        Cursor::Expired(after)
+    }
+
+    fn sweep_void_runs(&mut self, after: Option<Position>) -> Option<Cursor> {
+        let runs =
+            self.core.store.void_runs(after.as_ref()).take(self.core.config.members_per_step);
+        let runs = Vec::from_iter(runs.cloned());
+        let mut last = None;
+        for of_key in runs.chunk_by(|a, b| a.0 == b.0 && a.1.parts() == b.1.parts()) {
+            let (token, first) = &of_key[0];
+            let clock = self.core.store.clock(token.slot());
+            let has_ended = |key: &&Key| {
+                let actor =
+                    Subkey::of(key).and_then(|it| it.run).expect("the subkey of a run").actor;
+                self.core.actor() == Some(actor)
+                    || clock.covers_all_of(actor)
+                    || !holds(Rule::FloorStays)
+            };
+            let ended =
+                Vec::from_iter(of_key.iter().map(|(_, key)| key).filter(has_ended).cloned());
+            let is_replica =
+                self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
+            // The rest of a large key waits for its previous batch, and not for the next pass.
+            if is_replica && !ended.is_empty() && self.types.sweeper.in_flight.contains(token) {
+                return Some(Cursor::VoidRuns(last.or(after)));
+            }
+            last = of_key.last().cloned();
+            if is_replica && !ended.is_empty() && !self.begin_sweep(*token, first.parent(), ended) {
+                break;
+            }
+        }
+        last.map(|last| Cursor::VoidRuns(Some(last)))
+    }
+
+    /// Deletes a key's void `runs`, or else what has expired. Returns whether there is room for
+    /// another sweep.
+    fn begin_sweep(&mut self, token: Token, key: Key, runs: Vec<Key>) -> bool {
+        if self.types.sweeper.in_flight.insert(token) {
+            // A void run stays void whatever other replicas have, so they need not be asked.
+            let survey = (!runs.is_empty())
+                .then(|| Survey { began_ms: self.core.now.wall_ms, ..Survey::default() });
+            let deadline = self.core.now.elapsed + self.core.config.timeout_default;
+            let to = (ReplyTo::Sweeper, ReplyForm::Sweep(runs));
+            self.begin_typed(
+                TypedRequest::reading(
+                    to,
+                    key,
+                    Vec::new(),
+                    (Level::Quorum, Options::NONE),
+                    deadline,
+                ),
+                survey,
+            );
+        }
+        self.types.sweeper.in_flight.len() < SWEEPS_IN_FLIGHT_MAX
+    }
+}

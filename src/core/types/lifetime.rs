@@ -1,0 +1,89 @@
+//! The TTL of a counter or a collection.
+//!
+//! Changing a TTL must not rewrite a million members, so it writes one *lifetime*. Each member and
+//! run also carries the deadline that its key had when it was written. A write that races with the
+//! expiry of its key therefore still expires, although the lifetime is deleted with the rest.
+//!
+//! 1. A lifetime *reaches* a value if it began before the value's own deadline, and if the value
+//!    was written before the lifetime's end or was seen by its writer.
+//! 2. A value expires with the longest lifetime that reaches it, or else at its own deadline.
+//!
+//! A lifetime is stored as a value with the key's TTL, whose bytes are [`Lifetime::began`] as a
+//! little-endian u64.
+
+use bytes::Bytes;
+
+use crate::causality::{Dot, DotSet, Renewal, Value, later};
+use crate::rules::{Rule, holds};
+
+/// One change of a key's TTL. Times are milliseconds since 1970.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Lifetime {
+    /// When the first of an unbroken series of lifetimes was written.
+    pub began: u64,
+    /// When it ends; `None` for never.
+    pub deadline: Option<u64>,
+    /// The dots that its writer had seen.
+    pub seen: DotSet,
+}
+
+impl Lifetime {
+    /// The lifetime in a stored value.
+    pub fn of_value(value: &Value) -> Self {
+        let began =
+            value.bytes.first_chunk().map_or(value.meta.stamp, |it| u64::from_le_bytes(*it));
+        Lifetime { began, deadline: value.meta.expires_at(), seen: value.meta.context.clone() }
+    }
+
+    /// The renewal of a plain value is a lifetime, too. Its writer may not have known of the first
+    /// increment yet.
+    pub fn of_renewal(renewal: &Renewal) -> Self {
+        Lifetime { began: renewal.began, deadline: renewal.deadline, seen: renewal.context.clone() }
+    }
+
+    /// Whether the lifetime has ended at this time.
+    pub fn has_ended(&self, now_ms: u64) -> bool {
+        self.deadline.is_some_and(|at| at <= now_ms)
+    }
+
+    fn reaches(&self, dot: Dot, stamp: u64, own: Option<u64>) -> bool {
+        // Otherwise a new lifetime would revive a value that had expired before it.
+        let began_in_time = own.is_none_or(|own| self.began < own);
+        // Otherwise an ended lifetime from one side of a split would remove what the other side
+        // wrote later. Clocks differ, so a value that the writer had seen is always included.
+        let was_written_in_time = !self.has_ended(stamp) || self.seen.contains(dot);
+        (began_in_time || !holds(Rule::LifetimeBegan))
+            && (was_written_in_time || !holds(Rule::LifetimeEnded))
+    }
+}
+
+/// The concurrent lifetimes of a key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Lifetimes(pub Vec<Lifetime>);
+
+impl Lifetimes {
+    /// When a member or run expires that was written at `stamp` and carries the deadline `own`.
+    pub fn deadline_of(&self, dot: Dot, stamp: u64, own: Option<u64>) -> Option<u64> {
+        let reaching = self.0.iter().filter(|it| it.reaches(dot, stamp, own));
+        reaching.map(|it| it.deadline).reduce(later).unwrap_or(own)
+    }
+
+    /// The end of the longest lifetime, if there is any.
+    pub fn longest(&self) -> Option<Option<u64>> {
+        self.0.iter().map(|it| it.deadline).reduce(later)
+    }
+
+    /// Whether any value may have expired, given the earliest deadline that one of them carries.
+    /// This spares commands a look at every member.
+    pub fn may_have_expired(&self, earliest_own: Option<u64>, now_ms: u64) -> bool {
+        let unreached_until = self.0.iter().map(|it| it.began).fold(now_ms, u64::min);
+        self.0.iter().any(|it| it.has_ended(now_ms))
+            || earliest_own.is_some_and(|own| own <= unreached_until)
+    }
+
+    /// The bytes of the value that replaces these lifetimes.
+    pub fn next(&self, now_ms: u64) -> Bytes {
+        let running = self.0.iter().filter(|it| !it.has_ended(now_ms));
+        Bytes::copy_from_slice(&running.map(|it| it.began).fold(now_ms, u64::min).to_le_bytes())
+    }
+}

@@ -1,0 +1,209 @@
+//! The names of the entries that hold a key's members, runs and lifetime.
+//!
+//! | field | form |
+//! |---|---|
+//! | 128 + the length of the bucket's name, then the name | u8, bytes |
+//! | the key | u16 big-endian length, bytes |
+//! | section | u8: 0 lifetime, 1 string, 2 hash, 3 set, 4 sorted set |
+//! | the member's hash | u64 big-endian: see [`member_hash`] |
+//! | the member | u16 big-endian length, bytes; empty for a lifetime and a string |
+//! | only for a run: its first dot | actor and counter, u64 big-endian each |
+//!
+//! The first byte of a client's key is at most 64, so no subkey equals one. In the order of their
+//! bytes, the subkeys of a key are adjacent, and so are those of a section and of a cell.
+//!
+//! Invariant: a [`Key`] that is a subkey has passed [`Subkey::parse`].
+
+use bytes::Bytes;
+use siphasher::sip::SipHasher13;
+
+use super::DataType;
+use crate::causality::{Actor, Dot};
+use crate::key::{self, Key, KeyError, SUBKEY_FLAG};
+
+/// The maximum length of a member or of a hash's field, in bytes.
+pub const MEMBER_BYTES_MAX: usize = 4 * 1024;
+const HASH_KEY: [u8; 16] = *b"ringdove member1";
+
+/// The position of a member in its collection, which is also the cursor of a scan. It has 53 bits,
+/// because JavaScript clients keep cursors in doubles.
+pub fn member_hash(member: &[u8]) -> u64 {
+    SipHasher13::new_with_key(&HASH_KEY).hash(member) >> 11
+}
+
+/// A range of a key's subkeys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Section {
+    /// The key's lifetime.
+    Lifetime,
+    /// The members and runs of one type.
+    Cells(DataType),
+}
+
+impl Section {
+    fn number(self) -> u8 {
+        match self {
+            Section::Lifetime => 0,
+            Section::Cells(data_type) => 1 + data_type as u8,
+        }
+    }
+}
+
+/// The parts of a subkey that follow its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Subkey<'a> {
+    /// The section.
+    pub section: Section,
+    /// The hash of `member`.
+    pub hash: u64,
+    /// The member.
+    pub member: &'a [u8],
+    /// The first dot of the run, if the entry is one.
+    pub run: Option<Dot>,
+}
+
+impl<'a> Subkey<'a> {
+    /// The subkey of a key's lifetime.
+    pub fn lifetime() -> Self {
+        Subkey { section: Section::Lifetime, hash: 0, member: &[], run: None }
+    }
+
+    /// The subkey of a member. A string has no such entry, because its plain entry serves as one.
+    pub fn member(data_type: DataType, member: &'a [u8]) -> Self {
+        Subkey { section: Section::Cells(data_type), hash: member_hash(member), member, run: None }
+    }
+
+    /// The subkey of a run in the same cell.
+    #[must_use]
+    pub fn with_run(self, run: Dot) -> Self {
+        Subkey { run: Some(run), ..self }
+    }
+
+    /// The parts of a stored key, or `None` if it is a client's key.
+    pub fn of(key: &'a Key) -> Option<Self> {
+        Subkey::parse(key.as_bytes())
+    }
+
+    /// Parses the bytes of a subkey. Returns `None` for all other bytes.
+    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (_, _, rest) = key::split_subkey(bytes)?;
+        let (&section, rest) = rest.split_first()?;
+        let (hash, rest) = rest.split_first_chunk()?;
+        let (len, rest) = rest.split_first_chunk()?;
+        let (member, rest) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
+        let run = match rest.split_first_chunk() {
+            Some((actor, counter)) => {
+                let counter = u64::from_be_bytes(counter.try_into().ok()?);
+                Some(Dot::new(Actor::from_bits(u64::from_be_bytes(*actor)), counter))
+            }
+            None => rest.is_empty().then_some(None)?,
+        };
+        let section = match section.checked_sub(1) {
+            None => Section::Lifetime,
+            Some(number) => Section::Cells(*DataType::ALL.get(usize::from(number))?),
+        };
+        let is_valid = match section {
+            Section::Lifetime => member.is_empty() && run.is_none(),
+            Section::Cells(DataType::String) => member.is_empty() && run.is_some(),
+            Section::Cells(DataType::Set) => run.is_none(),
+            Section::Cells(DataType::Hash | DataType::SortedSet) => true,
+        };
+        let subkey = Subkey { section, hash: u64::from_be_bytes(*hash), member, run };
+        (is_valid && member.len() <= MEMBER_BYTES_MAX).then_some(subkey)
+    }
+
+    /// Checks the bytes of any key that a store may hold: a client's key or a subkey.
+    #[inline]
+    pub fn check_stored(bytes: &[u8]) -> Result<(), KeyError> {
+        let is_valid = |(bucket, key, _)| key::check(bucket, key).is_ok();
+        Key::check_bytes(bytes).or_else(|error| {
+            let is_subkey = key::split_subkey(bytes).is_some_and(is_valid);
+            if is_subkey && Subkey::parse(bytes).is_some() { Ok(()) } else { Err(error) }
+        })
+    }
+
+    /// Like [`Key::from_bytes`], but also accepts a subkey. Clients must not be able to name one.
+    pub fn stored_key(bytes: Bytes) -> Result<Key, KeyError> {
+        Subkey::check_stored(&bytes).map(|()| Key::unchecked(bytes))
+    }
+
+    /// The stored key of this subkey of `parent`.
+    pub fn key(&self, parent: &Key) -> Key {
+        let mut bytes = start(parent, self.section, self.hash, 2 + self.member.len() + 16);
+        bytes.extend((self.member.len() as u16).to_be_bytes());
+        bytes.extend_from_slice(self.member);
+        if let Some(run) = self.run {
+            bytes.extend(run.actor.bits().to_be_bytes());
+            bytes.extend(run.counter.to_be_bytes());
+        }
+        Key::unchecked(bytes.into())
+    }
+
+    /// A position before all subkeys in this section whose hash is at least `hash`. It is not a
+    /// valid key, and serves only as the bound of a range.
+    pub fn position(parent: &Key, section: Section, hash: u64) -> Key {
+        Key::unchecked(start(parent, section, hash, 0).into())
+    }
+
+    /// Whether both subkeys of one key belong to the same cell.
+    pub fn is_in_cell_of(&self, other: &Subkey<'_>) -> bool {
+        (self.section, self.member) == (other.section, other.member)
+    }
+
+    /// Whether a value with this dot makes the member exist. A run's values from other actors are
+    /// the floors that resets have left.
+    pub fn is_live(&self, dot: Dot) -> bool {
+        self.section != Section::Lifetime && self.run.is_none_or(|run| run.actor == dot.actor)
+    }
+}
+
+/// The fields up to the hash, with room for `more` bytes.
+fn start(parent: &Key, section: Section, hash: u64, more: usize) -> Vec<u8> {
+    let (bucket, key) = parent.parts();
+    let mut bytes = Vec::with_capacity(bucket.len() + key.len() + 12 + more);
+    bytes.push(SUBKEY_FLAG | bucket.len() as u8);
+    bytes.extend_from_slice(bucket);
+    bytes.extend((key.len() as u16).to_be_bytes());
+    bytes.extend_from_slice(key);
+    bytes.push(section.number());
+    bytes.extend(hash.to_be_bytes());
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::ring::Token;
+
+    #[test]
+    fn the_encoding_and_the_hash_never_change() {
+        let parent = Key::new("b", b"k").unwrap();
+        let key = Subkey::member(DataType::Hash, b"f").with_run(Dot::new(Actor::from_bits(2), 3));
+        let hash = member_hash(b"f");
+        let run = [[0, 0, 0, 0, 0, 0, 0, 2], [0, 0, 0, 0, 0, 0, 0, 3]].concat();
+        let expected = [b"\x81b\0\x01k\x02", &hash.to_be_bytes()[..], b"\0\x01f", &run].concat();
+        assert_eq!(key.key(&parent).as_bytes(), expected);
+        assert_eq!(hash, 0);
+    }
+
+    proptest! {
+        #[test]
+        fn a_subkey_has_the_token_of_its_key_and_no_client_can_name_it(
+            key in prop::collection::vec(any::<u8>(), 1..40),
+            member in prop::collection::vec(any::<u8>(), 0..40),
+        ) {
+            let parent = Key::new("carts", &key).unwrap();
+            let subkey = Subkey::member(DataType::Set, &member);
+            let stored = subkey.key(&parent);
+            prop_assert_eq!(Subkey::of(&stored), Some(subkey));
+            prop_assert_eq!((Token::of(&stored), stored.parent()), (Token::of(&parent), parent));
+            prop_assert!(Key::from_bytes(stored.to_bytes()).is_err());
+            prop_assert_eq!(Subkey::stored_key(stored.to_bytes()), Ok(stored.clone()));
+            for len in 0..stored.as_bytes().len() {
+                prop_assert!(Subkey::check_stored(&stored.as_bytes()[..len]).is_err());
+            }
+        }
+    }
+}

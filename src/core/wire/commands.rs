@@ -1,0 +1,431 @@
+//! Commands on counters, hashes, sets and sorted sets, and their results.
+//!
+//! Several commands for one key travel as one [`Operation`](super::Operation), and are applied
+//! together. Not here: how the types are stored (`types`), and running the commands
+//! (`shard::types`).
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::{Conditions, FailureReason, Level, NAME_BYTES_MAX};
+use crate::fields::Malformed;
+use crate::key::VALUE_BYTES_MAX;
+use crate::types::{Content, Contribution, DataType, Decimal, MEMBER_BYTES_MAX, Range, Score};
+
+/// The most bytes of one request's commands, as [`Command::size`] counts them.
+pub const COMMANDS_BYTES_MAX: usize = VALUE_BYTES_MAX + (64 << 10);
+/// Upper bounds of what a command, and each of its members, adds to a frame.
+const COMMAND_OVERHEAD: usize = 256;
+pub(crate) const MEMBER_OVERHEAD: usize = 32;
+
+/// Commands for one key, which run in order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Commands {
+    /// The commands.
+    pub commands: Vec<Command>,
+    /// How many replicas' writes the commands must see.
+    pub read: Level,
+    /// The client's name, which is stored with what it writes.
+    pub writer: String,
+    /// The TTL of a key that the commands create without one, in milliseconds. The bucket's policy
+    /// sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_ttl_ms: Option<u64>,
+}
+
+/// When a key expires after a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Expiry {
+    /// As before.
+    Kept,
+    /// Never.
+    Never,
+    /// After this many milliseconds.
+    In(u64),
+    /// At this time, in milliseconds since 1970. A time in the past deletes the key.
+    At(u64),
+}
+
+/// What an increment adds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Increment {
+    /// An integer, to a string or a field that is one.
+    Integer(i64),
+    /// A decimal, to a string or a field that is a number.
+    Decimal(Decimal),
+    /// A double, to a score.
+    Score(Score),
+}
+
+/// Conditions for writing a score. They are judged by the scores that the command has seen.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScoreConditions {
+    /// The member must not exist.
+    pub absent: bool,
+    /// The member must exist.
+    pub present: bool,
+    /// The score must rise, if the member exists.
+    pub greater: bool,
+    /// The score must fall, if the member exists.
+    pub less: bool,
+}
+
+impl ScoreConditions {
+    /// Whether a member with the score `old` may get the score `new`.
+    pub fn hold(self, old: Option<Score>, new: Score) -> bool {
+        old.map_or(!self.present, |old| {
+            !self.absent && (!self.greater || new > old) && (!self.less || new < old)
+        })
+    }
+
+    fn is_none(&self) -> bool {
+        *self == ScoreConditions::default()
+    }
+}
+
+/// A member with its content. The content is empty if it was not asked for.
+pub type Member = (Bytes, Content);
+
+/// One command. Each variant names the [`CommandResult`] that it gives.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
+pub enum Command {
+    /// Tells the key's type, size and deadline: `Description`.
+    Describe,
+    /// Deletes the key, whatever its type: `Count`, 1 if it existed.
+    Delete,
+    /// Changes the key's TTL: `Count`, 1 if the key exists and the conditions hold.
+    Expire { expiry: Expiry, conditions: Conditions },
+    /// Reads a string or a counter, and then changes its TTL: `Content`.
+    Get { expiry: Expiry },
+    /// Replaces the key by a string: `Content`. With `get` that is the previous string, and a key of
+    /// another type is refused.
+    Set { value: Bytes, expiry: Expiry, get: bool },
+    /// Adds to a string, a field or a score: `Content`, which is none if the conditions do not hold.
+    Increment {
+        data_type: DataType,
+        member: Bytes,
+        by: Increment,
+        #[serde(default, skip_serializing_if = "ScoreConditions::is_none")]
+        conditions: ScoreConditions,
+    },
+    /// Writes members: `Written`.
+    Put {
+        data_type: DataType,
+        members: Vec<Member>,
+        #[serde(default, skip_serializing_if = "ScoreConditions::is_none")]
+        conditions: ScoreConditions,
+    },
+    /// Removes members: `Count` of those that existed.
+    Remove { data_type: DataType, members: Vec<Bytes> },
+    /// Reads members: `Contents`. Without `contents` it only tells which exist.
+    Lookup { data_type: DataType, members: Vec<Bytes>, contents: bool },
+    /// Counts the members: `Count`.
+    Count { data_type: DataType },
+    /// Lists the members from `cursor` on, in the order of their hashes: `Members`, with the next
+    /// cursor. `limit` asks for one page; without it, all members are wanted.
+    Scan { data_type: DataType, cursor: u64, limit: Option<u32>, contents: bool },
+    /// Picks members at random, which may repeat unless they must be `distinct`: `Members`.
+    Sample { data_type: DataType, count: u64, distinct: bool, contents: bool },
+    /// Tells a member's rank in a sorted set: `Rank`.
+    Rank { member: Bytes, reverse: bool },
+    /// Lists up to `limit` members of a range that follow the position `after`, if there is one, and
+    /// `skip` further members: `Members`, with the number that is left.
+    Range {
+        range: Range,
+        reverse: bool,
+        after: Option<(Score, Bytes)>,
+        skip: u64,
+        limit: Option<u64>,
+    },
+    /// Counts the members in a range: `Count`.
+    CountRange { range: Range },
+    /// Removes the members in a range: `Count`.
+    RemoveRange { range: Range },
+    /// Tells which writes a member or a counter comes from: `Contributions`.
+    Explain { data_type: DataType, member: Bytes },
+}
+
+/// A key's type, size and deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Description {
+    /// The type.
+    pub data_type: DataType,
+    /// The number of members; 1 for a string.
+    pub members: u64,
+    /// Whether the key is a string with increments.
+    pub is_counter: bool,
+    /// When the key expires, in milliseconds since 1970.
+    pub expires_at: Option<u64>,
+}
+
+/// Why a command was not done. It has changed nothing, and the commands after it still run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum CommandError {
+    /// The key has this type, and not that of the command.
+    #[error("the key is a {0}")]
+    WrongType(DataType),
+    /// The value to increment is not an integer.
+    #[error("the value is not an integer")]
+    NotAnInteger,
+    /// The value to increment is not a number.
+    #[error("the value is not a number")]
+    NotANumber,
+    /// The sum would leave the range of a 64-bit integer.
+    #[error("the sum would not fit into 64 bits")]
+    Overflow,
+    /// The sum of two infinities is not defined.
+    #[error("the score would not be a number")]
+    UndefinedScore,
+    /// The sample would not fit into one answer, which has at most this many members.
+    #[error("a sample may have at most {0} members, and must fit into one answer")]
+    SampleTooLarge(u64),
+}
+
+/// The result of one command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
+pub enum CommandResult {
+    /// The key, if it exists.
+    Description(Option<Description>),
+    /// A number of keys or members.
+    Count(u64),
+    /// How many members were `added`, and how many others have a `changed` score.
+    Written { added: u64, changed: u64 },
+    /// A string or a member's content, if it exists.
+    Content(Option<Content>),
+    /// The contents of the first members that were asked for.
+    Contents(Vec<Option<Content>>),
+    /// Some `members`. If there are more, `next` says how to go on.
+    Members { members: Vec<Member>, next: Option<u64> },
+    /// A member's rank and score, if it exists.
+    Rank(Option<(u64, Score)>),
+    /// The writes that a member or a counter comes from.
+    Contributions(Vec<Contribution>),
+    /// The command was not done.
+    Error(CommandError),
+}
+
+/// The answer to [`Commands`] that have met their level. If a write has not, the answer is a
+/// [`PutReply`](super::PutReply) with an unknown outcome.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Results {
+    /// The results of the first commands. The others have not run, because the answer was full or
+    /// the last result is incomplete: see [`Command::rest`].
+    pub results: Vec<CommandResult>,
+    /// Whether the commands have written anything.
+    pub wrote: bool,
+    /// Whether an available request was served below its level.
+    pub is_short: bool,
+}
+
+impl Results {
+    /// The answer with these results, of commands that have met their level.
+    pub fn new(results: Vec<CommandResult>, wrote: bool) -> Self {
+        Results { results, wrote, is_short: false }
+    }
+}
+
+impl Commands {
+    /// Commands that see the writes of `read` replicas.
+    pub fn new(commands: Vec<Command>, read: Level, writer: impl Into<String>) -> Self {
+        Commands { commands, read, writer: writer.into(), default_ttl_ms: None }
+    }
+
+    /// Whether any command may change the key.
+    pub fn writes(&self) -> bool {
+        self.commands.iter().any(Command::writes)
+    }
+
+    /// An upper bound of the commands' bytes in a frame.
+    pub fn size(&self) -> usize {
+        self.commands.iter().map(Command::size).sum()
+    }
+
+    /// Refuses values that the types of the fields allow and the protocol does not.
+    pub(super) fn check(&self) -> Result<(), Malformed> {
+        if self.commands.is_empty()
+            || self.writer.len() > NAME_BYTES_MAX
+            || self.default_ttl_ms == Some(0)
+        {
+            return Err(Malformed("no command, a long writer's name, or a TTL of zero"));
+        }
+        match self.commands.iter().all(Command::fits_its_type) {
+            true => Ok(()),
+            false => Err(Malformed("a command that its data type does not have")),
+        }
+    }
+
+    /// Refuses commands that are beyond a limit.
+    pub fn check_limits(&self) -> Result<(), FailureReason> {
+        let commands = self.commands.iter();
+        if let Some(bytes) = commands.clone().flat_map(Command::names).map(Bytes::len).max()
+            && bytes > MEMBER_BYTES_MAX
+        {
+            return Err(FailureReason::MemberTooLong { bytes, limit_bytes: MEMBER_BYTES_MAX });
+        }
+        let largest = commands.flat_map(Command::value_sizes).max().unwrap_or(0);
+        let sizes = [(largest, VALUE_BYTES_MAX), (self.size(), COMMANDS_BYTES_MAX)];
+        match sizes.into_iter().find(|(bytes, limit)| bytes > limit) {
+            Some((bytes, limit_bytes)) => Err(FailureReason::ValueTooLarge { bytes, limit_bytes }),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Command {
+    /// Reads a string or a counter.
+    pub const GET: Command = Command::Get { expiry: Expiry::Kept };
+
+    /// Writes members without a condition.
+    pub fn put(data_type: DataType, members: Vec<Member>) -> Self {
+        Command::Put { data_type, members, conditions: ScoreConditions::default() }
+    }
+
+    /// Adds to a string, a field or a score without a condition.
+    pub fn increment(data_type: DataType, member: Bytes, by: Increment) -> Self {
+        Command::Increment { data_type, member, by, conditions: ScoreConditions::default() }
+    }
+
+    /// Lists all members.
+    pub fn all(data_type: DataType, contents: bool) -> Self {
+        Command::Scan { data_type, cursor: 0, limit: None, contents }
+    }
+
+    /// Whether the command may change the key.
+    pub fn writes(&self) -> bool {
+        match self {
+            Command::Get { expiry } => *expiry != Expiry::Kept,
+            Command::Delete
+            | Command::Expire { .. }
+            | Command::Remove { .. }
+            | Command::RemoveRange { .. } => true,
+            other => other.adds(),
+        }
+    }
+
+    /// Whether the command may need more memory and disk space for the key.
+    pub fn adds(&self) -> bool {
+        matches!(self, Command::Set { .. } | Command::Increment { .. } | Command::Put { .. })
+    }
+
+    /// The members that the command names.
+    fn names(&self) -> impl Iterator<Item = &Bytes> {
+        let (one, many, written): (Option<&Bytes>, &[Bytes], &[Member]) = match self {
+            Command::Increment { member, .. }
+            | Command::Rank { member, .. }
+            | Command::Explain { member, .. } => (Some(member), &[], &[]),
+            Command::Remove { members, .. } | Command::Lookup { members, .. } => {
+                (None, members, &[])
+            }
+            Command::Put { members, .. } => (None, &[], members),
+            _ => (None, &[], &[]),
+        };
+        one.into_iter().chain(many).chain(written.iter().map(|(name, _)| name))
+    }
+
+    fn value_sizes(&self) -> impl Iterator<Item = usize> {
+        let (own, written): (usize, &[Member]) = match self {
+            Command::Set { value, .. } => (value.len(), &[]),
+            Command::Put { members, .. } => (0, members),
+            Command::Range { range, after, .. } => {
+                (range.size() + after.as_ref().map_or(0, |(_, name)| name.len()), &[])
+            }
+            Command::CountRange { range } | Command::RemoveRange { range } => (range.size(), &[]),
+            _ => (0, &[]),
+        };
+        written.iter().map(|(_, content)| content.size()).chain([own])
+    }
+
+    /// The number of members that the command names, and at least 1.
+    pub fn weight(&self) -> usize {
+        self.names().count().max(1)
+    }
+
+    /// An upper bound of the command's bytes in a frame.
+    pub fn size(&self) -> usize {
+        let names = self.names().map(|name| MEMBER_OVERHEAD + name.len());
+        COMMAND_OVERHEAD + names.sum::<usize>() + self.value_sizes().sum::<usize>()
+    }
+
+    fn fits_its_type(&self) -> bool {
+        use DataType::{Hash, Set, SortedSet, String};
+        match self {
+            Command::Increment { data_type, member, by, conditions } => match (data_type, by) {
+                (SortedSet, Increment::Score(_)) => true,
+                (_, Increment::Score(_)) | (Set | SortedSet, _) => false,
+                (String | Hash, _) => {
+                    conditions.is_none() && (*data_type == Hash || member.is_empty())
+                }
+            },
+            Command::Put { data_type, members, conditions } => {
+                let fits = |(_, content): &Member| match data_type {
+                    String => false,
+                    Hash => content.score().is_none(),
+                    Set => *content == Content::EMPTY,
+                    SortedSet => content.score().is_some(),
+                };
+                members.iter().all(fits) && (*data_type == SortedSet || conditions.is_none())
+            }
+            Command::Remove { data_type, .. }
+            | Command::Lookup { data_type, .. }
+            | Command::Count { data_type }
+            | Command::Scan { data_type, .. }
+            | Command::Sample { data_type, .. } => *data_type != String,
+            Command::Explain { data_type, member } => *data_type != String || member.is_empty(),
+            _ => true,
+        }
+    }
+
+    /// The command that gets the rest of an incomplete result. A long result comes in several
+    /// answers, so that it holds up no other request.
+    pub fn rest(&self, result: &CommandResult) -> Option<Command> {
+        match (self, result) {
+            (
+                &Command::Lookup { data_type, ref members, contents },
+                CommandResult::Contents(found),
+            ) => {
+                let members = members.get(found.len()..).filter(|rest| !rest.is_empty())?.to_vec();
+                Some(Command::Lookup { data_type, members, contents })
+            }
+            (
+                &Command::Scan { data_type, limit: None, contents, .. },
+                CommandResult::Members { next, .. },
+            ) => Some(Command::Scan { data_type, cursor: (*next)?, limit: None, contents }),
+            (Command::Range { range, reverse, .. }, CommandResult::Members { members, next }) => {
+                let limit = Some((*next)?);
+                let Some((name, content)) = members.last() else { return Some(self.clone()) };
+                // Other clients' writes shift the ranks, so the next page begins after a member.
+                let range =
+                    if matches!(range, Range::Ranks(..)) { Range::ALL } else { range.clone() };
+                let after = Some((content.score()?, name.clone()));
+                Some(Command::Range { range, reverse: *reverse, after, skip: 0, limit })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl CommandResult {
+    /// An upper bound of the result's bytes in a frame.
+    pub fn size(&self) -> usize {
+        let content = |it: &Option<Content>| MEMBER_OVERHEAD + it.as_ref().map_or(0, Content::size);
+        COMMAND_OVERHEAD
+            + match self {
+                CommandResult::Content(it) => content(it),
+                CommandResult::Contents(all) => all.iter().map(content).sum(),
+                CommandResult::Members { members, .. } => {
+                    members.iter().map(|(name, it)| MEMBER_OVERHEAD + name.len() + it.size()).sum()
+                }
+                CommandResult::Contributions(all) => all.len() * 1024,
+                _ => 0,
+            }
+    }
+}
