@@ -96,6 +96,7 @@ impl Brief for Response {
                 reply.needed,
                 reply.source
             ),
+            Response::Results(results) => format!("{results:?}"),
             Response::Failure(failure) => {
                 format!("failure {:?}: {failure}", failure.code())
             }
@@ -118,6 +119,11 @@ impl Brief for Payload {
             }
             Payload::Relayed(Relayed { coordinator, store, .. }) => {
                 format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
+            }
+            Payload::WriteBatch(batch) => {
+                let deltas = batch.deltas.iter().map(|(key, it)| format!("{key} {}", delta(it)));
+                let hint = batch.owed_to.map_or(String::new(), |member| format!(" for n{member}"));
+                format!("batch{hint} needs {}: {}", batch.needs, Vec::from_iter(deltas).join(", "))
             }
         }
     }
@@ -196,7 +202,11 @@ fn dots(dots: &[ringdove::causality::Dot]) -> String {
 }
 
 fn values(values: &[(ringdove::causality::Dot, Value)]) -> String {
-    let shown = values.iter().map(|(dot, value)| format!("{dot}=op{}", value.meta.operation - 1));
+    let shown = values.iter().map(|(dot, value)| match value.meta.operation.checked_sub(1) {
+        Some(op) => format!("{dot}=op{op}"),
+        // Commands have no operation ID.
+        None => dot.to_string(),
+    });
     format!("[{}]", shown.collect::<Vec<_>>().join(" "))
 }
 

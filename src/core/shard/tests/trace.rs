@@ -88,6 +88,11 @@ pub(super) fn describe(message: &Payload) -> String {
         Payload::Relayed(Relayed { coordinator, epoch, store }) => {
             format!("Relayed for {} epoch={epoch} {}", name(*coordinator), describe_relayed(store))
         }
+        Payload::WriteBatch(batch) => {
+            let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
+            let dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots()).map(dot);
+            format!("WriteBatch{hint} {} {} needs {}", batch.key, list(dots), set(&batch.needs))
+        }
     }
 }
 
@@ -107,6 +112,7 @@ fn describe_request(request: &Request) -> String {
         Request::Cluster(request) => format!("{request:?}"),
         Request::Operation(operation) => match operation.action {
             Action::Renew(_) => format!("Renew {} level={}", operation.key, operation.level),
+            Action::Commands(_) => format!("Commands {} level={}", operation.key, operation.level),
         },
     }
 }
@@ -117,6 +123,7 @@ fn describe_response(response: &Response) -> String {
         Response::PutReply(reply) => put_reply(reply) + short,
         Response::GetReply(reply) => get_reply(reply) + short,
         Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code()),
+        Response::Results(results) => format!("{:?}{short}", results.results),
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
         Response::ClusterAnswer(answer) => format!("{answer:?}"),
