@@ -174,6 +174,14 @@ counts! {
     slot_resets "slots reset",
     /// Own actor IDs that a shard gave up.
     retired "actors retired",
+    /// Calls on counters and collections that succeeded.
+    ok_calls "ok calls",
+    /// Calls with an unknown outcome.
+    unknown_calls "unknown calls",
+    /// Pairs of an increment or a member and a read that had to know of it, and showed it.
+    additions_read "additions held to a later read",
+    /// Keys with several runs of folded actors in one cell, which increments then had to shrink.
+    bloated_counters "counters shrunk",
     /// Histories in which replica sets changed.
     moving_runs "histories with ring changes",
     /// Rings that changed replica sets.
@@ -291,6 +299,10 @@ impl Counts {
     /// Exercised only where clients use the options of requests.
     const ZONES: [&str; 3] = ["of these within a zone", "short reads", "short writes"];
 
+    /// Exercised only where clients send commands.
+    const TYPES: [&str; 4] =
+        ["ok calls", "unknown calls", "additions held to a later read", "counters shrunk"];
+
     /// The counters that only runs with sites must reach, with their labels.
     pub fn of_sites(&self) -> Vec<(&'static str, u64)> {
         self.named().into_iter().skip_while(|(name, _)| *name != Self::FIRST_OF_SITES).collect()
@@ -301,7 +313,7 @@ impl Counts {
     pub fn missing(&self) -> Vec<&'static str> {
         let rare = ["slots reset", "actors retired", "values said to be unreadable"];
         let asked = self.named().into_iter().take_while(|(name, _)| *name != Self::FIRST_OF_SITES);
-        let asked = asked.filter(|(name, _)| !rare.contains(name));
+        let asked = asked.filter(|(name, _)| !rare.contains(name) && !Self::TYPES.contains(name));
         let asked =
             asked.filter(|(name, _)| !Self::LED.contains(name) && !Self::ZONES.contains(name));
         asked.filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()

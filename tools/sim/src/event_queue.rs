@@ -13,6 +13,7 @@ use ringdove::shard::Origin;
 use ringdove::storage::{MemoryMake, MemorySync, ReadTicket, SegmentJob, SyncJob};
 use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect};
 
+use crate::calls::CallId;
 use crate::history::OpId;
 
 /// A future event. `start` identifies the process of the node that the event is meant for.
@@ -34,6 +35,10 @@ pub(crate) enum SimEvent {
     GiveUp { op: OpId, request: u64 },
     /// A client may issue its next operation.
     Act { session: usize },
+    /// A client of counters and collections may make its next call.
+    Call { session: usize },
+    /// Such a client stops waiting for an answer.
+    Abandon { call: CallId },
     /// A shard's deadline has come.
     Tick { node: usize, start: u64, shard: usize },
     /// A driver ends its round and appends what its shard has staged.
@@ -103,6 +108,8 @@ impl SimEvent {
             SimEvent::Reply { .. }
             | SimEvent::GiveUp { .. }
             | SimEvent::Act { .. }
+            | SimEvent::Call { .. }
+            | SimEvent::Abandon { .. }
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound
             | SimEvent::Move

@@ -79,6 +79,16 @@ fn histories_with_sites_keep_every_promise() {
 }
 
 #[test]
+fn histories_with_counters_and_collections_keep_every_promise() {
+    let counts = clean(0..600, profile(Profile::Types)).counts;
+    let done = [counts.additions_read, counts.unknown_calls, counts.bloated_counters];
+    assert!(
+        !count::all() || done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} additions were read, calls unknown, counters shrunk"
+    );
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

@@ -14,6 +14,7 @@
 //! the simulation hides.
 
 pub mod batch;
+mod calls;
 pub mod canaries;
 mod checkers;
 mod clients;

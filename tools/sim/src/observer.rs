@@ -12,6 +12,7 @@ use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
 
+use crate::calls::TypedKey;
 use crate::checkers::Violation;
 use crate::counts::Counts;
 use crate::history::{History, OpId};
@@ -44,11 +45,19 @@ pub(crate) struct Observer {
     pub(crate) overwrite_contexts: Vec<OverwriteContext>,
     /// The renewals that were minted.
     pub(crate) renewals: Observed,
+    /// The keys that take commands. Their values name no operation.
+    typed_keys: Vec<Key>,
     /// The violations found so far.
     pub(crate) violations: Vec<Violation>,
 }
 
 impl Observer {
+    /// The observer of a run with these counters and collections.
+    pub(crate) fn new(typed_keys: &[TypedKey]) -> Self {
+        let typed_keys = typed_keys.iter().map(|key| key.at.key.clone()).collect();
+        Observer { typed_keys, ..Observer::default() }
+    }
+
     /// The operation that a dot was minted for, if that was seen.
     pub(crate) fn op(&self, slot: Slot, dot: Dot) -> Option<OpId> {
         self.ops.get(&(slot, dot)).copied()
@@ -91,6 +100,7 @@ impl Observer {
         value.encode(&mut bytes);
         self.event(slot, dot, Event::Value { key: key.clone(), crc: crc32c::crc32c(&bytes) });
         match history.by_operation(value.meta.operation) {
+            None if self.typed_keys.iter().any(|it| it.key() == key.key()) => {}
             Some(op) => self.minted(history, slot, dot, op),
             None => {
                 let what = format!("dot {dot} of {key} names an operation nobody asked for");
@@ -151,6 +161,9 @@ impl Observer {
                         }
                     }
                 }
+            }
+            Payload::WriteBatch(batch) => {
+                batch.deltas.iter().for_each(|(key, delta)| self.delta(history, slot, key, delta));
             }
             Payload::Request(_) => counts.forwards += 1,
             Payload::Peer(PeerMessage::Declined(Decline::Full)) => counts.full_refusals += 1,

@@ -17,8 +17,10 @@ use ringdove::ring::{
     found,
 };
 use ringdove::storage::MemoryDisk;
+use ringdove::types::DataType;
 use ringdove::wire::{Content, Frame, encode};
 
+use crate::calls::TypedKey;
 use crate::history::RunKey;
 use crate::mix::{Mix, Workload};
 use crate::network::Network;
@@ -64,6 +66,17 @@ pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<RunKey> {
         }
     }
     keys
+}
+
+/// The counters and collections of a run. They share the slot of its only plain key.
+pub(crate) fn typed_keys(seed: u64, mix: &Mix) -> Vec<TypedKey> {
+    let Some(commands) = &mix.commands else { return Vec::new() };
+    let all = keys(seed, &Workload { keys_per_slot: KEYS_PER_SLOT_MAX, ..mix.workload.clone() });
+    let typed = |(at, data_type): (RunKey, &DataType)| {
+        let cells = if *data_type == DataType::String { 1 } else { commands.members };
+        TypedKey { at, data_type: *data_type, amounts: vec![Vec::new(); cells] }
+    };
+    all.into_iter().skip(1).zip(&commands.types).map(typed).collect()
 }
 
 /// The ring's entry for the node with this index.

@@ -14,6 +14,8 @@
 //!   coordinator's clock has passed its deadline.
 //! - [`deadlines`]: a read shows a value with the deadline that its renewals give it.
 //! - [`residue`]: a deleted key leaves nothing, and no live record names it.
+//! - [`commands`]: an increment or a member stays until a reset sees it or it expires, and no
+//!   longer.
 //!
 //! Some checks run during the history, in other modules:
 //!
@@ -26,6 +28,7 @@
 //! protocol, so that a wrong rule cannot excuse itself.
 
 mod antichain;
+pub(crate) mod commands;
 mod convergence;
 mod deadlines;
 mod effect;

@@ -4,9 +4,11 @@
 //!
 //! Not here: how requests and responses travel, and how responses are checked (`requests`).
 
+pub(crate) mod commands;
 mod levels;
 mod probes;
 mod requests;
+mod results;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -344,7 +344,7 @@ fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
 }
 
 /// Whether a fault may have made a value unreadable.
-fn may_have_corrupt_value(cluster: &Cluster) -> bool {
+pub(super) fn may_have_corrupt_value(cluster: &Cluster) -> bool {
     let failed = |disk: &MemoryDisk| disk.failed_calls(DiskCall::Read) > 0;
     cluster.counts.flips > 0 || cluster.nodes.iter().any(|node| node.disks.iter().any(failed))
 }

@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     /// Whether no disk lost fsynced data, so that a majority kept every acknowledged renewal.
-    fn disks_kept(&self) -> bool {
+    pub(crate) fn disks_kept(&self) -> bool {
         let Counts { restores, flips, clones, given_up, new_identities, .. } = self.counts;
         restores + flips + clones + given_up + new_identities == 0
     }

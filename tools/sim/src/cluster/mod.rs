@@ -8,6 +8,7 @@
 //!
 //! Not here: the phases of a run (`world::phases`).
 
+mod collections;
 pub(crate) mod final_checks;
 pub(crate) mod members;
 mod processes;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use ringdove::ring::{MemberNumber, Ring, Slot};
 use ringdove::wire::{Content, ExchangeRole, Frame, Payload, SideEffect};
 
+use crate::calls::Calls;
 use crate::checkers::{SilentRestore, Violation};
 use crate::counts::Counts;
 use crate::event_queue::{EventQueue, SimEvent};
@@ -47,6 +49,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Nodes,
     pub(crate) network: Network,
     pub(crate) history: History,
+    pub(crate) calls: Calls,
     pub(crate) observer: Observer,
     pub(crate) counts: Counts,
     pub(crate) trace: Trace,
@@ -102,6 +105,9 @@ impl Cluster {
 
     pub(crate) fn send(&mut self, from: usize, member: MemberNumber, frame: Frame<Payload>) {
         self.observer.frame(&mut self.history, &mut self.counts, &frame);
+        if let Payload::Request(request) = &frame.message {
+            request.spec().keyed().into_iter().for_each(|it| self.calls.note_forward(from, it.key));
+        }
         let Some(to) = self.nodes.find(member).filter(|_| self.number(from) != member) else {
             let what = format!("n{} sends to member {member}: {}", from + 1, brief(&frame));
             return self.violate("effects", what);

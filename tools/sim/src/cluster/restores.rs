@@ -106,7 +106,10 @@ impl Cluster {
     /// Excuses the writes with these dots, if no disk has them any more.
     pub(crate) fn excuse_among(&mut self, is_meant: impl Fn(Slot, Dot) -> bool) {
         let mut durable: BTreeSet<(Slot, Dot)> = BTreeSet::new();
-        let minted: Vec<(Slot, Dot)> = self.observer.dots().collect();
+        let mut minted: Vec<(Slot, Dot)> = self.observer.dots().collect();
+        for call in &self.calls.all {
+            minted.extend(call.dots.iter().map(|dot| (self.calls.keys[call.key].at.slot, *dot)));
+        }
         for (node, shard) in
             self.nodes.iter().flat_map(|node| (0..node.disks.len()).map(move |shard| (node, shard)))
         {
@@ -125,6 +128,11 @@ impl Cluster {
             for (_, hint) in store.hints().filter(|(id, _)| kept(*id)) {
                 durable.extend(hint.delta.dots().map(|dot| (hint.slot, dot)));
             }
+        }
+        for call in &mut self.calls.all {
+            let slot = self.calls.keys[call.key].at.slot;
+            let gone = |dot: &Dot| is_meant(slot, *dot) && !durable.contains(&(slot, *dot));
+            call.is_excused |= call.dots.iter().any(gone);
         }
         for op in &mut self.history.ops {
             let slot = self.history.keys[op.key].slot;

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a mix depends only on the seed, the profile and the requested number of nodes.
 
+mod commands;
 mod faults;
 mod sites;
 mod workload;
@@ -18,6 +19,7 @@ use ringdove::wire::Level;
 use self::faults::draw_faults;
 use crate::random::SimRng;
 
+pub(crate) use commands::CommandMix;
 pub(crate) use faults::Fault;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use workload::Workload;
@@ -60,6 +62,8 @@ pub enum Profile {
     /// Like `ring`, but a real leader decides the changes: members leave, join and change their
     /// weights.
     Led,
+    /// Commands on counters, hashes, sets and sorted sets, under the faults of another profile.
+    Types,
 }
 
 /// How the network behaves apart from splits.
@@ -105,6 +109,8 @@ pub(crate) struct Mix {
     pub(crate) copies: u8,
     /// The clients.
     pub(crate) workload: Workload,
+    /// The clients of counters and collections, if the run has any.
+    pub(crate) commands: Option<CommandMix>,
     /// The network during the safety phase.
     pub(crate) conditions: Conditions,
     /// The disks.
@@ -137,6 +143,9 @@ pub(crate) struct Mix {
 impl Mix {
     /// Draws the mix of a seed.
     pub(crate) fn draw(seed: u64, nodes: Option<usize>, profile: Profile) -> Mix {
+        if profile == Profile::Types {
+            return Mix::draw_with_commands(seed, nodes);
+        }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
         let rng = &mut SimRng::new(seed, "mix");
         let nodes = nodes.unwrap_or_else(|| match profile {
@@ -167,6 +176,7 @@ impl Mix {
             takes_new_id: false,
             led: matches!(profile, Profile::Led | Profile::Sites),
             sites: None,
+            commands: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
@@ -217,6 +227,7 @@ impl Mix {
 
     /// This mix without the faults that replace a disk, if replica sets change in it.
     pub(crate) fn with_disks_that_stay(mut self, profile: Profile) -> Mix {
+        let profile = self.commands.as_ref().map_or(profile, |commands| commands.faults_of);
         let ring = matches!(profile, Profile::Ring | Profile::Led | Profile::Sites);
         let taken = |fault: &Fault| fault.goes_back() || ring && fault.of_disks();
         if self.moves.is_some() {
@@ -252,7 +263,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let rng = &mut SimRng::new(seed, "closing mix");
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
-        Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
+        Profile::Mixed | Profile::Still | Profile::Lanes | Profile::Types => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -271,7 +282,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Ring | Profile::Led | Profile::Sites => true,
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
-        Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
+        Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits | Profile::Types => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -325,7 +336,8 @@ impl Conditions {
             | Profile::Restores
             | Profile::Closings
             | Profile::Ring
-            | Profile::Led => rng.chance(0.6),
+            | Profile::Led
+            | Profile::Types => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

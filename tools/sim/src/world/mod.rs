@@ -10,6 +10,7 @@
 //! thread, and no map with a random order.
 
 mod actor_gc;
+mod collections;
 mod export;
 mod node_faults;
 pub(crate) mod phases;
@@ -25,8 +26,10 @@ use ringdove::shard::{Effect, Event};
 use ringdove::wire::{Frame, Payload, Response};
 
 use crate::Options;
+use crate::calls::Calls;
 use crate::checkers::Violation;
 use crate::clients::Clients;
+use crate::clients::commands::{Callers, DRIVER};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
@@ -34,7 +37,7 @@ use crate::event_queue::{EventQueue, SimEvent};
 use crate::faults::Faults;
 use crate::faults::disks::make_room;
 use crate::floors::Floors;
-use crate::history::History;
+use crate::history::{History, Outcome};
 use crate::mix::Mix;
 use crate::moves::Moves;
 use crate::observer::Observer;
@@ -50,6 +53,7 @@ const STEPS_MAX: u64 = 300_000;
 pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) clients: Clients,
+    pub(crate) callers: Callers,
     pub(crate) faults: Faults,
     pub(crate) actor_gc: RetirementPlan,
     pub(crate) moves: Moves,
@@ -69,13 +73,15 @@ impl World {
         let ring = Arc::new(crate::setup::ring(&mix));
         let history =
             History { keys: crate::setup::keys(seed, &mix.workload), ..History::default() };
+        let typed_keys = crate::setup::typed_keys(seed, &mix);
         let cluster = Cluster {
             now: Duration::ZERO,
             queue: EventQueue::default(),
             nodes: crate::setup::nodes(seed, &mix, &ring),
             network: crate::setup::network(seed, &mix),
             history,
-            observer: Observer::default(),
+            observer: Observer::new(&typed_keys),
+            calls: Calls::new(typed_keys),
             counts: Counts::default(),
             trace: Trace::new(options.trace),
             violations: Vec::new(),
@@ -93,6 +99,7 @@ impl World {
         };
         let mut world = World {
             clients: Clients::new(seed, &cluster.mix.workload),
+            callers: Callers::new(seed, cluster.mix.commands.as_ref().map_or(0, |it| it.calls)),
             faults: Faults { rng: SimRng::new(seed, "faults") },
             actor_gc: RetirementPlan::new(seed),
             moves: Moves::new(seed),
@@ -169,6 +176,10 @@ impl World {
                 self.clients.give_up(&mut self.cluster, op, request)
             }
             SimEvent::Act { session } => self.clients.act(&mut self.cluster, session),
+            SimEvent::Call { session } => self.callers.act(&mut self.cluster, session),
+            SimEvent::Abandon { call } => {
+                self.callers.end(&mut self.cluster, call, Outcome::Unknown, false)
+            }
             SimEvent::Tick { node, shard, .. } => self.tick(node, shard),
             SimEvent::Flush { node, shard, .. } => self.flush(node, shard),
             SimEvent::Synced { node, shard, job, .. } => self.synced(node, shard, &job),
@@ -257,6 +268,7 @@ impl World {
             observer.note_second_puts(history, it, shard);
         }
         observer.note_late_deletes(history, it, shard, late);
+        self.cluster.note_minted_for_calls(node, shard);
         self.cluster.count_actor_gc(node, shard);
         let (counts, at) = (&mut self.cluster.counts, (node, shard));
         self.cluster.violations.extend(self.cluster.replica_sets.check_drops(
@@ -297,6 +309,14 @@ impl World {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} → client {}", node + 1, brief(&frame)));
+        if origin.driver == DRIVER {
+            let Some(frame) = self.cluster.round_trip(&frame) else { return };
+            return self.callers.hear(
+                &mut self.cluster,
+                origin.connection as usize,
+                &frame.message,
+            );
+        }
         self.cluster.violations.extend(self.floors.check(
             &self.cluster.history,
             node,

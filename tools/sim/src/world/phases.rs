@@ -59,7 +59,9 @@ pub struct Report {
 pub(crate) fn run(seed: u64, options: Options) -> Report {
     let mut world = World::new(seed, options);
     world.begin();
-    world.run_until(SAFETY_MAX, |world| world.clients.done() || world.is_time_to_cut_zones());
+    world.run_until(SAFETY_MAX, |world| {
+        (world.clients.done() || world.is_time_to_cut_zones()) && world.callers.done(&world.cluster)
+    });
     world.heal_everything();
     if world.cluster.mix.sites.is_some() {
         world.cut_zones_and_probe();
@@ -71,6 +73,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     if world.cluster.has_no_violation() {
         world.cluster.violations = unequal(&world.cluster.history, &world.cluster.dumps());
     }
+    world.report("convergence", world.cluster.unequal_collections());
     if world.cluster.has_no_violation() {
         world.tidy();
     }
@@ -79,6 +82,10 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     }
     let final_reads =
         if world.cluster.has_no_violation() { world.read_everything() } else { Vec::new() };
+    if world.cluster.has_no_violation() && world.cluster.mix.commands.is_some() {
+        world.finish_collections();
+    }
+    world.check_calls();
     (0..world.cluster.nodes.len()).for_each(|node| world.cluster.check_hint_accounting(node));
     world.cluster.check_final_state(&final_reads);
     world.cluster.counts.site_runs += u64::from(world.cluster.mix.sites.is_some());
@@ -106,6 +113,9 @@ impl World {
         for session in 0..self.clients.sessions.len() {
             let wait = Duration::from_millis(50) + self.clients.think();
             self.cluster.schedule_in(wait, SimEvent::Act { session });
+        }
+        for session in 0..self.cluster.mix.commands.as_ref().map_or(0, |it| it.sessions) {
+            self.cluster.schedule_in(Duration::from_millis(50), SimEvent::Call { session });
         }
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
             self.faults.schedule_next_fault(&mut self.cluster);
@@ -148,7 +158,7 @@ impl World {
         }
     }
 
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         let deadline = self.cluster.now + QUIET_WITHIN;
         let (mut checker, mut why) = ("convergence", String::new());
         while self.cluster.now < deadline && self.cluster.has_no_violation() {
@@ -180,12 +190,13 @@ impl World {
         {
             return Some(("unclosed", why));
         }
-        cluster.pending_ring_change().map(|why| ("unmoved", why))
+        let unmoved = cluster.pending_ring_change().map(|why| ("unmoved", why));
+        unmoved.or_else(|| cluster.unswept().map(|why| ("residue", why)))
     }
 
     /// Work that a client or a node has not finished yet, if there is any.
     fn activity(&self) -> Option<String> {
-        if !self.clients.idle() {
+        if !self.clients.idle() || !self.cluster.calls.open.is_empty() {
             return Some("a client waits".to_owned());
         }
         let writes = self.cluster.queue.writes_in_flight;
@@ -213,7 +224,7 @@ impl World {
     }
 
     /// Lets the cluster clean up.
-    fn tidy(&mut self) {
+    pub(super) fn tidy(&mut self) {
         // Requests that were in flight when everything was healed may still be answered.
         let stragglers = self.cluster.queue.last_in_flight().unwrap_or_default();
         let deadline = self.cluster.now.max(stragglers) + TIDY_WITHIN;

@@ -1,0 +1,242 @@
+//! The history of the calls on counters and collections, as their clients saw it.
+//!
+//! Each increment and each write of a cell has an amount of its own, which is a power of three. The
+//! digits of a sum therefore name the calls that it consists of, and a digit 2 shows that one counts
+//! twice or is subtracted. Each call reads its key before it changes it, so the history also knows
+//! what a reset has seen.
+//!
+//! Not here: choosing and sending calls (`clients::commands`), and the promises
+//! (`checkers::commands`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use ringdove::causality::{Actor, Dot};
+use ringdove::key::Key;
+use ringdove::types::{Content, DataType};
+use ringdove::wire::{Level, Options};
+
+use crate::history::{Outcome, RunKey};
+
+/// The most amounts of one cell. Their sum is exact in a double.
+const AMOUNTS_MAX: usize = 33;
+
+/// The position of a call in the history.
+pub(crate) type CallId = usize;
+
+/// A key that takes commands.
+#[derive(Debug)]
+pub(crate) struct TypedKey {
+    pub(crate) at: RunKey,
+    pub(crate) data_type: DataType,
+    /// For each cell, the calls that have an amount. The n-th has 3 to the power of n.
+    pub(crate) amounts: Vec<Vec<CallId>>,
+}
+
+impl TypedKey {
+    /// Gives a call the next amount of a cell, if one is left.
+    pub(crate) fn draw_amount(&mut self, cell: usize, call: CallId) -> Option<i64> {
+        let calls = &mut self.amounts[cell];
+        (calls.len() < AMOUNTS_MAX).then(|| {
+            calls.push(call);
+            3i64.pow(calls.len() as u32 - 1)
+        })
+    }
+
+    /// The calls whose amounts a cell's content consists of. `None` if it is not such a sum.
+    pub(crate) fn summands(&self, cell: usize, content: &Content) -> Option<BTreeSet<CallId>> {
+        let mut sum: u64 = match content {
+            _ if self.data_type == DataType::Set => 0,
+            Content::Bytes(text) => std::str::from_utf8(text).ok()?.parse().ok()?,
+            Content::Score(score) => score.get().to_string().parse().ok()?,
+        };
+        let mut calls = BTreeSet::new();
+        for call in &self.amounts[cell] {
+            match sum % 3 {
+                0 => {}
+                1 => _ = calls.insert(*call),
+                _ => return None,
+            }
+            sum /= 3;
+        }
+        (sum == 0).then_some(calls)
+    }
+}
+
+/// What a call does after it has read its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deed {
+    Read,
+    Increment {
+        cell: usize,
+        amount: i64,
+    },
+    Write {
+        cell: usize,
+        amount: i64,
+    },
+    Remove {
+        cell: usize,
+    },
+    Delete,
+    /// Makes the key expire at this time, or never.
+    Expire(Option<Duration>),
+}
+
+impl Deed {
+    /// The cell that gets a value or an increment.
+    pub(crate) fn adds_to(self) -> Option<usize> {
+        match self {
+            Deed::Increment { cell, .. } | Deed::Write { cell, .. } => Some(cell),
+            Deed::Read | Deed::Remove { .. } | Deed::Delete | Deed::Expire(_) => None,
+        }
+    }
+
+    /// Whether the deed removes what it sees of a cell.
+    pub(crate) fn resets(self, of: usize) -> bool {
+        match self {
+            Deed::Write { cell, .. } | Deed::Remove { cell } => cell == of,
+            Deed::Delete => true,
+            Deed::Read | Deed::Increment { .. } | Deed::Expire(_) => false,
+        }
+    }
+}
+
+/// One request of a client.
+#[derive(Debug, Clone)]
+pub(crate) struct Call {
+    pub(crate) id: CallId,
+    /// `None` for the calls that examine the cluster after it has converged.
+    pub(crate) session: Option<usize>,
+    pub(crate) key: usize,
+    pub(crate) node: usize,
+    pub(crate) deed: Deed,
+    /// Whether it is a plain get, overwrite or renewal instead of commands.
+    pub(crate) is_plain: bool,
+    /// The level of its read and of its write.
+    pub(crate) level: Level,
+    pub(crate) strict: bool,
+    pub(crate) options: Options,
+    pub(crate) invoked: Duration,
+    /// When it has stopped having effects; `Duration::MAX` while that is not known.
+    pub(crate) ended: Duration,
+    pub(crate) outcome: Outcome,
+    pub(crate) is_short: bool,
+    /// Whether another node may be working on it.
+    pub(crate) is_forwarded: bool,
+    /// Whether the answer says that it has written something.
+    pub(crate) wrote: bool,
+    /// The calls whose values and increments it has read, if its answer tells.
+    pub(crate) saw: Option<BTreeSet<CallId>>,
+    /// Whether the key had a TTL when the call read it.
+    pub(crate) saw_ttl: bool,
+    /// The dots that were minted in its slot while it was in flight, which include its own.
+    pub(crate) dots: Vec<Dot>,
+    /// Whether a disk rollback has destroyed the last copy of one of those.
+    pub(crate) is_excused: bool,
+}
+
+impl Call {
+    /// A read at level `all`.
+    pub(crate) fn read(id: CallId, key: usize, node: usize, now: Duration) -> Self {
+        Call {
+            id,
+            session: None,
+            key,
+            node,
+            deed: Deed::Read,
+            is_plain: false,
+            level: Level::All,
+            strict: true,
+            options: Options::NONE,
+            invoked: now,
+            ended: Duration::MAX,
+            outcome: Outcome::Pending,
+            is_short: false,
+            is_forwarded: false,
+            wrote: false,
+            saw: None,
+            saw_ttl: false,
+            dots: Vec::new(),
+            is_excused: false,
+        }
+    }
+
+    /// Whether a majority of all replicas has taken part in the call's read and in its write.
+    pub(crate) fn has_quorum(&self) -> bool {
+        let is_full = self.outcome == Outcome::Ok && !self.is_short && !self.options.local;
+        is_full && self.level != Level::One && (self.strict || self.deed == Deed::Read)
+    }
+
+    /// Whether the call has read the value or the increment of another.
+    pub(crate) fn shows(&self, other: &Call) -> bool {
+        self.saw.as_ref().is_some_and(|saw| saw.contains(&other.id))
+    }
+
+    /// Whether the call has read all that an `earlier` one wrote, because their quorums overlap.
+    pub(crate) fn follows(&self, earlier: &Call) -> bool {
+        earlier.has_quorum() && self.has_quorum() && earlier.ended < self.invoked
+    }
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Call { id, key, deed, level, outcome, .. } = self;
+        write!(f, "c{id} ({deed:?} of key {key} at n{} level {level}", self.node + 1)?;
+        let flags = [
+            (self.is_plain, "plain"),
+            (self.strict, "strict"),
+            (self.options.local, "local"),
+            (self.options.available, "available"),
+            (self.is_short, "short"),
+        ];
+        flags.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, it)| write!(f, " {it}"))?;
+        write!(f, ", {outcome:?})")
+    }
+}
+
+/// All calls of a run.
+#[derive(Debug, Default)]
+pub(crate) struct Calls {
+    /// The keys, which are all in one slot.
+    pub(crate) keys: Vec<TypedKey>,
+    pub(crate) all: Vec<Call>,
+    /// The calls whose clients wait.
+    pub(crate) open: BTreeSet<CallId>,
+    /// The last counter of each actor in the keys' slot.
+    minted: BTreeMap<Actor, u64>,
+}
+
+impl Calls {
+    /// The history of these keys, before any call.
+    pub(crate) fn new(keys: Vec<TypedKey>) -> Self {
+        Calls { keys, ..Calls::default() }
+    }
+
+    /// The name that a call gives as its writer.
+    pub(crate) fn writer(id: CallId) -> String {
+        format!("c{id}")
+    }
+
+    /// The inverse of [`Calls::writer`].
+    pub(crate) fn by_writer(&self, writer: &str) -> Option<CallId> {
+        writer.strip_prefix('c')?.parse().ok().filter(|id| *id < self.all.len())
+    }
+
+    /// Notes that a node has passed on a request for this key, which may be that of an open call.
+    pub(crate) fn note_forward(&mut self, node: usize, key: &Key) {
+        for id in &self.open {
+            let call = &mut self.all[*id];
+            call.is_forwarded |= call.node == node && self.keys[call.key].at.key == *key;
+        }
+    }
+
+    /// Attributes the dots that an actor has minted since its previous step to the open calls.
+    pub(crate) fn note_minted(&mut self, actor: Actor, counter: u64) {
+        let before = self.minted.insert(actor, counter).unwrap_or(0);
+        for id in &self.open {
+            self.all[*id].dots.extend((before + 1..=counter).map(|it| Dot::new(actor, it)));
+        }
+    }
+}

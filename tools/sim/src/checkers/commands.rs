@@ -1,0 +1,187 @@
+//! The promises of counters and collections, checked for each pair of an *addition* (an increment,
+//! or the write of a member) and a call that has read its key.
+//!
+//! - A read shows no addition that was refused.
+//! - A read shows an acknowledged addition that it must know of, unless a reset has seen it or it
+//!   may have expired. A reset with an unknown outcome may have seen all that began before its end.
+//! - A read shows no addition that a reset which it must know of has seen, or that has expired.
+//!
+//! A read must know of a call if their quorums overlap and no disk has lost data. After the cluster
+//! has converged it must know of every acknowledged call of which a copy was left.
+//!
+//! Not here: whether one answer is consistent (`clients::results`).
+
+use std::time::Duration;
+
+use ringdove::types::DataType;
+
+use super::Violation;
+use crate::calls::{Call, Calls, Deed};
+use crate::counts::Counts;
+use crate::history::Outcome;
+use crate::mix::CommandMix;
+
+/// Wall clocks count whole milliseconds.
+const TICK: Duration = Duration::from_millis(1);
+
+/// The circumstances of a run that its promises depend on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Circumstances<'a> {
+    pub(crate) mix: &'a CommandMix,
+    /// Whether no disk has lost fsynced data.
+    pub(crate) disks_kept: bool,
+    /// Whether actor IDs are retired, so that runs are inherited.
+    pub(crate) inherits: bool,
+}
+
+/// The calls on one key that may have had an effect.
+struct OfKey<'a> {
+    run: Circumstances<'a>,
+    data_type: DataType,
+    calls: Vec<&'a Call>,
+}
+
+/// Finds the first broken promise.
+pub(crate) fn check(
+    history: &Calls,
+    run: Circumstances<'_>,
+    counts: &mut Counts,
+) -> Result<(), Violation> {
+    for (index, key) in history.keys.iter().enumerate() {
+        let all = history.all.iter().filter(|call| call.key == index);
+        let calls = all.clone().filter(|call| call.outcome != Outcome::Failed).collect();
+        let of_key = OfKey { run, data_type: key.data_type, calls };
+        for read in all.clone().filter(|call| call.saw.is_some()) {
+            for added in all.clone().filter(|call| call.id != read.id) {
+                of_key.check_pair(added, read, counts)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_increment(call: &Call) -> bool {
+    matches!(call.deed, Deed::Increment { .. })
+}
+
+impl OfKey<'_> {
+    fn check_pair(&self, added: &Call, read: &Call, counts: &mut Counts) -> Result<(), Violation> {
+        let cell = match added.deed {
+            // Nothing shows whether it counts.
+            Deed::Increment { amount: 0, .. } => return Ok(()),
+            deed => deed.adds_to(),
+        };
+        let Some(cell) = cell else { return Ok(()) };
+        let broken = |checker, what: String| Err(Violation::new(checker, format!("{read} {what}")));
+        if !read.shows(added) {
+            // A plain read of a counter shows only the newest of concurrent values.
+            let is_owed = self.knows(read, added) && (is_increment(added) || !read.is_plain);
+            let is_lost = is_owed
+                && !self.calls.iter().any(|it| self.may_remove(it, added, cell, read))
+                && !self.calls.iter().any(|it| self.may_expire(it, added, read));
+            return if is_lost {
+                broken("lost addition", format!("lacks {added}"))
+            } else {
+                Ok(())
+            };
+        }
+        counts.additions_read += u64::from(self.knows(read, added));
+        if added.outcome == Outcome::Failed {
+            return broken("effect of a failure", format!("shows {added}"));
+        }
+        let removes = |it: &&&Call| self.knows(read, it) && self.removes(it, added, cell);
+        if let Some(reset) = self.calls.iter().find(removes) {
+            return broken("undone reset", format!("shows {added}, which {reset} has removed"));
+        }
+        match self.has_expired(added, cell, read) {
+            true => broken("outlived", format!("shows {added}, which has expired")),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether `read` must reflect what `earlier` has done.
+    fn knows(&self, read: &Call, earlier: &Call) -> bool {
+        let is_kept = earlier.outcome == Outcome::Ok && !earlier.is_excused;
+        let has_converged = read.session.is_none() && earlier.ended < read.invoked;
+        is_kept && has_converged || self.follows(read, earlier)
+    }
+
+    fn follows(&self, later: &Call, earlier: &Call) -> bool {
+        self.run.disks_kept && later.follows(earlier)
+    }
+
+    /// Whether `reset` may have removed an addition before the end of `read`.
+    fn may_remove(&self, reset: &Call, added: &Call, cell: usize, read: &Call) -> bool {
+        // A TTL that has passed on the way deletes the key.
+        let is_late = matches!(reset.deed, Deed::Expire(Some(at)) if at <= reset.ended);
+        let is_exact = reset.saw.is_some() && !self.run.mix.is_stepped;
+        (reset.deed.resets(cell) || is_late)
+            && ![added.id, read.id].contains(&reset.id)
+            && reset.invoked <= read.ended
+            && if is_exact { reset.shows(added) } else { added.invoked <= reset.ended }
+    }
+
+    /// Whether `reset` has certainly removed an addition.
+    fn removes(&self, reset: &Call, added: &Call, cell: usize) -> bool {
+        // A plain overwrite may write its value twice.
+        let is_settled = !added.is_plain || added.ended < reset.invoked;
+        // A reset that found nothing has written nothing, and so has not passed on an earlier reset
+        // that only its own replica has.
+        let has_seen =
+            reset.shows(added) && is_settled || self.follows(reset, added) && reset.wrote;
+        // A reset that only a hint or a restored disk had may come too late for an inheritance.
+        let may_be_late =
+            is_increment(added) && self.run.inherits && !(reset.strict && self.run.disks_kept);
+        reset.deed.resets(cell) && has_seen && !may_be_late
+    }
+
+    /// Whether the TTL that `expire` has set may have ended an addition before the end of `read`.
+    fn may_expire(&self, expire: &Call, added: &Call, read: &Call) -> bool {
+        let Deed::Expire(Some(at)) = expire.deed else { return false };
+        let extends = |later: &&Call| {
+            matches!(later.deed, Deed::Expire(until) if until.is_none_or(|until| until > at))
+                && later.wrote
+                && later.ended < at
+                && self.follows(later, expire)
+                && self.follows(later, added)
+        };
+        // A write without a quorum deletes what it finds expired, even if that was extended.
+        let is_extended = self.run.mix.is_strict && self.calls.iter().any(extends);
+        at <= read.ended && added.invoked <= at + TICK && !is_extended
+    }
+
+    /// Whether an addition has certainly expired before `read` began.
+    fn has_expired(&self, added: &Call, cell: usize, read: &Call) -> bool {
+        let earlier = || self.calls.iter().filter(|it| it.invoked <= read.ended);
+        let is_over = |call: &Call| match call.deed {
+            Deed::Expire(at) => at.is_some_and(|at| at + TICK < read.invoked),
+            _ => true,
+        };
+        let is_member = !is_increment(added) && self.data_type != DataType::String;
+        let carries_ttl = is_member && added.saw_ttl && !self.run.mix.is_stepped;
+        let ends_it = |expire: &&Call| {
+            let Deed::Expire(Some(at)) = expire.deed else { return false };
+            let leaves_it = |other: &&Call| match other.deed {
+                Deed::Read => true,
+                Deed::Expire(_) => is_over(other) || self.follows(expire, other),
+                // A run lasts as long as its latest increment, whose node may not know of the TTL.
+                Deed::Increment { .. } => {
+                    !is_increment(added) || other.ended < at || self.follows(other, expire)
+                }
+                Deed::Write { .. } if self.data_type != DataType::String => true,
+                // A reset that has seen the TTL and not the addition takes the TTL away.
+                _ => other.ended < expire.invoked || other.deed.resets(cell) && other.shows(added),
+            };
+            let may_be_inherited = is_increment(added) && self.run.inherits;
+            self.run.disks_kept
+                && expire.wrote
+                && expire.shows(added)
+                && (!added.is_plain || added.ended < expire.invoked)
+                && !may_be_inherited
+                && self.knows(read, expire)
+                && is_over(expire)
+                && earlier().all(leaves_it)
+        };
+        carries_ttl && earlier().all(|it| is_over(it)) || earlier().any(ends_it)
+    }
+}

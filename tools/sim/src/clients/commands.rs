@@ -1,0 +1,268 @@
+//! The clients of counters and collections: which calls they choose, and the requests for them.
+//!
+//! Invariant: a session has one call at a time, and never repeats one.
+//!
+//! Not here: their answers (`results`), and the promises (`checkers::commands`).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringdove::ring::Epoch;
+use ringdove::shard::Origin;
+use ringdove::types::{Content, DataType, Range, Score};
+use ringdove::wire::{
+    Action, Basis, Command, Commands, Conditions, Expiry, Frame, Get, Increment, Level, Operation,
+    Options, Put, Renew, Request, Write,
+};
+
+use crate::calls::{Call, CallId, Calls, Deed, TypedKey};
+use crate::cluster::Cluster;
+use crate::event_queue::SimEvent;
+use crate::history::Outcome;
+use crate::node::WALL_START_MS;
+use crate::random::SimRng;
+
+/// The driver in the origin of a call, which tells its answer from that of a plain operation.
+pub(crate) const DRIVER: u16 = 1;
+/// The least and greatest TTL, in milliseconds.
+const TTL_MS: (u64, u64) = (50, 4_000);
+/// How likely a change of the TTL takes it away.
+const PERSISTS: f64 = 0.1;
+
+/// The clients that send commands.
+#[derive(Debug)]
+pub(crate) struct Callers {
+    pub(crate) rng: SimRng,
+    /// How many calls are yet to be made.
+    left: usize,
+}
+
+impl Callers {
+    /// The clients of this seed, which make this many calls.
+    pub(crate) fn new(seed: u64, calls: usize) -> Self {
+        Callers { rng: SimRng::new(seed, "calls"), left: calls }
+    }
+
+    /// Whether all calls have been made and have ended.
+    pub(crate) fn done(&self, cluster: &Cluster) -> bool {
+        self.left == 0 && cluster.calls.open.is_empty()
+    }
+
+    /// Schedules a session's next call.
+    pub(crate) fn think(&mut self, cluster: &mut Cluster, session: usize) {
+        let wait = self.rng.around(cluster.command_mix().think);
+        cluster.schedule_in(wait + Duration::from_micros(1), SimEvent::Call { session });
+    }
+
+    /// Lets a client make its next call.
+    pub(crate) fn act(&mut self, cluster: &mut Cluster, session: usize) {
+        if cluster.healed || self.left == 0 {
+            return;
+        }
+        let stays = self.rng.chance(cluster.mix.workload.sticky * 0.9);
+        let node = if stays { session } else { self.rng.index(1 << 16) } % cluster.nodes.len();
+        if cluster.nodes[node].process.is_none() {
+            return self.think(cluster, session);
+        }
+        self.left -= 1;
+        let (id, key) = (cluster.calls.all.len(), self.rng.index(cluster.calls.keys.len()));
+        let deed = self.choose_deed(cluster, id, key);
+        let (mix, workload) = (cluster.command_mix(), &cluster.mix.workload);
+        let has_plain_form = match deed {
+            Deed::Read | Deed::Write { .. } => mix.types[key] == DataType::String,
+            Deed::Delete | Deed::Expire(_) => true,
+            Deed::Increment { .. } | Deed::Remove { .. } => false,
+        };
+        let mut call = Call {
+            session: Some(session),
+            deed,
+            is_plain: has_plain_form && self.rng.chance(mix.plain),
+            level: Level::Quorum,
+            ..Call::read(id, key, node, cluster.now)
+        };
+        if !mix.is_strict || deed == Deed::Read {
+            call.level = self.rng.pick(&mix.levels);
+            call.options = Options::NONE
+                .with_local(self.rng.chance(workload.local))
+                .with_available(self.rng.chance(workload.available));
+            call.strict = !call.options.local && self.rng.chance(0.5);
+        }
+        self.invoke(cluster, call);
+    }
+
+    fn choose_deed(&mut self, cluster: &mut Cluster, id: CallId, key: usize) -> Deed {
+        let kind = self.rng.weighted(&cluster.command_mix().deeds);
+        let key = &mut cluster.calls.keys[key];
+        let cell = self.rng.index(key.amounts.len());
+        match (kind, key.data_type) {
+            (1 | 2, DataType::Set) => Deed::Write { cell, amount: 0 },
+            (1, _) => key
+                .draw_amount(cell, id)
+                .map_or(Deed::Read, |amount| Deed::Increment { cell, amount }),
+            (2, _) => {
+                key.draw_amount(cell, id).map_or(Deed::Read, |amount| Deed::Write { cell, amount })
+            }
+            (3, DataType::String) | (4, _) => Deed::Delete,
+            (3, _) => Deed::Remove { cell },
+            (5, _) => {
+                let at = cluster.now.as_millis() as u64 + self.rng.range(TTL_MS.0, TTL_MS.1);
+                Deed::Expire((!self.rng.chance(PERSISTS)).then_some(Duration::from_millis(at)))
+            }
+            _ => Deed::Read,
+        }
+    }
+
+    /// Sends a call to its node, which must be running.
+    pub(crate) fn invoke(&mut self, cluster: &mut Cluster, call: Call) {
+        let (low, high) = cluster.mix.workload.timeout_ms;
+        let timeout_ms = if cluster.healed { 10_000 } else { self.rng.range(low, high) };
+        let (id, node, key) = (call.id, call.node, &cluster.calls.keys[call.key]);
+        let wall_start_ms = (WALL_START_MS + cluster.nodes[node].wall_skew_ms) as u64;
+        let message = request(&call, key, wall_start_ms, timeout_ms as u32);
+        // Plain operations count their requests from 1.
+        let request = 1 << 40 | id as u64;
+        let (slot, token) = (key.at.slot, key.at.token);
+        let frame = Frame { slot, epoch: Epoch(1), request, token, message };
+        cluster.trace.line(cluster.now, || format!("invoke {call}"));
+        cluster.calls.all.push(call);
+        cluster.calls.open.insert(id);
+        let origin = Origin { driver: DRIVER, connection: id as u64, request };
+        let (start, wait) = (cluster.nodes[node].starts, self.rng.micros(50, 2_000));
+        if let Some(frame) = cluster.round_trip(&frame) {
+            cluster.schedule_in(wait, SimEvent::Request { node, start, origin, frame });
+        }
+        let patience = Duration::from_millis(timeout_ms + 1_000);
+        cluster.schedule_in(patience, SimEvent::Abandon { call: id });
+    }
+
+    /// Ends the calls at a node whose process has ended.
+    pub(crate) fn lose(&mut self, cluster: &mut Cluster, node: usize) {
+        for id in cluster.calls.open.clone() {
+            if cluster.calls.all[id].node == node {
+                self.end(cluster, id, Outcome::Unknown, true);
+            }
+        }
+    }
+
+    /// Records the end of a call, unless its client has given up before. `is_over` says that the
+    /// call's own node has stopped working on it.
+    pub(crate) fn end(
+        &mut self,
+        cluster: &mut Cluster,
+        id: CallId,
+        outcome: Outcome,
+        is_over: bool,
+    ) {
+        if !cluster.calls.open.remove(&id) {
+            return;
+        }
+        let call = &mut cluster.calls.all[id];
+        call.outcome = outcome;
+        if outcome != Outcome::Unknown || is_over && !call.is_forwarded {
+            call.ended = cluster.now;
+        }
+        cluster.counts.ok_calls += u64::from(outcome == Outcome::Ok);
+        cluster.counts.unknown_calls += u64::from(outcome == Outcome::Unknown);
+        cluster.trace.line(cluster.now, || format!("ended {call} saw {:?}", call.saw));
+        let (session, line) = (call.session, call.to_string());
+        if outcome != Outcome::Ok && cluster.command_mix().faults_of == crate::Profile::Calm {
+            cluster.violate("refusal", format!("{line} has met no fault"));
+        }
+        session.into_iter().for_each(|session| self.think(cluster, session));
+    }
+}
+
+/// The name of a cell's member.
+pub(super) fn member(key: &TypedKey, cell: usize) -> Bytes {
+    if key.data_type == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
+}
+
+fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> Request {
+    let (name, writer, level) = (key.at.key.clone(), Calls::writer(call.id), call.level);
+    let wall_ms = |at: Duration| wall_start_ms + at.as_millis() as u64;
+    let operation = |action| {
+        let operation = Operation::new(name.clone(), action).with_level(level, call.strict);
+        Request::Operation(operation.with_timeout_ms(timeout_ms))
+    };
+    let overwrite = |value: Option<Bytes>| {
+        Request::Put(Write::from(Put {
+            key: name.clone(),
+            value,
+            basis: Basis::Overwrite,
+            level,
+            strict: call.strict,
+            operation: 0,
+            again: false,
+            writer: writer.clone(),
+            timeout_ms,
+            forwarded: false,
+        }))
+    };
+    let request = match call.deed {
+        Deed::Read if call.is_plain => {
+            let (key, floor) = (name.clone(), Bytes::new());
+            Request::from(Get { key, floor, level, timeout_ms, forwarded: false })
+        }
+        Deed::Write { amount, .. } if call.is_plain => overwrite(Some(amount.to_string().into())),
+        Deed::Delete if call.is_plain => overwrite(None),
+        Deed::Expire(at) if call.is_plain => {
+            operation(Action::Renew(Renew::new(at.map(wall_ms), level)))
+        }
+        deed => {
+            let mut commands = reads(key);
+            commands.push(command(deed, key, wall_ms));
+            operation(Action::Commands(Commands::new(commands, level, writer.clone())))
+        }
+    };
+    request.with_options(call.options)
+}
+
+/// The commands that read a key: its description, and the content and the writes of each cell.
+fn reads(key: &TypedKey) -> Vec<Command> {
+    let (data_type, mut commands) = (key.data_type, vec![Command::Describe]);
+    for member in (0..key.amounts.len()).map(|cell| member(key, cell)) {
+        commands.push(match data_type {
+            DataType::String => Command::GET,
+            _ => Command::Lookup { data_type, members: vec![member.clone()], contents: true },
+        });
+        commands.push(Command::Explain { data_type, member });
+    }
+    commands
+}
+
+/// The command that does a deed. That of a read lists the members.
+fn command(deed: Deed, key: &TypedKey, wall_ms: impl Fn(Duration) -> u64) -> Command {
+    let (data_type, score) = (key.data_type, |amount: i64| Score::new(amount as f64).expect("a number"));
+    match (deed, data_type) {
+        (Deed::Read, DataType::String) => Command::GET,
+        (Deed::Read, DataType::SortedSet) => {
+            Command::Range { range: Range::ALL, reverse: false, after: None, skip: 0, limit: None }
+        }
+        (Deed::Read, _) => Command::all(data_type, true),
+        (Deed::Increment { cell, amount }, DataType::SortedSet) => {
+            Command::increment(data_type, member(key, cell), Increment::Score(score(amount)))
+        }
+        (Deed::Increment { cell, amount }, _) => {
+            Command::increment(data_type, member(key, cell), Increment::Integer(amount))
+        }
+        (Deed::Write { amount, .. }, DataType::String) => {
+            Command::Set { value: amount.to_string().into(), expiry: Expiry::Never, get: false }
+        }
+        (Deed::Write { cell, amount }, _) => {
+            let content = match data_type {
+                DataType::SortedSet => Content::Score(score(amount)),
+                DataType::Set => Content::EMPTY,
+                DataType::String | DataType::Hash => Content::Bytes(amount.to_string().into()),
+            };
+            Command::put(data_type, vec![(member(key, cell), content)])
+        }
+        (Deed::Remove { cell }, _) => {
+            Command::Remove { data_type, members: vec![member(key, cell)] }
+        }
+        (Deed::Delete, _) => Command::Delete,
+        (Deed::Expire(at), _) => Command::Expire {
+            expiry: at.map_or(Expiry::Never, |at| Expiry::At(wall_ms(at))),
+            conditions: Conditions::default(),
+        },
+    }
+}

@@ -1,0 +1,171 @@
+//! Records the answers to calls, and checks each by itself: every sum consists of distinct amounts,
+//! and the results of one request agree with each other.
+//!
+//! Not here: the promises that relate several calls (`checkers::commands`).
+
+use std::collections::BTreeSet;
+
+use ringdove::types::{Content, DataType};
+use ringdove::wire::{self, CommandResult, FailureCode, Response};
+
+use super::commands::{Callers, member};
+use super::requests::may_have_corrupt_value;
+use crate::calls::{Call, CallId, Calls, Deed};
+use crate::checkers::Violation;
+use crate::cluster::Cluster;
+use crate::history::Outcome;
+
+impl Callers {
+    /// Handles the answer to a call.
+    pub(crate) fn hear(&mut self, cluster: &mut Cluster, id: CallId, response: &Response) {
+        if !cluster.calls.open.contains(&id) {
+            return;
+        }
+        let mut call = cluster.calls.all[id].clone();
+        call.is_short = response.spec().is_short;
+        match record(cluster, &mut call, response) {
+            Ok(outcome) => {
+                cluster.calls.all[id] = call;
+                self.end(cluster, id, outcome, true);
+            }
+            Err(Violation { checker, what }) => {
+                cluster.violate(checker, format!("{call} {what}: {response:?}"))
+            }
+        }
+    }
+}
+
+fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Outcome, Violation> {
+    match response {
+        Response::Failure(failure) => match failure.code() {
+            FailureCode::Damaged if may_have_corrupt_value(cluster) => Ok(Outcome::Failed),
+            FailureCode::Refused | FailureCode::BadContext | FailureCode::Damaged => {
+                Err(Violation::new("refusal", "is refused"))
+            }
+            _ => Ok(Outcome::Failed),
+        },
+        Response::PutReply(reply) if reply.outcome == wire::Outcome::Unknown => {
+            Ok(Outcome::Unknown)
+        }
+        Response::PutReply(reply) if call.is_plain => {
+            call.wrote = reply.dot.is_some();
+            Ok(Outcome::Ok)
+        }
+        Response::GetReply(reply) if call.is_plain => {
+            let mut saw = BTreeSet::new();
+            for (_, value) in &reply.values {
+                let content = Content::Bytes(value.bytes.clone());
+                saw.extend(summands(&cluster.calls, call, 0, &content)?);
+            }
+            call.saw = Some(saw);
+            Ok(Outcome::Ok)
+        }
+        Response::Results(results) if !call.is_plain => {
+            call.wrote = results.wrote;
+            record_results(cluster, call, &results.results).map(|()| Outcome::Ok)
+        }
+        _ => Err(Violation::new("replies", "gets another kind of answer")),
+    }
+}
+
+fn summands(
+    calls: &Calls,
+    call: &Call,
+    cell: usize,
+    content: &Content,
+) -> Result<BTreeSet<CallId>, Violation> {
+    let summands = calls.keys[call.key].summands(cell, content);
+    summands.ok_or_else(|| Violation::new("counted once", format!("reads {content:?}")))
+}
+
+fn expect(holds: bool, what: &str) -> Result<(), Violation> {
+    holds.then_some(()).ok_or_else(|| Violation::new("results", what))
+}
+
+/// The content of a cell, and the calls that it comes from, hidden siblings included.
+fn read_cell(
+    calls: &Calls,
+    call: &Call,
+    cell: usize,
+    results: &[CommandResult],
+) -> Result<(Option<Content>, BTreeSet<CallId>), Violation> {
+    let (content, writes) = match results {
+        [CommandResult::Content(it), CommandResult::Contributions(writes)] => (it, writes),
+        [CommandResult::Contents(it), CommandResult::Contributions(writes)] if it.len() == 1 => {
+            (&it[0], writes)
+        }
+        _ => return Err(Violation::new("results", "cannot read a cell")),
+    };
+    let values = writes.iter().filter(|it| it.value.is_some());
+    let values = BTreeSet::from_iter(values.filter_map(|it| calls.by_writer(&it.writer)));
+    let Some(content) = content else {
+        return expect(writes.is_empty(), "finds writes and no content").map(|()| (None, values));
+    };
+    let mut saw = summands(calls, call, cell, content)?;
+    let is_value = |id: &&CallId| matches!(calls.all[**id].deed, Deed::Write { .. });
+    let shown = Vec::from_iter(saw.iter().filter(is_value));
+    let has_number = !values.is_empty() && calls.keys[call.key].data_type != DataType::Set;
+    let shows_one = shown.len() == usize::from(has_number);
+    expect(shows_one && shown.iter().all(|id| values.contains(id)), "shows none of the values")?;
+    saw.extend(values);
+    Ok((Some(content.clone()), saw))
+}
+
+fn record_results(
+    cluster: &Cluster,
+    call: &mut Call,
+    results: &[CommandResult],
+) -> Result<(), Violation> {
+    let (calls, key) = (&cluster.calls, &cluster.calls.keys[call.key]);
+    let [CommandResult::Description(about), cells @ .., last] = results else {
+        return Err(Violation::new("results", "gets no description"));
+    };
+    expect(cells.len() == 2 * key.amounts.len(), "gets too few results")?;
+    let (mut contents, mut saw) = (Vec::new(), BTreeSet::new());
+    for (cell, results) in cells.chunks(2).enumerate() {
+        let (content, writes) = read_cell(calls, call, cell, results)?;
+        contents.push(content);
+        saw.extend(writes);
+    }
+    call.saw_ttl = about.is_some_and(|it| it.expires_at.is_some());
+    let count = |exists: bool| CommandResult::Count(exists.into());
+    // Other requests may change the key between two steps.
+    let is_atomic = !cluster.command_mix().is_stepped;
+    let members = contents.iter().flatten().count() as u64;
+    let is_described = about.map(|it| (it.data_type, it.members))
+        == (members > 0).then_some((key.data_type, members));
+    expect(is_described || !is_atomic, "gets a wrong description")?;
+    let agrees = match (call.deed, last) {
+        (_, CommandResult::Error(_)) => false,
+        (Deed::Increment { cell, amount }, CommandResult::Content(Some(sum))) => {
+            let mut sum = summands(calls, call, cell, sum)?;
+            let before = contents[cell].as_ref().and_then(|it| key.summands(cell, it));
+            sum.remove(&call.id) == (amount > 0)
+                && (!is_atomic || sum == before.unwrap_or_default())
+        }
+        (Deed::Increment { .. }, _) => false,
+        (Deed::Expire(_), _) => {
+            call.wrote = *last == count(true);
+            // A key of which a part is only hidden as expired takes no new TTL.
+            !is_atomic || !call.wrote || members > 0
+        }
+        _ if !is_atomic => true,
+        (Deed::Read, CommandResult::Members { members, next: None }) => {
+            let found = contents.iter().enumerate();
+            let found = found.filter_map(|(cell, it)| Some((member(key, cell), it.clone()?)));
+            let is_ordered = members.is_sorted_by_key(|(_, it)| it.score());
+            let mut members = members.clone();
+            members.sort_by(|a, b| a.0.cmp(&b.0));
+            is_ordered && members == Vec::from_iter(found)
+        }
+        (Deed::Read, _) => *last == CommandResult::Content(contents[0].clone()),
+        (Deed::Write { cell, .. }, CommandResult::Written { added, .. }) => {
+            *added == u64::from(contents[cell].is_none())
+        }
+        (Deed::Write { .. }, _) => *last == CommandResult::Content(None),
+        (Deed::Remove { cell }, _) => *last == count(contents[cell].is_some()),
+        (Deed::Delete, _) => *last == count(members > 0),
+    };
+    call.saw = Some(saw);
+    expect(agrees, "gets a result that contradicts what it has read")
+}

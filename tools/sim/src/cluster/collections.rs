@@ -1,0 +1,116 @@
+//! Examines what the stores hold of counters and collections.
+//!
+//! Not here: when they are examined (`world::collections`).
+
+use ringdove::causality::{Dot, Entry};
+use ringdove::key::Key;
+use ringdove::shard::Shard;
+use ringdove::storage::{MemoryDisk, ValuePointer};
+use ringdove::types::{Section, Subkey};
+
+use crate::calls::TypedKey;
+use crate::cluster::Cluster;
+use crate::mix::CommandMix;
+use crate::node::Node;
+
+/// The most runs of folded actors that a counter keeps while it is being incremented.
+const FOLDED_RUNS_MAX: usize = 1;
+
+/// The plain entry of a key, and its subkeys.
+fn entries(shard: &Shard<MemoryDisk>, key: &TypedKey) -> Vec<(Key, Entry<ValuePointer>)> {
+    let (store, at) = (shard.store(), &key.at);
+    let plain = store.entry(at.slot, &at.key).filter(|it| !it.is_empty());
+    let first = Subkey::position(&at.key, Section::Lifetime, 0);
+    let subkeys = store.subkeys(at.token, &first).map(|(key, entry)| (key.clone(), entry));
+    plain.map(|entry| (at.key.clone(), entry)).into_iter().chain(subkeys).collect()
+}
+
+fn run_of(key: &Key) -> Option<Dot> {
+    Subkey::of(key)?.run
+}
+
+impl Cluster {
+    /// The workload of a run that has commands.
+    pub(crate) fn command_mix(&self) -> &CommandMix {
+        self.mix.commands.as_ref().expect("the run has commands")
+    }
+
+    /// Each key with each running node, and that node's shard for it.
+    fn typed_copies(&self) -> impl Iterator<Item = (&TypedKey, &Node, &Shard<MemoryDisk>)> {
+        self.calls.keys.iter().flat_map(|key| {
+            self.nodes.iter().filter_map(move |node| {
+                let shards = &node.process.as_ref()?.shards;
+                Some((
+                    key,
+                    node,
+                    &shards[usize::from(key.at.slot.shard(shards.len() as u16))].shard,
+                ))
+            })
+        })
+    }
+
+    /// Attributes the dots that a shard has just minted to the calls in flight.
+    pub(crate) fn note_minted_for_calls(&mut self, node: usize, shard: usize) {
+        let (Some(key), Some(process)) = (self.calls.keys.first(), &self.nodes[node].process)
+        else {
+            return;
+        };
+        let (slot, running) = (key.at.slot, &process.shards[shard].shard);
+        if usize::from(slot.shard(process.shards.len() as u16)) == shard {
+            self.calls.note_minted(running.actor().unwrap_or(process.actor), running.minted(slot));
+        }
+    }
+
+    /// Describes something that a node has yet to delete in the background, if there is anything.
+    /// Without retirement, the void runs of former actors stay.
+    pub(crate) fn unswept(&self) -> Option<String> {
+        self.typed_copies().find_map(|(_, node, shard)| {
+            if let Some((at, (_, key))) = shard.store().due_collections(None).next() {
+                return Some(format!("n{} has yet to expire {key} at {at}", node.number));
+            }
+            let is_own = |key: &Key| run_of(key).map(|run| run.actor) == shard.actor();
+            let mut void = shard.store().void_runs(None).map(|(_, key)| key);
+            let left = void.find(|key| self.mix.retirement.is_some() || is_own(key))?;
+            Some(format!("n{} keeps the void run {left}", node.number))
+        })
+    }
+
+    /// Describes a difference between the replicas of a key, if there is one.
+    pub(crate) fn unequal_collections(&self) -> Option<String> {
+        let replicas = self.typed_copies().filter(|(key, node, _)| node.is_replica(key.at.slot));
+        let copies = Vec::from_iter(replicas.map(|(key, node, shard)| {
+            let filled = entries(shard, key).into_iter().filter(|(_, it)| !it.values().is_empty());
+            let dots = filled.map(|(key, it)| format!("{key} {:?}", Vec::from_iter(it.dots())));
+            (&key.at.name, node.number, Vec::from_iter(dots))
+        }));
+        let pair = copies.windows(2).find(|it| it[0].0 == it[1].0 && it[0].2 != it[1].2)?;
+        Some(format!("n{} has {:?}, n{} has {:?}", pair[0].1, pair[0].2, pair[1].1, pair[1].2))
+    }
+
+    /// Describes a cell with too many runs of folded actors, if there is one.
+    pub(crate) fn bloated_counter(&self) -> Option<String> {
+        self.typed_copies().find_map(|(key, node, shard)| {
+            let (clock, entries) = (shard.store().clock(key.at.slot), entries(shard, key));
+            let runs = entries.iter().filter_map(|(key, _)| Subkey::of(key));
+            let is_folded =
+                |it: &Subkey<'_>| it.run.is_some_and(|it| clock.covers_all_of(it.actor));
+            let folded = Vec::from_iter(runs.filter(is_folded));
+            let most = folded.chunk_by(Subkey::is_in_cell_of).map(<[_]>::len).max()?;
+            let (name, number) = (&key.at.name, node.number);
+            (most > FOLDED_RUNS_MAX).then(|| format!("{name} has {most} folded runs at n{number}"))
+        })
+    }
+
+    /// Describes what is left of the keys after they were deleted, if anything is. Without
+    /// retirement, the void runs and the contexts of former actors stay.
+    pub(crate) fn remains_of_collections(&self) -> Option<String> {
+        self.typed_copies().find_map(|(key, node, shard)| {
+            let may_stay = |(key, entry): &(Key, Entry<ValuePointer>)| {
+                let is_floor = |dot: Dot| run_of(key).is_some_and(|run| run.actor != dot.actor);
+                self.mix.retirement.is_none() && entry.dots().all(is_floor)
+            };
+            let (key, entry) = entries(shard, key).into_iter().find(|it| !may_stay(it))?;
+            Some(format!("n{} keeps {key} with {entry:?}", node.number))
+        })
+    }
+}

@@ -1,0 +1,108 @@
+//! The last phase of a run with commands, once the cluster has converged.
+//!
+//! Every node reads every key. Then the counters are incremented until they must have shed the runs
+//! of retired actors. At last the keys are deleted or expire, and nothing of them may be left.
+//!
+//! Not here: the checks themselves (`checkers::commands`, `cluster::collections`).
+
+use std::time::Duration;
+
+use ringdove::types::DataType;
+
+use crate::calls::{Call, Deed};
+use crate::checkers::commands::{Circumstances, check};
+use crate::history::Outcome;
+use crate::world::World;
+
+/// How often a call is tried. A node with small limits may be busy with its own repairs.
+const TRIES: u32 = 6;
+/// An increment begins a run, asks for a stable clock, inherits, asks again, or deletes.
+const INCREMENTS_TO_SHRINK: usize = 6;
+/// Long enough for two of the slowest fsyncs.
+const STABLE_WITHIN: Duration = Duration::from_millis(700);
+/// The TTL of a key that is removed by expiry.
+const LAST_TTL: Duration = Duration::from_secs(2);
+
+impl World {
+    /// Examines and removes the counters and collections.
+    pub(crate) fn finish_collections(&mut self) {
+        let keys = 0..self.cluster.calls.keys.len();
+        let members = (0..self.cluster.nodes.len()).filter(|it| self.cluster.nodes[*it].joined);
+        let members = Vec::from_iter(members);
+        let node = self.callers.rng.pick(&members);
+        for key in keys.clone() {
+            let mut reads =
+                Vec::from_iter(members.iter().map(|it| self.call(key, *it, |_| Deed::Read)));
+            if self.cluster.mix.retirement.is_some() {
+                self.increment_by_zero(key, node);
+                reads.push(self.call(key, node, |_| Deed::Read));
+            }
+            if let Some([a, b]) = reads.windows(2).find(|it| it[0].saw != it[1].saw) {
+                let what = format!("{a} shows {:?}, and {b} shows {:?}", a.saw, b.saw);
+                self.cluster.violate("convergence", what);
+            }
+        }
+        self.report("counter size", self.cluster.bloated_counter());
+        for key in keys {
+            let expires = self.callers.rng.chance(0.4);
+            self.call(key, node, |now| match expires {
+                true => Deed::Expire(Some(Duration::from_secs((now + LAST_TTL).as_secs()))),
+                false => Deed::Delete,
+            });
+        }
+        self.settle();
+        self.tidy();
+        self.report("residue", self.cluster.remains_of_collections());
+    }
+
+    /// Checks the history of all calls.
+    pub(crate) fn check_calls(&mut self) {
+        let cluster = &mut self.cluster;
+        let (disks_kept, inherits) = (cluster.disks_kept(), cluster.mix.retirement.is_some());
+        if let Some(mix) = &cluster.mix.commands {
+            let run = Circumstances { mix, disks_kept, inherits };
+            cluster.violations.extend(check(&cluster.calls, run, &mut cluster.counts).err());
+        }
+    }
+
+    /// Records a violation, unless an earlier one may have caused it.
+    pub(super) fn report(&mut self, checker: &'static str, found: Option<String>) {
+        if let Some(what) = found.filter(|_| self.cluster.has_no_violation()) {
+            self.cluster.violate(checker, what);
+        }
+    }
+
+    fn increment_by_zero(&mut self, key: usize, node: usize) {
+        let typed = &self.cluster.calls.keys[key];
+        let cells = if typed.data_type == DataType::Set { 0 } else { typed.amounts.len() };
+        self.cluster.counts.bloated_counters += u64::from(self.cluster.bloated_counter().is_some());
+        for _ in 0..INCREMENTS_TO_SHRINK {
+            if self.cluster.bloated_counter().is_none() {
+                return;
+            }
+            for cell in 0..cells {
+                self.call(key, node, |_| Deed::Increment { cell, amount: 0 });
+            }
+            self.run_until(self.cluster.now + STABLE_WITHIN, |_| false);
+        }
+    }
+
+    /// Makes a call at level `all` until it succeeds, and returns its last attempt.
+    fn call(&mut self, key: usize, node: usize, deed: impl Fn(Duration) -> Deed) -> Call {
+        for tries in 1.. {
+            // A call follows the previous one only if it begins later.
+            self.run_until(self.cluster.now + Duration::from_micros(1), |_| false);
+            let (id, now) = (self.cluster.calls.all.len(), self.cluster.now);
+            let call = Call { deed: deed(now), ..Call::read(id, key, node, now) };
+            self.callers.invoke(&mut self.cluster, call);
+            self.run_until(now + Duration::from_secs(20), |it| it.cluster.calls.open.is_empty());
+            let call = &self.cluster.calls.all[id];
+            if call.outcome == Outcome::Ok || !self.cluster.has_no_violation() {
+                break;
+            }
+            self.report("convergence", (tries == TRIES).then(|| format!("{call} keeps failing")));
+            self.run_until(self.cluster.now + Duration::from_secs(1), |_| false);
+        }
+        self.cluster.calls.all.last().expect("a call was made").clone()
+    }
+}
