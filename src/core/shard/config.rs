@@ -116,6 +116,7 @@ pub struct ShardConfig {
     /// alone.
     pub inspect_bytes_max: u64,
     /// The most members of a collection that one step visits, and so that one batch or one page has.
+    /// It is at least 2, because a command that goes on after a pause repeats its last step.
     pub members_per_step: usize,
 }
 

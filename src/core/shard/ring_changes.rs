@@ -63,7 +63,9 @@ impl<D: Disk> Shard<D> {
         if self.core.metrics.slots_dropped > dropped_before {
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
-        self.core.retire_if_runs_are_abandoned(view);
+        if !self.core.abandoned_runs.is_empty() {
+            self.core.retire_if_needed(view);
+        }
     }
 
     /// Whether a request or an exchange of anti-entropy in flight uses a slot.

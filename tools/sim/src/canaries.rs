@@ -154,6 +154,25 @@ const ZONES: &[Rule] = &[
     Rule::AbsenceIsKnown,
 ];
 
+/// Rules of counters and collections. They are tested with the profile that sends commands.
+const TYPES: &[Rule] = &[
+    Rule::SurveyFirst,
+    Rule::BatchInOrder,
+    Rule::ReportSubkeys,
+    Rule::AddAgain,
+    Rule::RunFloor,
+    Rule::FloorStays,
+    Rule::VoidRunEnds,
+    Rule::InheritOnce,
+    Rule::InheritedIsHidden,
+    Rule::InheritWaits,
+    Rule::FloorVoidsInheritance,
+    Rule::CarryDeadline,
+    Rule::LifetimeBegan,
+    Rule::LifetimeEnded,
+    Rule::ExpiryAsksMajority,
+];
+
 /// Rules of changes of copies, of quorums within zones, and of relays. They are tested with sites.
 const SITES: &[Rule] = &[
     Rule::Cover,
@@ -224,6 +243,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
             _ if ACTOR_GC.contains(&rule) => Profile::Closings,
             _ if MOVES.contains(&rule) => Profile::Ring,
             _ if RENEWALS.contains(&rule) => Profile::Renewals,
+            _ if TYPES.contains(&rule) => Profile::Types,
             _ if ZONES.contains(&rule) => Profile::Zones,
             _ if SITES.contains(&rule) => Profile::Sites,
             0 => Profile::Still,

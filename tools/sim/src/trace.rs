@@ -7,6 +7,8 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use ringdove::causality::{Delta, Value};
+use ringdove::key::Key;
+use ringdove::types::{Section, Subkey};
 use ringdove::wire::{
     Basis, Frame, Operation, Payload, PeerMessage, Relay, Relayed, Request, Response,
 };
@@ -121,7 +123,8 @@ impl Brief for Payload {
                 format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
             }
             Payload::WriteBatch(batch) => {
-                let deltas = batch.deltas.iter().map(|(key, it)| format!("{key} {}", delta(it)));
+                let deltas =
+                    batch.deltas.iter().map(|(key, it)| format!("{} {}", subkey(key), delta(it)));
                 let hint = batch.owed_to.map_or(String::new(), |member| format!(" for n{member}"));
                 format!("batch{hint} needs {}: {}", batch.needs, Vec::from_iter(deltas).join(", "))
             }
@@ -132,7 +135,7 @@ impl Brief for Payload {
 fn brief_peer_message(message: &PeerMessage) -> String {
     match message {
         PeerMessage::Store(store) => {
-            format!("store {} {:?} {}", store.key, store.reason, delta(&store.delta))
+            format!("store {} {:?} {}", subkey(&store.key), store.reason, delta(&store.delta))
         }
         PeerMessage::KeepHint(hint) => {
             format!("keep-hint {} for n{} {}", hint.key, hint.owed_to, delta(&hint.delta))
@@ -176,7 +179,7 @@ fn brief_peer_message(message: &PeerMessage) -> String {
         PeerMessage::Page(page) => {
             let entries = page.entries.iter().map(|(key, entry)| {
                 let held: Vec<_> = entry.dots().collect();
-                format!("{key}={} residual {}", dots(&held), entry.residual())
+                format!("{}={} residual {}", subkey(key), dots(&held), entry.residual())
             });
             let entries = entries.collect::<Vec<_>>().join(", ");
             let (nonce, clock, began) = (page.nonce, &page.clock, &page.began);
@@ -194,6 +197,14 @@ fn brief_peer_message(message: &PeerMessage) -> String {
         PeerMessage::Listed(listed) => format!("listed through {}", listed.through),
         PeerMessage::Counted(_) => "counted".to_owned(),
     }
+}
+
+/// A key, with the member and the run if it is a subkey.
+fn subkey(key: &Key) -> String {
+    let Some(Subkey { section, member, run, .. }) = Subkey::of(key) else { return key.to_string() };
+    let run = run.map_or(String::new(), |run| format!("/{run}"));
+    let member = if section == Section::Lifetime { b"lifetime" } else { member };
+    format!("{key}/{}{run}", member.escape_ascii())
 }
 
 fn dots(dots: &[ringdove::causality::Dot]) -> String {

@@ -90,6 +90,7 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
         let fenced = self.store.refuses(own) || self.store.retired().contains(own);
+        self.discard_abandoned_runs(view);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
         // In a slot of which this node is not a replica, it normally lacks its own dots, because
@@ -135,17 +136,22 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// Changes to a new actor ID if the current one has runs in slots that this node has dropped.
+    /// Gives up the dots of the slots in which this actor has abandoned runs, so that it is retired.
     /// Other replicas can delete such runs only once their actor is folded. This waits for the end
     /// of the rebalancing, so that it happens once and not for each partition.
-    pub(in crate::shard) fn retire_if_runs_are_abandoned(&mut self, view: &View) {
+    fn discard_abandoned_runs(&mut self, view: &View) {
+        // An earlier process with this actor ID may have dropped slots, and has left no record of
+        // their runs. A shard without counters and collections is unlikely to have had any.
+        if self.view.is_none() && self.store.occupied().any(|it| self.store.has_collections(it)) {
+            let written = self.counters.reached().map(|(slot, _)| slot);
+            self.abandoned_runs.extend(written.filter(|slot| self.store.clock(*slot).is_empty()));
+        }
         let is_at_rest =
             || view.ring.partitions.iter().all(|it| it.change.is_none() && it.goal.is_none());
         if !self.abandoned_runs.is_empty() && is_at_rest() {
             for slot in std::mem::take(&mut self.abandoned_runs) {
                 self.counters.note_discarded(slot);
             }
-            self.retire_if_dots_are_lost();
         }
     }
 

@@ -224,6 +224,9 @@ fn plan_page<D: Disk>(
             if subkeys > core.config.members_per_step {
                 return PagePlan { entries, deletes, wanted, upto: passed, too_large };
             }
+        }
+        // Plain keys of later tokens can follow the subkeys, and the page must cover them too.
+        if subkeys > 0 {
             passed = Some(key.clone());
         }
         let lacking = entry.values().iter().filter(|(dot, _)| !theirs.contains(*dot));

@@ -58,10 +58,10 @@ impl<D: Disk> Core<D> {
                 let frame = Frame { slot, epoch: self.epoch(), request, token, message };
                 self.effects.push(Effect::Reply(origin, frame));
             }
-            // The shard's own requests serve expiry, which only needs to know whether a
-            // delete has met its level.
             ReplyTo::Group(id) => self.ready.push_back(Ready::GroupAnswered(id, Box::new(message))),
             ReplyTo::Sweeper => {}
+            // The shard's own requests serve expiry, which only needs to know whether a
+            // delete has met its level.
             ReplyTo::Shard(id) => {
                 let spec = message.spec();
                 let is_met = spec.wrote && spec.outcome == RequestOutcome::Ok;

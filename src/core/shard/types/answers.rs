@@ -113,7 +113,7 @@ impl<D: Disk> Shard<D> {
     }
 
     fn answer(&mut self, group: &Group, job: Job, batch: Option<&PutReply>) {
-        let Job { request, results, last_dot, is_short, .. } = job;
+        let Job { request, results, last_dot, context, is_short, .. } = job;
         let below_level = |count: u8, needed: u8| {
             if is_short { count.min(needed.saturating_sub(1)) } else { count }
         };
@@ -134,17 +134,7 @@ impl<D: Disk> Shard<D> {
             }
             ReplyForm::Overwrite => {
                 let slot = group.token.slot();
-                // The context covers this write, and no sibling that has arrived since.
-                let context = last_dot.map(|dot| {
-                    let mut context = self
-                        .core
-                        .local_entry(slot, &group.key)
-                        .context(self.core.store.clock(slot));
-                    context =
-                        context.minus(&self.core.local_entry(slot, &group.key).dots().collect());
-                    context.insert(dot);
-                    self.core.seal_context(&group.key, &context)
-                });
+                let context = last_dot.map(|_| self.core.seal_context(&group.key, &context));
                 let siblings =
                     u16::try_from(self.core.local_entry(slot, &group.key).values().len())
                         .unwrap_or(u16::MAX);

@@ -23,6 +23,8 @@ pub(super) struct Job {
     pub(super) has_deleted_expired: bool,
     /// The last dot that the request has minted.
     pub(super) last_dot: Option<Dot>,
+    /// For an overwrite that has run, the context that covers it and what it has replaced.
+    pub(super) context: DotSet,
     /// Whether one of the request's batches was acknowledged below its level.
     pub(super) is_short: bool,
 }
@@ -37,6 +39,7 @@ impl Job {
             has_begun: false,
             has_deleted_expired: false,
             last_dot: None,
+            context: DotSet::EMPTY,
             is_short: false,
         }
     }

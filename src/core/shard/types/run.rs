@@ -236,6 +236,12 @@ impl<D: Disk> Shard<D> {
         if let Some((_, delta)) = round.draft.deltas[written_before..].last() {
             (job.last_dot, job.request.has_written) = (delta.dots().next(), writes);
         }
+        // By the time of the answer the clock may cover writes that the client has never seen.
+        if matches!(job.request.form, ReplyForm::Overwrite) {
+            let slot = group.token.slot();
+            job.context =
+                self.core.local_entry(slot, &group.key).context(self.core.store.clock(slot));
+        }
         ended.map_or_else(turn_after, |()| Turn::Finished)
     }
 

@@ -232,7 +232,8 @@ fn reads(key: &TypedKey) -> Vec<Command> {
 
 /// The command that does a deed. That of a read lists the members.
 fn command(deed: Deed, key: &TypedKey, wall_ms: impl Fn(Duration) -> u64) -> Command {
-    let (data_type, score) = (key.data_type, |amount: i64| Score::new(amount as f64).expect("a number"));
+    let (data_type, score) =
+        (key.data_type, |amount: i64| Score::new(amount as f64).expect("a number"));
     match (deed, data_type) {
         (Deed::Read, DataType::String) => Command::GET,
         (Deed::Read, DataType::SortedSet) => {

@@ -4,6 +4,7 @@
 
 use ringdove::causality::{Dot, Entry};
 use ringdove::key::Key;
+use ringdove::ring::Token;
 use ringdove::shard::Shard;
 use ringdove::storage::{MemoryDisk, ValuePointer};
 use ringdove::types::{Section, Subkey};
@@ -61,8 +62,17 @@ impl Cluster {
         }
     }
 
+    /// Whether a void run may stay because its actor is never retired. A former replica that has
+    /// been restarted with the same actor ID does not know that it has left runs behind.
+    fn may_keep_void_run(&self, key: &Key) -> bool {
+        let has_forgotten = |node: &Node| {
+            let is_writer = node.actors().any(|it| run_of(key).is_some_and(|run| run.actor == it));
+            is_writer && node.starts > 1 && !node.is_replica(Token::of(key).slot())
+        };
+        self.mix.retirement.is_none() || self.nodes.iter().any(has_forgotten)
+    }
+
     /// Describes something that a node has yet to delete in the background, if there is anything.
-    /// Without retirement, the void runs of former actors stay.
     pub(crate) fn unswept(&self) -> Option<String> {
         self.typed_copies().find_map(|(_, node, shard)| {
             if let Some((at, (_, key))) = shard.store().due_collections(None).next() {
@@ -70,8 +80,8 @@ impl Cluster {
             }
             let is_own = |key: &Key| run_of(key).map(|run| run.actor) == shard.actor();
             let mut void = shard.store().void_runs(None).map(|(_, key)| key);
-            let left = void.find(|key| self.mix.retirement.is_some() || is_own(key))?;
-            Some(format!("n{} keeps the void run {left}", node.number))
+            let left = void.find(|key| is_own(key) || !self.may_keep_void_run(key))?;
+            Some(format!("n{} keeps the void run {left:?}", node.number))
         })
     }
 
@@ -107,7 +117,7 @@ impl Cluster {
         self.typed_copies().find_map(|(key, node, shard)| {
             let may_stay = |(key, entry): &(Key, Entry<ValuePointer>)| {
                 let is_floor = |dot: Dot| run_of(key).is_some_and(|run| run.actor != dot.actor);
-                self.mix.retirement.is_none() && entry.dots().all(is_floor)
+                self.may_keep_void_run(key) && entry.dots().all(is_floor)
             };
             let (key, entry) = entries(shard, key).into_iter().find(|it| !may_stay(it))?;
             Some(format!("n{} keeps {key} with {entry:?}", node.number))

@@ -66,10 +66,14 @@ impl Mix {
             // The checkers of expiry know only one time.
             let weights = Fault::ALL.iter().zip(&mut mix.faults);
             weights.filter(|(fault, _)| **fault == Fault::Clock).for_each(|(_, it)| *it = 0.0);
+            // A lifetime whose writer had seen a dot that is lost stays until that actor is folded.
+            if !matches!(faults_of, Profile::Calm | Profile::Splits) {
+                mix.retirement.get_or_insert(Duration::from_secs(1));
+            }
         }
         let is_stepped = rng.chance(0.3);
         if is_stepped {
-            mix.config.members_per_step = rng.pick(&[1, 2, 5]);
+            mix.config.members_per_step = rng.pick(&[2, 3, 5]);
         }
         let types = [DataType::String, DataType::Hash];
         let types = [&types[..], &DataType::ALL[..]].concat();

@@ -93,8 +93,8 @@ impl<D: Disk> Execution<'_, D> {
         };
         let own = cell.runs.iter().rposition(may_continue);
         let mut state = own.map_or(RunState::NEW, |at| cell.runs[at].state);
+        self.delete_inherited(cell, stored);
         if let Some(at) = own {
-            self.delete_inherited(cell, stored, &cell.runs[at]);
             self.inherit(cell, cell.runs[at].id, &mut state);
         }
         state.total = state.total + amount;
@@ -151,16 +151,23 @@ impl<D: Disk> Execution<'_, D> {
         state.inherited_since = self.core.next_dot(self.token.slot()).counter;
     }
 
-    /// Deletes the runs that `heir` has taken over, once all replicas know of that.
-    fn delete_inherited(&mut self, cell: &Cell, stored: &StoredCell, heir: &Run) {
-        let RunState { inherited_actors, inherited_since, .. } = heir.state;
-        let is_known =
-            self.stable.is_some_and(|it| it.contains(Dot::new(heir.id.actor, inherited_since)));
+    /// Deletes the runs that another has taken over, once all replicas know of that. The heir may be
+    /// any actor's, because that actor may never increment again.
+    fn delete_inherited(&mut self, cell: &Cell, stored: &StoredCell) {
+        let heirs =
+            cell.runs.iter().filter(|run| run.latest.is_some() && run.state.inherited_since > 0);
+        let is_known = |heir: &&Run| {
+            let since = Dot::new(heir.id.actor, heir.state.inherited_since);
+            self.stable.is_some_and(|stable| stable.contains(since))
+        };
+        let actors = |heir: &Run| heir.state.inherited_actors;
+        let known = heirs.clone().filter(is_known).map(actors).max().unwrap_or(0);
+        let inherited = heirs.map(actors).max().unwrap_or(0);
         for (run, (key, entry)) in cell.runs.iter().zip(&stored.runs) {
-            match self.is_among(run, inherited_actors) {
-                true if is_known => self.delete_entry(key, entry),
-                true => self.wants_stable = true,
-                false => {}
+            if self.is_among(run, known) {
+                self.delete_entry(key, entry);
+            } else {
+                self.wants_stable |= self.is_among(run, inherited);
             }
         }
     }

@@ -42,7 +42,12 @@ impl<D: Disk> Execution<'_, D> {
         let carried = self.collection().filter(|it| it.is_live()).map(|it| it.latest_deadline());
         let of_subkeys = match (&self.hidden.rest, carried) {
             (Some(rest), _) => rest.deadline,
-            (None, Some(carried)) => Some(self.lifetimes()?.longest().unwrap_or(carried)),
+            (None, Some(carried)) => {
+                // An ended lifetime stays while this copy lacks what its writer had seen. It does
+                // not reach the values that are left, and must not be passed on to new ones.
+                let running = self.lifetimes()?.longest().filter(|at| !self.is_past(*at));
+                Some(running.unwrap_or(carried))
+            }
             (None, None) => None,
         };
         let plain = self.entry(self.key);
