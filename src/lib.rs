@@ -102,10 +102,10 @@
 //! [`client::Message`], and the ring inside [`client::Explanation`].
 //!
 //! [`security`] has the secrets and tokens, and `cli` is the command. The modules `causality`,
-//! `control`, `fields`, `resp`, `ring`, `rules`, `shard`, `storage` and `wire` are internal and
-//! hidden from this documentation. Their released paths keep resolving, but the fields and
-//! signatures behind those paths may change. [`docs::architecture`] describes them, and the crate
-//! `ringdove-core` has their reference.
+//! `control`, `fields`, `resp`, `ring`, `rules`, `shard`, `storage`, `types` and `wire` are
+//! internal and hidden from this documentation. Their released paths keep resolving, but the fields
+//! and signatures behind those paths may change. [`docs::architecture`] describes them, and the
+//! crate `ringdove-core` has their reference.
 
 // Files that tests in other crates include, too, name this crate as they do.
 #[cfg(test)]
@@ -127,7 +127,9 @@ mod rings;
 pub use ringdove_core::key;
 // Internal, and public only for the simulator, the tools and programs of earlier releases.
 #[doc(hidden)]
-pub use ringdove_core::{causality, control, fields, resp, ring, rules, shard, storage, wire};
+pub use ringdove_core::{
+    causality, control, fields, resp, ring, rules, shard, storage, types, wire,
+};
 use ringdove_core::{pack, shell};
 
 // I/O.

@@ -14,7 +14,7 @@ use crate::key::Key;
 use crate::ring::Policies;
 use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
-use crate::wire::{Answer, Consistency, FailureCode, Question};
+use crate::wire::{Answer, CommandError, Consistency, FailureCode, Question};
 
 /// The client that commands use. Its errors have typed reasons.
 pub(crate) type Client = client::Client<RequestError>;
@@ -181,6 +181,10 @@ impl From<RequestError> for CliError {
             RequestError::Unknown(_) => (Exit::LevelNotMet, Some("unknown".to_owned())),
             RequestError::NotStable(_) => (Exit::LevelNotMet, Some("not_stable".to_owned())),
             RequestError::Undecided(_) => (Exit::LevelNotMet, Some("undecided".to_owned())),
+            RequestError::Command(CommandError::WrongType(_)) => {
+                (Exit::Refused, Some("wrong_type".to_owned()))
+            }
+            RequestError::Command(_) => (Exit::Refused, None),
             RequestError::Protocol(_) => (Exit::Error, None),
             RequestError::Refused(reason) => {
                 let exit = match reason.code() {

@@ -21,8 +21,10 @@ fn check_operation(operation: &Operation) -> Result<(), InvalidRequest> {
         Action::Renew(renew) if renew.ttl_ms == Some(0) => {
             Err(InvalidRequest::Writer(BadWriter::NoLifetime))
         }
-        _ => operation.check().map_err(|_| InvalidRequest::LevelZero),
-    }
+        Action::Commands(commands) => commands.check_limits().map_err(InvalidRequest::BeyondLimit),
+        _ => Ok(()),
+    }?;
+    operation.check().map_err(|_| InvalidRequest::LevelZero)
 }
 
 fn check_write(write: &Write) -> Result<(), InvalidRequest> {

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::error::{DialFailure, NotStable, RequestError, Unknown};
 use super::invalid::InvalidRequest;
-use crate::wire::{Failure, legacy};
+use crate::wire::{Failure, FailureCode, legacy};
 
 /// Why a request did not succeed. [`RequestError`] has the same variants, with typed reasons in
 /// place of English.
@@ -114,6 +114,10 @@ impl From<RequestError> for ClientError {
                 ClientError::Unreachable { tried: tried.into_iter().map(released).collect() }
             }
             RequestError::Refused(reason) => ClientError::Refused(Failure::from(&reason)),
+            RequestError::Command(_) => {
+                let message = format!("{}; nothing was done; {}", error.problem(), error.remedy());
+                ClientError::Refused(Failure::new(FailureCode::Refused, message))
+            }
             RequestError::Invalid(why) => ClientError::Invalid(why.to_string()),
             RequestError::Unknown(unknown) => ClientError::Unknown(unknown),
             RequestError::NotStable(unstable) => ClientError::NotStable(unstable),

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::invalid::InvalidRequest;
 use super::response::PutResponse;
-use crate::wire::{FailureReason, legacy};
+use crate::wire::{CommandError, FailureReason, legacy};
 
 /// Why a request did not succeed, with the reason as a type. It is the error of a client from
 /// [`Client::open`](super::Client::open).
@@ -29,6 +29,8 @@ pub enum RequestError {
     },
     /// The node refused the request. It had no effect and will have none.
     Refused(FailureReason),
+    /// A command does not fit the type or the value of its key. It had no effect.
+    Command(CommandError),
     /// The request is invalid and was not sent.
     Invalid(InvalidRequest),
     /// A write may or may not have happened, and may yet spread to other replicas.
@@ -74,7 +76,7 @@ impl DialFailure {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unknown {
     /// The operation ID. If `repeatable`, a retry with this ID neither loses the write nor applies
-    /// it twice. A change of a TTL needs no ID, and has 0 here.
+    /// it twice. A change of a TTL and a command on a counter or a collection have 0 here.
     pub operation: u128,
     /// Why the outcome is unknown.
     pub why: String,
@@ -127,7 +129,7 @@ impl RequestError {
             Self::NotStable(_) => false,
             // The ring may have changed, so an operator must check it first.
             Self::Undecided(_) => false,
-            Self::Invalid(_) | Self::Protocol(_) => false,
+            Self::Command(_) | Self::Invalid(_) | Self::Protocol(_) => false,
         }
     }
 
@@ -143,6 +145,7 @@ impl RequestError {
                 format!("{what}: {}", tried.collect::<Vec<_>>().join(", "))
             }
             Self::Refused(reason) => reason.problem().into_owned(),
+            Self::Command(error) => error.to_string(),
             Self::Invalid(why) => why.wording().0,
             Self::Undecided(why) | Self::Broken(why) => why.clone(),
             Self::Unknown(unknown) => unknown.why.clone(),
@@ -166,7 +169,7 @@ impl RequestError {
     pub fn effect(&self) -> &'static str {
         match self {
             Self::Unreachable { .. } | Self::Invalid(_) => "nothing was sent",
-            Self::Refused(_) => "the request had no effect",
+            Self::Refused(_) | Self::Command(_) => "the request had no effect",
             Self::Unknown(_) => "the write may have happened, and may yet spread",
             Self::NotStable(_) => {
                 "the write is done at the requested level, and will reach the other replicas"
@@ -210,12 +213,19 @@ impl RequestError {
                 "check the addresses, and that a node listens at one of them"
             }
             Self::Refused(reason) => reason.code().next(),
+            Self::Command(CommandError::WrongType(_)) => {
+                "use the commands for that type, or delete the key first"
+            }
+            Self::Command(_) => "read the value, and replace it if it is wrong",
             Self::Invalid(_) => "change the request as the message says",
             Self::Unknown(unknown) if unknown.repeatable && unknown.operation == 0 => {
                 "read the key, or repeat the request"
             }
             Self::Unknown(unknown) if unknown.repeatable => {
                 "read the key, or repeat the write with the same operation ID; no value is doubled"
+            }
+            Self::Unknown(unknown) if unknown.operation == 0 => {
+                "read the key; repeating an increment may count it twice"
             }
             Self::Unknown(_) => {
                 "read the key; repeating an overwrite may replace what came after it"

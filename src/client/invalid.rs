@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{BadWriter, Kind, NAME_BYTES_MAX, WireError};
+use crate::wire::{BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError};
 
 /// Why a request was not sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,10 @@ pub enum InvalidRequest {
         /// The size of the value.
         bytes: usize,
     },
+    /// A command on a counter or a collection is beyond a limit, so a node would refuse it.
+    BeyondLimit(FailureReason),
+    /// A score is NaN.
+    ScoreIsNan,
     /// The level is a count of zero replicas.
     LevelZero,
     /// The writer's name or the TTL of a write is invalid.
@@ -64,6 +68,8 @@ impl InvalidRequest {
             Self::ValueTooLarge { bytes } => {
                 (format!("the value has {bytes} bytes"), at_most(VALUE_BYTES_MAX))
             }
+            Self::BeyondLimit(reason) => (reason.problem().into_owned(), Some(reason.remedy())),
+            Self::ScoreIsNan => ("a score is NaN".to_owned(), Some("use a number".into())),
             Self::LevelZero => ("level 0 is invalid".to_owned(), Some("use at least 1".into())),
             Self::Writer(error) => (error.to_string(), None),
             Self::NodeTooOld { node, ability } => (

@@ -20,6 +20,22 @@
 //! A [`Client`] is cheap to clone, and its clones share the connection. A request is sent when it
 //! is awaited. Up to 256 requests are in flight at a time, and their replies come in any order.
 //!
+//! # Counters and collections
+//!
+//! A [`Counter`], [`Map`], [`Set`] or [`SortedSet`] merges concurrent writes by itself, so it never
+//! has siblings to resolve:
+//!
+//! ```no_run
+//! # use ringdove::client::{Client, Key};
+//! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+//! let visits = client.counter(&Key::new("stats", b"visits")?).add(1).await?;
+//! let cart = client.map(&Key::new("cart", b"bob")?);
+//! cart.increment("tea", 2).await?;
+//! println!("visit {visits}: {:?}", cart.entries().await?);
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # Failover
 //!
 //! When the connection breaks, or a reply does not come in time, the next request connects to
@@ -90,6 +106,7 @@ mod staggered;
 mod submit;
 #[cfg(test)]
 mod tests;
+mod types;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -105,6 +122,7 @@ pub use request::{GetRequest, PutRequest};
 pub use response::{GetResponse, PutResponse};
 pub use stable::StableRequest;
 pub use submit::Pending;
+pub use types::{CommandRequest, CommandResponse, Counter, Map, Page, Selection, Set, SortedSet};
 
 // The types that the items above name, so that a program needs none of the internal modules.
 #[doc(inline)]
@@ -119,13 +137,16 @@ pub use crate::ring::{
 #[doc(no_inline)]
 pub use crate::security::Credentials;
 #[doc(inline)]
+pub use crate::types::{Amount, Content, Contribution, DataType, Decimal, Score};
+#[doc(inline)]
 pub use crate::wire::{
-    Answer, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet, Denial, Explanation, Failure,
-    FailureCode, FailureReason, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, Level,
-    LogStats, MemberInfo, Message, OtherFailure, Outcome, PartitionInfo, PlacementInfo, PlanInfo,
-    PlanWarning, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo,
-    RequiredRole, RingInfo, RingMember, RingRequest, SiblingInfo, SiblingList, Source, Status,
-    ValueInfo, Welcome, ZoneChange, ZoneInfo,
+    Answer, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet, CommandError, Denial,
+    Description, Explanation, Failure, FailureCode, FailureReason, Finding, Get, GetReply,
+    HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo, Message, OtherFailure, Outcome,
+    PartitionInfo, PlacementInfo, PlanInfo, PlanWarning, PlannedLink, PlannedMember,
+    ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo, RingMember,
+    RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome, ZoneChange,
+    ZoneInfo,
 };
 
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};

@@ -39,6 +39,7 @@ mod split;
 mod startup_gate;
 #[path = "../tools/mod.rs"]
 mod tools;
+mod typed_handles;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
