@@ -183,6 +183,7 @@ impl ShardConfig {
         assert!(self.shards.is_power_of_two(), "a node's shards are a power of two");
         assert!(self.shard < self.shards, "a shard is one of the node's shards");
         assert!(self.hedge_divisor > 0, "the hedge delay is a part of the timeout");
+        assert!(self.members_per_step >= 2, "a command gets further in each step");
         assert!(self.siblings_warn <= self.siblings_max, "a warning comes before the limit");
     }
 }

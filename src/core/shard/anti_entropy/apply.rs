@@ -60,6 +60,36 @@ pub(super) fn shorten_page<D: Disk>(core: &Core<D>, slot: Slot, page: &mut AntiE
     }
 }
 
+/// Drops the deleted values that have arrived, as hints for example, for keys that earlier pages of
+/// a full list have passed. `had` is the local clock after the previous page.
+///
+/// A full list leaves no context at a key that neither side has, so nothing has stopped them. The
+/// last page would then claim their deletes, and they would stay for ever.
+pub(super) fn drop_late_values<D: Disk>(
+    core: &mut Core<D>,
+    slot: Slot,
+    page: &AntiEntropyPage,
+    had: &DotSet,
+) {
+    let Some(after) = page.after.as_ref().map(position) else { return };
+    if core.store.clock(slot).is_within(had) || !holds(Rule::NotListedIsGone) {
+        return;
+    }
+    // The sender knew of such a value from the first page on, and would have sent it if it had it.
+    let is_late = |dot: Dot| page.began.contains(dot) && !had.contains(dot);
+    let plain = core.store.walk_plain(slot, None).filter(|(_, entry)| entry.dots().any(is_late));
+    let keys =
+        plain.map(|((_, key), _)| key).chain(core.store.subkeys_unknown_to(slot, had).cloned());
+    for key in Vec::from_iter(keys.filter(|key| position(key) <= after)) {
+        let own = core.local_entry(slot, &key);
+        if own.dots().any(is_late) {
+            let kept = own.dots().filter(|dot| !is_late(*dot)).map(|dot| (dot, None));
+            let theirs = Entry::from_parts(kept.collect(), DotSet::EMPTY);
+            apply_entry(core, slot, &key, &theirs, &[], &page.began, false);
+        }
+    }
+}
+
 /// Joins a page into this shard's copy of the slot.
 pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEntropyPage) {
     let last = page.upto.is_none();

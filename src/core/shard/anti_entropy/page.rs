@@ -26,7 +26,7 @@
 use std::collections::BTreeMap;
 
 use super::AntiEntropy;
-use super::apply::{apply_page, is_valid_page, shorten_page};
+use super::apply::{apply_page, drop_late_values, is_valid_page, shorten_page};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
@@ -56,6 +56,8 @@ pub(in crate::shard) struct Exchange {
     pub(in crate::shard) began: Option<DotSet>,
     /// The epoch of the peer's ring when the exchange began.
     pub(in crate::shard) epoch: Option<Epoch>,
+    /// The local clock after the previous page, if any page so far was part of a full list.
+    pub(in crate::shard) had: Option<DotSet>,
     /// Whether a request waits for the exchange. No round has told whether its peer is recovering.
     pub(in crate::shard) is_urgent: bool,
 }
@@ -150,6 +152,9 @@ impl AntiEntropy {
         }
         core.metrics.bytes_copied += bytes;
         if is_valid {
+            if let Some(had) = asked.as_ref().and_then(|exchange| exchange.had.as_ref()) {
+                drop_late_values(core, head.slot, &page, had);
+            }
             shorten_page(core, head.slot, &mut page);
             apply_page(core, head.slot, &page);
             core.metrics.pages += 1;
@@ -165,6 +170,9 @@ impl AntiEntropy {
             Some(upto) if is_valid => {
                 exchange.after = Some(upto);
                 exchange.began = Some(page.began);
+                if page.mark.is_some() || exchange.had.is_some() {
+                    exchange.had = Some(core.store.clock(head.slot).clone());
+                }
                 self.request_next_page(core, head.request, exchange);
             }
             Some(_) | None => {

@@ -137,6 +137,7 @@ impl AntiEntropy {
                 after: None,
                 began: None,
                 epoch: None,
+                had: None,
                 is_urgent: false,
             };
             let id = core.ids.draw();
@@ -166,6 +167,7 @@ impl AntiEntropy {
                 after: None,
                 began: None,
                 epoch: None,
+                had: None,
                 is_urgent: true,
             };
             request_page(core, id, &exchange);

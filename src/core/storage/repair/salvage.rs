@@ -37,6 +37,7 @@ use crate::storage::log::removed::RemovedRun;
 use crate::storage::{
     Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Store, StoreError, ValuePointer,
 };
+use crate::types::Subkey;
 
 /// The size of the chunks in which a segment is read. An unreadable chunk is skipped.
 const STEP_BYTES: u32 = 64 << 10;
@@ -361,20 +362,24 @@ fn write<D: Disk>(
     for actor in refused.into_iter().filter(|actor| !retired.contains(*actor)) {
         store.stage_refused(actor);
     }
+    // A collection counts as one key, however many entries it has.
+    let (mut saved, mut lost) = (BTreeSet::new(), BTreeSet::new());
     for (count, (at, piece)) in keys.into_iter().enumerate() {
         // A deleted key is kept only if the delete log names it: other replicas may not have seen
         // that delete.
         if piece.entry.is_empty() && !deleted.contains(&at) {
             continue;
         }
-        let (slot, _, key) = at;
+        let (slot, token, key) = at;
         // Drop the whole key. Its residual context would cover the unreadable value, and so delete
         // that value on the other replicas.
         let Some(values) = values(from, &retired, piece.entry.values()) else {
-            salvaged.keys_lost += 1;
+            salvaged.keys_lost += u64::from(is_new_key(&mut lost, token, &key));
             continue;
         };
-        salvaged.keys += u64::from(!values.is_empty());
+        let is_live = |dot: Dot| Subkey::of(&key).is_none_or(|subkey| subkey.is_live(dot));
+        let exists = values.iter().any(|(dot, _)| is_live(*dot));
+        salvaged.keys += u64::from(exists && is_new_key(&mut saved, token, &key));
         let mut residual = piece.entry.residual().clone();
         if holds(Rule::SalvageSeen) {
             residual.union(piece.clock_then.as_deref().unwrap_or(&DotSet::EMPTY));
@@ -415,6 +420,13 @@ fn write<D: Disk>(
     }
     store.make_durable()?;
     Ok(salvaged)
+}
+
+/// Whether the client's key to which a stored key belongs is not among those `counted`, and adds it.
+/// Keys come in the order of their tokens, so only those of the latest token are kept.
+fn is_new_key(counted: &mut BTreeSet<(Token, Key)>, token: Token, key: &Key) -> bool {
+    counted.retain(|(other, _)| *other == token);
+    counted.insert((token, key.parent()))
 }
 
 /// Reads the values at these pointers. Returns `None` if any of them is unreadable, or needs
