@@ -129,9 +129,10 @@ impl<D: Disk> Core<D> {
         let is_own = |key: &Key| {
             Subkey::of(key).and_then(|it| it.run).is_some_and(|run| Some(run.actor) == self.actor())
         };
-        if self.store.has_collections(slot)
-            && self.store.walk(slot, None).any(|((_, key), _)| is_own(&key))
-        {
+        let has_own = self.store.has_collections(slot)
+            && self.store.walk(slot, None).any(|((_, key), _)| is_own(&key));
+        // A run that was deleted here comes back as a void one if a floor arrives late.
+        if self.slots_with_runs.remove(&slot) || has_own {
             self.abandoned_runs.insert(slot);
         }
     }
@@ -172,6 +173,7 @@ impl<D: Disk> Core<D> {
         if self.actor_nonce == self.config.actor_nonce {
             self.retired_counters = Some(before);
         }
+        self.slots_with_runs.clear();
         self.abandoned_runs.clear();
         self.actor_nonce = new.nonce();
         self.metrics.retired += 1;

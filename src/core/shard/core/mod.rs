@@ -67,6 +67,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) ready: VecDeque<Ready>,
     pub(super) entry_counts: EntryCounts,
     pub(super) orders: orders::Orders,
+    /// The slots in which this shard's actor has begun a run since the process started.
+    pub(super) slots_with_runs: BTreeSet<Slot>,
     /// The dropped slots in which this shard's actor has runs.
     pub(super) abandoned_runs: BTreeSet<Slot>,
     pub(super) transitions: Transitions,
@@ -106,6 +108,7 @@ impl<D: Disk> Core<D> {
             ready: VecDeque::new(),
             entry_counts: EntryCounts::of(&store),
             orders: orders::Orders::default(),
+            slots_with_runs: BTreeSet::new(),
             abandoned_runs: BTreeSet::new(),
             transitions: Transitions::default(),
             recovery: Recovery::default(),

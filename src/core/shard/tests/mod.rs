@@ -7,6 +7,7 @@
 
 mod chaos;
 mod cluster;
+mod commands;
 mod cost;
 mod crossings;
 mod differential;
@@ -153,6 +154,21 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::AbsenceIsKnown, "hints_say_not_found_only_after_a_delete"),
     (Rule::Floor, "an_available_read_keeps_its_floor"),
     (Rule::DropCovered, "an_old_copy_stays_until_all_replicas_have_it"),
+    (Rule::SurveyFirst, "a_command_sees_what_its_coordinator_missed"),
+    (Rule::BatchInOrder, "a_batch_is_acknowledged_with_the_writes_before_it"),
+    (Rule::ReportSubkeys, "a_plain_request_finds_increments_that_its_coordinator_missed"),
+    (Rule::AddAgain, "adding_a_member_again_wins_over_its_removal"),
+    (Rule::RunFloor, "an_increment_survives_a_delete_alone"),
+    (Rule::FloorStays, "an_increment_survives_a_delete_alone"),
+    (Rule::VoidRunEnds, "an_increment_after_a_reset_begins_a_new_run"),
+    (Rule::InheritOnce, "runs_that_two_nodes_inherit_count_once"),
+    (Rule::InheritedIsHidden, "runs_that_two_nodes_inherit_count_once"),
+    (Rule::InheritWaits, "a_run_inherits_only_when_all_replicas_have_it"),
+    (Rule::FloorVoidsInheritance, "a_floor_voids_a_later_inheritance"),
+    (Rule::CarryDeadline, "a_member_expires_after_its_lifetime_is_deleted"),
+    (Rule::LifetimeBegan, "a_new_lifetime_does_not_revive_an_expired_member"),
+    (Rule::LifetimeEnded, "an_ended_lifetime_spares_a_later_member"),
+    (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_lifetime_deletes_no_member"),
 ];
 
 /// The scripts share two threads, because in unoptimised code one would take longer than all other

@@ -9,6 +9,8 @@
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
 //!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
+//! do n1 k "incr 5" "get" … [level=L] [strict]
+//!                                  sends commands, waits a moment, and shows only the answer
 //!                                  all of these take [local] [available]
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
@@ -56,14 +58,14 @@ use bytes::Bytes;
 
 use super::cluster::{Cluster, Plan};
 use super::steps::member;
-use super::trace;
+use super::{commands, trace};
 use crate::causality::Actor;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::storage::{DiskCall, Options, Store};
 use crate::wire::{
-    Action, Answer, Basis, Conditions, Frame, Get, Level, Operation, Put, Question, Renew, Request,
-    Response, Ttl, Write,
+    Action, Answer, Basis, Commands, Conditions, Frame, Get, Level, Operation, Put, Question,
+    Renew, Request, Response, Ttl, Write,
 };
 
 #[derive(Default)]
@@ -180,6 +182,23 @@ impl ScriptRunner {
             .with_level(level, strict)
             .with_timeout_ms(timeout_ms);
         self.request(args, Token::of(&operation.key), Request::Operation(operation))
+    }
+
+    fn send_commands(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {
+        let is_command =
+            |word: &&String| !["strict", "local", "available"].contains(&word.as_str());
+        let parsed = args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it));
+        let Put { key, level, strict, writer, timeout_ms, .. } = self.put_of(args, None)?;
+        let commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
+        let operation = Operation::new(key, Action::Commands(commands))
+            .with_level(level, strict)
+            .with_timeout_ms(timeout_ms);
+        self.request(args, Token::of(&operation.key), Request::Operation(operation))?;
+        self.cluster().settle();
+        // A node that is behind waits for writes in flight before it pulls the slot.
+        self.cluster().wait(Duration::from_millis(30));
+        self.cluster().trace.retain(|line| line.contains("=> client"));
+        Ok(())
     }
 
     fn put_of(&self, args: &Args, value: Option<Bytes>) -> Result<Put, Box<dyn Error>> {
@@ -461,6 +480,7 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "delete" => self.put(&args, None)?,
             "renew" => self.renew(&args)?,
+            "do" => self.send_commands(&args)?,
             "get" => {
                 let (key, level) = (args.key(1)?, args.level()?);
                 let floor = match args.named.get("floor") {

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use super::commands;
 use crate::causality::{Delta, Dot, DotSet, Renewals, Value};
 use crate::ring::MemberNumber;
 use crate::ring::steps::Report;
@@ -123,7 +124,9 @@ fn describe_response(response: &Response) -> String {
         Response::PutReply(reply) => put_reply(reply) + short,
         Response::GetReply(reply) => get_reply(reply) + short,
         Response::Failure(failure) => format!("failed ({:?}): {failure}", failure.code()),
-        Response::Results(results) => format!("{:?}{short}", results.results),
+        Response::Results(results) => {
+            Vec::from_iter(results.results.iter().map(commands::describe)).join(", ") + short
+        }
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
         Response::ClusterAnswer(answer) => format!("{answer:?}"),

@@ -105,6 +105,7 @@ impl<D: Disk> Execution<'_, D> {
             }
             None => {
                 let id = self.core.next_dot(self.token.slot());
+                self.core.slots_with_runs.insert(self.token.slot());
                 (
                     id,
                     Subkey::member(cell.data_type, member).with_run(id).key(self.key),

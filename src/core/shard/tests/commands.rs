@@ -1,0 +1,47 @@
+//! The commands on counters and sets that scripts can send, and their results in words.
+
+use std::error::Error;
+
+use bytes::Bytes;
+
+use crate::types::{Content, DataType};
+use crate::wire::{Command, CommandResult, Conditions, Expiry, Increment};
+
+/// Parses `get`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M` or `smembers`.
+pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
+    let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
+    let member = Bytes::from(argument.to_owned());
+    Ok(match name {
+        "get" => Command::GET,
+        "incr" => {
+            let by = Increment::Integer(argument.parse()?);
+            Command::increment(DataType::String, Bytes::new(), by)
+        }
+        "del" => Command::Delete,
+        "expire" => {
+            let expiry = Expiry::In(argument.parse()?);
+            Command::Expire { expiry, conditions: Conditions::default() }
+        }
+        "sadd" => Command::put(DataType::Set, vec![(member, Content::EMPTY)]),
+        "srem" => Command::Remove { data_type: DataType::Set, members: vec![member] },
+        "smembers" => Command::all(DataType::Set, false),
+        other => return Err(format!("no such command for a key: {other}").into()),
+    })
+}
+
+/// A result as text. Members are sorted by name.
+pub(super) fn describe(result: &CommandResult) -> String {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    match result {
+        CommandResult::Content(Some(content)) => text(&content.clone().into_bytes()),
+        CommandResult::Content(None) => "nothing".to_owned(),
+        CommandResult::Count(count) => format!("count {count}"),
+        CommandResult::Written { added, .. } => format!("added {added}"),
+        CommandResult::Members { members, .. } => {
+            let mut names = Vec::from_iter(members.iter().map(|(name, _)| text(name)));
+            names.sort();
+            format!("members [{}]", names.join(" "))
+        }
+        other => format!("{other:?}"),
+    }
+}
