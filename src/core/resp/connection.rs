@@ -5,7 +5,7 @@ use super::reply::{Reply, Version};
 use super::step::{
     Settings, Step, StepResult, number, refusal, syntax, unknown_subcommand, wrong_arity,
 };
-use crate::wire::{Answer, Question, Request, Response, Status};
+use crate::wire::{Answer, Response, Status};
 
 /// The Redis version that the node reports. Some clients choose their commands by it.
 pub(super) const COMPATIBLE: &str = "7.2.0";
@@ -45,14 +45,6 @@ pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     *settings =
         Settings { login, now_ms, discovery, ..Settings::new(settings.id, settings.operation) };
     Ok(Step::Done(Reply::Simple("RESET")))
-}
-
-/// `SELECT index`. Buckets have names, so there is only database 0.
-pub fn select(_: &mut Settings, arguments: &Arguments) -> StepResult {
-    match number(&arguments[1])? {
-        0 => Ok(Step::Done(Reply::OK)),
-        _ => Err(Reply::error("DB index is out of range")),
-    }
 }
 
 /// `HELLO [version [AUTH name password] [SETNAME name]]`
@@ -151,7 +143,10 @@ pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             b"ON" | b"OFF" => Reply::OK,
             _ => return Err(syntax()),
         },
-        ("INFO", []) => Reply::text(format!("id={} name={} db=0\n", settings.id, settings.name)),
+        ("INFO", []) => Reply::text(format!(
+            "id={} name={} db={}\n",
+            settings.id, settings.name, settings.database
+        )),
         ("ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO", _) => {
             return Err(wrong_arity(&format!("client|{what}")));
         }
@@ -165,7 +160,7 @@ const CONFIG: [(&str, &str); 9] = [
     ("save", ""),
     ("appendonly", "yes"),
     ("appendfsync", "always"),
-    ("databases", "1"),
+    ("databases", "256"),
     ("maxmemory", "0"),
     ("maxmemory-policy", "noeviction"),
     ("proto-max-bulk-len", "8388608"),
@@ -203,14 +198,6 @@ pub fn time(settings: &mut Settings, _: &Arguments) -> StepResult {
         Reply::text(seconds.to_string()),
         Reply::text(micros.to_string()),
     ])))
-}
-
-/// `DBSIZE`: counts the keys in all buckets of the cluster.
-pub fn dbsize(_: &mut Settings, _: &Arguments) -> StepResult {
-    Ok(Step::Ask(
-        Request::Question(Question::Status),
-        Box::new(|answer, _| Ok(Step::Done(Reply::Number(status(answer)?.keys as i64)))),
-    ))
 }
 
 /// Extracts the status from the answer to a status request.

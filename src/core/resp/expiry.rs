@@ -12,8 +12,9 @@ use bytes::Bytes;
 
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Options, Settings, Step, StepResult, get, newest, read, value, written};
-use super::times::{Expiry, ExpiryOption, Unit, signed};
+use super::step::{Settings, Step, StepResult, get, newest, value, written};
+use super::times::{Expiry, Unit, getex_option, signed};
+use super::types::{PlanResult, read_first, strings};
 use crate::causality::Meta;
 use crate::key::Key;
 use crate::wire::{Action, Basis, Conditions, GetReply, PutReply, Renew, Request, Ttl, Write};
@@ -58,32 +59,23 @@ pub fn last_to_expire(got: &GetReply) -> Result<Option<&Meta>, Reply> {
 
 /// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
 pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let get = settings.get(&arguments[1])?;
     let unit = Unit::of_command(&arguments[0]);
-    Ok(Step::Ask(
-        get,
-        Box::new(move |answer, settings| {
-            let deadline = last_to_expire(&read(answer)?)?.map(Meta::expires_at);
-            Ok(Step::Done(Reply::Number(match deadline {
-                None => -2,
-                Some(None) => -1,
-                Some(Some(at)) => unit.report(at, settings.now_ms),
-            })))
-        }),
-    ))
+    read_first(settings, arguments, strings::ttl, move |got, settings| {
+        Ok(Step::Done(unit.reply(last_to_expire(&got)?.map(Meta::expires_at), settings.now_ms)))
+    })
 }
 
 /// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
 pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
     let at = Unit::of_command(name).deadline(&arguments[2], name, settings.now_ms)?;
-    change(settings, settings.key(&arguments[1])?, Expiry::At(at), conditions)
+    change(settings, arguments, strings::expire, Expiry::At(at), conditions)
 }
 
 /// `PERSIST key`
 pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let conditions = Conditions { with_ttl: true, ..Conditions::default() };
-    change(settings, settings.key(&arguments[1])?, Expiry::Never, conditions)
+    change(settings, arguments, strings::persist, Expiry::Never, conditions)
 }
 
 /// The deadline for a renewal. A deadline that has passed on this node becomes 0, so that it has
@@ -97,7 +89,14 @@ fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
 }
 
 /// Gives a key a new expiry if the conditions hold. The reply is 1, or 0 if nothing changes.
-fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditions) -> StepResult {
+fn change(
+    settings: &mut Settings,
+    arguments: &Arguments,
+    plan: fn(&Settings, &Arguments) -> PlanResult,
+    expiry: Expiry,
+    conditions: Conditions,
+) -> StepResult {
+    let key = settings.key(&arguments[1])?;
     let new = deadline(expiry, settings.now_ms);
     let renew = Renew { conditions, ..Renew::new(new, settings.read.unwrap_or_default()) };
     if settings.renews_here(&key) {
@@ -106,23 +105,18 @@ fn change(settings: &mut Settings, key: Key, expiry: Expiry, conditions: Conditi
     // A forwarded renewal may wait on a stalled replica until after the client has moved on. So
     // read first and renew only the values that exist now, which cannot change the TTL of a later
     // write.
-    Ok(Step::Ask(
-        settings.get(key.key())?,
-        Box::new(move |answer, settings| {
-            let got = read(answer)?;
-            if !conditions.hold_for(deadlines(&got)?, new) {
-                return Ok(Step::Done(Reply::Number(0)));
-            }
-            if settings.switched_ring.is_none() {
-                return rewrite(settings, key, got, expiry, Reply::Number(1));
-            }
-            // If the values are gone by now, this command counts as ordered before the write that
-            // removed them.
-            let reply =
-                |put: PutReply| Reply::Number((put.dot.is_some() || put.siblings == 0).into());
-            ask_for(Renew { only: got.context, ..renew }, settings, key, reply)
-        }),
-    ))
+    read_first(settings, arguments, plan, move |got, settings| {
+        if !conditions.hold_for(deadlines(&got)?, new) {
+            return Ok(Step::Done(Reply::Number(0)));
+        }
+        if settings.switched_ring.is_none() {
+            return rewrite(settings, key, got, expiry, Reply::Number(1));
+        }
+        // If the values are gone by now, this command counts as ordered before the write that
+        // removed them.
+        let reply = |put: PutReply| Reply::Number((put.dot.is_some() || put.siblings == 0).into());
+        ask_for(Renew { only: got.context, ..renew }, settings, key, reply)
+    })
 }
 
 /// Requests a renewal, and builds the reply from its answer with `reply`.
@@ -132,7 +126,7 @@ fn ask_for(
     key: Key,
     reply: impl FnOnce(PutReply) -> Reply + Send + 'static,
 ) -> StepResult {
-    let request = settings.operation(key, Action::Renew(renew));
+    let request = Request::Operation(settings.operation(key, Action::Renew(renew)));
     Ok(Step::Ask(request, Box::new(|answer, _| written(answer).map(reply).map(Step::Done))))
 }
 
@@ -181,39 +175,27 @@ fn rewrite(
 
 /// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
 pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let mut options = Options::from(arguments, 2);
-    let mut chosen = None;
-    while let Some(option) = options.next() {
-        match option.as_str() {
-            "PERSIST" => ExpiryOption::Persist.choose(&mut chosen)?,
-            option => ExpiryOption::timed(option, || options.value())?.choose(&mut chosen)?,
-        }
-    }
-    let Some(chosen) = chosen else { return get(settings, arguments) };
+    let Some(chosen) = getex_option(arguments)? else { return get(settings, arguments) };
     // Redis reports an invalid time only if the key exists, so hold the error back.
     let expiry = chosen.expiry(&arguments[0], settings.now_ms);
-    let (key, get) = (settings.key(&arguments[1])?, settings.get(&arguments[1])?);
-    Ok(Step::Ask(
-        get,
-        Box::new(move |answer, settings| {
-            let got = read(answer)?;
-            let reply = value(&got)?;
-            if got.values.is_empty() {
-                return Ok(Step::Done(reply));
-            }
-            let expiry = expiry?;
-            if expiry == Expiry::Never && deadlines(&got)?.all(|at| at.is_none()) {
-                return Ok(Step::Done(reply));
-            }
-            if settings.switched_ring.is_none() {
-                return rewrite(settings, key, got, expiry, reply);
-            }
-            // A value that was written after the read keeps its own TTL.
-            let renew = Renew {
-                only: got.context,
-                ..Renew::new(deadline(expiry, settings.now_ms), settings.read.unwrap_or_default())
-            };
-            ask_for(renew, settings, key, |_| reply)
-        }),
-    ))
+    let key = settings.key(&arguments[1])?;
+    read_first(settings, arguments, strings::getex, move |got, settings| {
+        let reply = value(&got)?;
+        if got.values.is_empty() {
+            return Ok(Step::Done(reply));
+        }
+        let expiry = expiry?;
+        if expiry == Expiry::Never && deadlines(&got)?.all(|at| at.is_none()) {
+            return Ok(Step::Done(reply));
+        }
+        if settings.switched_ring.is_none() {
+            return rewrite(settings, key, got, expiry, reply);
+        }
+        // A value that was written after the read keeps its own TTL.
+        let renew = Renew {
+            only: got.context,
+            ..Renew::new(deadline(expiry, settings.now_ms), settings.read.unwrap_or_default())
+        };
+        ask_for(renew, settings, key, |_| reply)
+    })
 }

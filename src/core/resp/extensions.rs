@@ -201,7 +201,7 @@ pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         let name = text(name)?;
         // Any key will do, because only the bucket's name is being validated.
         crate::key::Key::new(name, b"k").map_err(Reply::error)?;
-        settings.bucket = name.to_owned();
+        (settings.bucket, settings.database) = (name.to_owned(), 0);
     }
     Ok(Step::Done(Reply::text(settings.bucket.clone())))
 }

@@ -10,16 +10,22 @@ use foldhash::HashSet;
 use super::expiry::{last_to_expire, with_expiry};
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Options, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
-use super::times::{Expiry, ExpiryOption, Unit};
+use super::step::{self, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
+use super::times::{Expiry, Unit, set_options};
+use super::types::{self, is_typed, read_first, strings};
 use crate::key::Key;
-use crate::wire::{Basis, GetReply, Request, Response, Write};
+use crate::wire::{
+    Basis, Command, CommandResult, FailureReason, GetReply, Request, Response, Write,
+};
 
 /// `MGET key [key ...]`
 pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let gets = gets(settings, &arguments[1..])?;
     let then = |answers: Vec<Response>| {
-        let values = answers.into_iter().map(|answer| value(&read(answer)?));
+        let values = answers.into_iter().map(|answer| match answer {
+            Response::Failure(FailureReason::WrongType { .. }) => Ok(Reply::Null),
+            answer => value(&read(answer)?),
+        });
         values.collect::<Result<Vec<_>, _>>().map(Reply::Array)
     };
     Ok(Step::AskAll(gets, Box::new(move |answers, _| Ok(Step::Done(then(answers)?)))))
@@ -47,8 +53,7 @@ pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Ask(
         get,
         Box::new(|answer, _| {
-            let is_there = !read(answer)?.values.is_empty();
-            Ok(Step::Done(Reply::Simple(if is_there { "string" } else { "none" })))
+            Ok(Step::Done(Reply::Simple(step::type_of(answer)?.map_or("none", |it| it.name()))))
         }),
     ))
 }
@@ -59,35 +64,16 @@ pub fn exists(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Inspect(
         gets,
         Box::new(|answers, _| {
-            let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
-            let there = got.iter().filter(|got| !got.values.is_empty()).count();
-            Ok(Step::Done(Reply::Number(there as i64)))
+            let types = answers.into_iter().map(step::type_of).collect::<Result<Vec<_>, _>>()?;
+            Ok(Step::Done(Reply::Number(types.iter().flatten().count() as i64)))
         }),
     ))
 }
 
 /// `SET key value [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
 pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (mut chosen, mut get) = (None, false);
-    let mut options = Options::from(arguments, 3);
-    while let Some(option) = options.next() {
-        match option.as_str() {
-            "GET" => get = true,
-            "NX" | "XX" | "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE" => {
-                return Err(Reply::error(
-                    "SET with a condition is not supported: two nodes could both find it met; write with RD.SET and the \
-                     context of a read",
-                ));
-            }
-            "KEEPTTL" => ExpiryOption::Keep.choose(&mut chosen)?,
-            option => ExpiryOption::timed(option, || options.value())?.choose(&mut chosen)?,
-        }
-    }
+    let (expiry, get) = set_options(arguments, settings.now_ms)?;
     let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
-    let expiry = match chosen {
-        Some(chosen) => chosen.expiry(&arguments[0], settings.now_ms)?,
-        None => Expiry::Never,
-    };
     if !get && expiry != Expiry::Kept {
         let put = settings.put(key, Some(value), Basis::Overwrite);
         return Ok(Step::Ask(
@@ -96,21 +82,16 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         ));
     }
     // Read first, because `GET` needs the previous value and `KEEPTTL` its deadline.
-    let reading = settings.get(&arguments[1])?;
-    Ok(Step::Ask(
-        reading,
-        Box::new(move |answer, settings| {
-            let got = read(answer)?;
-            let reply = if get { super::step::value(&got)? } else { Reply::OK };
-            let old = last_to_expire(&got)?;
-            // With `GET`, replace only what was read: a value that the reply does not report must
-            // not be lost.
-            let basis = if get { seen(&got) } else { Basis::Overwrite };
-            let put = settings.put(key, Some(value), basis);
-            let put = with_expiry(put, expiry, old, settings.now_ms)?;
-            Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
-        }),
-    ))
+    read_first(settings, arguments, strings::set, move |got, settings| {
+        let reply = if get { step::value(&got)? } else { Reply::OK };
+        let old = last_to_expire(&got)?;
+        // With `GET`, replace only what was read: a value that the reply does not report must
+        // not be lost.
+        let basis = if get { seen(&got) } else { Basis::Overwrite };
+        let put = settings.put(key, Some(value), basis);
+        let put = with_expiry(put, expiry, old, settings.now_ms)?;
+        Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+    })
 }
 
 /// Whether this `SET` reads before it writes.
@@ -188,25 +169,39 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // A key that is named twice is deleted once.
     names.sort_unstable();
     names.dedup();
+    delete_keys(settings, &names)
+}
+
+/// Deletes distinct keys. The reply counts those that existed.
+pub fn delete_keys(settings: &Settings, names: &[Bytes]) -> StepResult {
     let keys: Vec<Key> = names.iter().map(|key| settings.key(key)).collect::<Result<_, _>>()?;
-    let gets = gets(settings, &names)?;
     Ok(Step::Inspect(
-        gets,
+        gets(settings, names)?,
         Box::new(move |answers, settings| {
-            let got = answers.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
-            let there = keys.into_iter().zip(got).filter(|(_, got)| !got.values.is_empty());
-            let deletes: Vec<Request> =
-                there.map(|(key, got)| Request::Put(delete(settings, key, &got))).collect();
-            let count = deletes.len() as i64;
+            let mut deletes = Vec::new();
+            for (key, answer) in keys.into_iter().zip(answers) {
+                if is_typed(&answer) {
+                    deletes.push(types::request(settings, key, vec![Command::Delete]));
+                } else if let Some(got) = Some(read(answer)?).filter(|got| !got.values.is_empty()) {
+                    deletes.push(Request::Put(delete(settings, key, &got)));
+                }
+            }
+            let count =
+                |answers: Vec<Response>| answers.into_iter().map(deleted).sum::<Result<_, _>>();
             Ok(Step::AskAll(
                 deletes,
-                Box::new(move |answers, _| {
-                    answers.into_iter().try_for_each(|answer| written(answer).map(drop))?;
-                    Ok(Step::Done(Reply::Number(count)))
-                }),
+                Box::new(move |answers, _| Ok(Step::Done(Reply::Number(count(answers)?)))),
             ))
         }),
     ))
+}
+
+/// The number of keys that a delete has removed.
+fn deleted(answer: Response) -> Result<i64, Reply> {
+    match answer {
+        Response::Results(answer) => Ok((answer.results == [CommandResult::Count(1)]).into()),
+        answer => written(answer).map(|_| 1),
+    }
 }
 
 /// A delete of the values that were read.
@@ -226,17 +221,24 @@ fn seen(got: &GetReply) -> Basis {
 /// `GETDEL key`
 pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let key = settings.key(&arguments[1])?;
-    let get = settings.get(&arguments[1])?;
+    read_first(settings, arguments, strings::getdel, move |got, settings| {
+        let reply = value(&got)?;
+        if reply == Reply::Null {
+            return Ok(Step::Done(reply));
+        }
+        let put = Request::Put(delete(settings, key, &got));
+        Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+    })
+}
+
+/// `GETRANGE key start end`
+pub fn getrange(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let (start, end) = (step::number(&arguments[2])?, step::number(&arguments[3])?);
     Ok(Step::Ask(
-        get,
-        Box::new(move |answer, settings| {
-            let got = read(answer)?;
-            let reply = value(&got)?;
-            if reply == Reply::Null {
-                return Ok(Step::Done(reply));
-            }
-            let put = Request::Put(delete(settings, key, &got));
-            Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+        settings.get(&arguments[1])?,
+        Box::new(move |answer, _| {
+            let part = newest(&read(answer)?)?.map(|(_, it)| strings::slice(&it.bytes, start, end));
+            Ok(Step::Done(Reply::Bulk(part.unwrap_or_default())))
         }),
     ))
 }

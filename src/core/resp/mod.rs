@@ -2,8 +2,9 @@
 //! replies.
 //!
 //! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `table`
-//! finds its handler in `keys`, `expiry`, `scan`, `extensions`, `connection` or `info`. `running`
-//! sends the handler's requests and collects the answers, and `reply` encodes the result.
+//! finds its handler in `keys`, `expiry`, `types`, `multi`, `scan`, `databases`, `extensions`,
+//! `connection` or `info`. `running` sends the handler's requests and collects the answers, and
+//! `reply` encodes the result.
 //! `failover` has the commands by which clients find another node, which `discovery` chooses.
 //!
 //! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
@@ -15,6 +16,7 @@
 //! same requests that other clients send. Not here: sockets (`server`).
 
 mod connection;
+mod databases;
 mod discovery;
 mod expiry;
 mod extensions;
@@ -34,6 +36,7 @@ mod session;
 mod step;
 mod table;
 mod times;
+mod types;
 mod unsupported;
 
 pub use discovery::{Switches, Topology};

@@ -1,49 +1,91 @@
-//! Refuses the commands between `MULTI` and `EXEC`.
+//! `MULTI`, `EXEC` and `DISCARD`: collects the commands of a transaction, which then run as a batch.
 //!
-//! `MULTI` is not supported. Most clients send the whole block at once, so the commands in it must
-//! be refused, too. Otherwise the client would report an error although the data have changed.
-//!
-//! Invariant: only the client ends a block, however long the block takes to arrive.
+//! Invariant: only the client ends a transaction, however long it takes to arrive, and none of its
+//! commands runs if one could not be queued. Not here: how the commands run (`types::batch`).
 
+use super::parse::{Arguments, COMMAND_BYTES_MAX};
 use super::reply::Reply;
+use super::step::{Settings, Step, StepResult};
 
-/// The commands that end a `MULTI` block.
-const ENDS: [&str; 4] = ["EXEC", "DISCARD", "RESET", "QUIT"];
+/// The commands that run at once, also in a transaction.
+const NOT_QUEUED: [&str; 5] = ["MULTI", "EXEC", "DISCARD", "RESET", "QUIT"];
+/// The commands that would change how the reply to `EXEC` is sent, or with which rights.
+const NOT_ALLOWED: [&str; 6] =
+    ["AUTH", "HELLO", "SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];
+/// What an argument counts toward the size of a transaction, besides its bytes.
+const ARGUMENT_OVERHEAD: usize = 64;
 
-/// Tracks whether a connection is inside a `MULTI` block.
+/// The commands since `MULTI`.
 #[derive(Debug, Default)]
-pub struct MultiBlock {
-    is_open: bool,
+pub struct Transaction {
+    commands: Vec<Arguments>,
+    bytes: usize,
+    /// Whether a command was refused, so that `EXEC` runs none.
+    has_failed: bool,
 }
 
-impl MultiBlock {
-    /// Whether a command with this name would be refused as part of the block.
-    pub fn contains(&self, name: &[u8]) -> bool {
-        self.is_open && !ENDS.iter().any(|end| name.eq_ignore_ascii_case(end.as_bytes()))
+fn is_among(names: &[&str], name: &[u8]) -> bool {
+    names.iter().any(|other| name.eq_ignore_ascii_case(other.as_bytes()))
+}
+
+impl Transaction {
+    /// Whether a command with this name becomes part of a transaction.
+    pub fn queues(name: &[u8]) -> bool {
+        !is_among(&NOT_QUEUED, name)
     }
 
-    /// Updates the state for a command. Returns its reply if the command is part of a refused block
-    /// or is `EXEC` or `DISCARD`.
-    pub fn refuse(&mut self, name: &[u8]) -> Option<Reply> {
-        let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
-        if is("MULTI") {
-            self.is_open = true;
-            return None;
-        }
-        if self.contains(name) {
-            return Some(Reply::error(
-                "nothing was done, because MULTI before it is not supported; send DISCARD to go on",
-            ));
-        }
-        match std::mem::take(&mut self.is_open) {
-            // Clients then report the first error of the block, which gives the reason.
-            true if is("EXEC") => Some(Reply::Error(
-                "EXECABORT Transaction discarded because of previous errors.".to_owned(),
+    /// The size of the queued commands.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds a command, unless it has failed the `check` of its name and arity. Returns its reply.
+    pub fn queue(&mut self, arguments: Arguments, check: Result<(), Reply>) -> Reply {
+        let bytes: usize = arguments.iter().map(|it| ARGUMENT_OVERHEAD + it.len()).sum();
+        let error = match check {
+            Err(error) => error,
+            Ok(()) if is_among(&NOT_ALLOWED, &arguments[0]) => {
+                Reply::error("Command not allowed inside a transaction")
+            }
+            Ok(()) if self.bytes + bytes > COMMAND_BYTES_MAX => Reply::error(format!(
+                "a transaction has at most {} MiB; send its commands in several, or without MULTI",
+                COMMAND_BYTES_MAX >> 20
             )),
-            true if is("DISCARD") => Some(Reply::OK),
-            false if is("EXEC") => Some(Reply::error("EXEC without MULTI")),
-            false if is("DISCARD") => Some(Reply::error("DISCARD without MULTI")),
-            _ => None,
-        }
+            Ok(()) => {
+                if !self.has_failed {
+                    self.bytes += bytes;
+                    self.commands.push(arguments);
+                }
+                return Reply::Simple("QUEUED");
+            }
+        };
+        *self = Transaction { has_failed: true, ..Transaction::default() };
+        error
+    }
+}
+
+/// `MULTI`
+pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
+    if settings.transaction.is_some() {
+        return Err(Reply::error("MULTI calls can not be nested"));
+    }
+    settings.transaction = Some(Transaction::default());
+    Ok(Step::Done(Reply::OK))
+}
+
+/// `DISCARD`
+pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
+    settings.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
+    Ok(Step::Done(Reply::OK))
+}
+
+/// Ends the transaction for `EXEC`, and returns its commands.
+pub fn take_commands(settings: &mut Settings) -> Result<Vec<Arguments>, Reply> {
+    match settings.transaction.take() {
+        None => Err(Reply::error("EXEC without MULTI")),
+        Some(Transaction { has_failed: true, .. }) => Err(Reply::Error(
+            "EXECABORT Transaction discarded because of previous errors.".to_owned(),
+        )),
+        Some(Transaction { commands, .. }) => Ok(commands),
     }
 }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::fields::WriteFields;
+use crate::types::{Content, Score};
 
 /// The version of the protocol that a connection speaks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,14 +29,31 @@ pub enum Reply {
     Number(i64),
     /// A binary-safe string.
     Bulk(Bytes),
+    /// A score. RESP2 has no type for it, and gets a string.
+    Double(Score),
     /// No value.
     Null,
+    /// No list.
+    NullArray,
     /// A list of replies.
     Array(Vec<Reply>),
     /// Names and values. RESP2 has no maps, and gets an array in which they alternate.
     Map(Vec<(Reply, Reply)>),
     /// Any number of messages for a subscriber. RESP2 has no type for them, and gets arrays.
     Pushes(Vec<Vec<Reply>>),
+    /// An aggregate's first byte, its length, and its parts, which are encoded already.
+    Encoded(u8, usize, Vec<u8>),
+    /// The replies to several commands.
+    Several(Vec<Reply>),
+}
+
+impl From<Content> for Reply {
+    fn from(content: Content) -> Self {
+        match content {
+            Content::Bytes(bytes) => Reply::Bulk(bytes),
+            Content::Score(score) => Reply::Double(score),
+        }
+    }
 }
 
 impl Reply {
@@ -50,6 +68,16 @@ impl Reply {
     /// An error with the generic code `ERR`.
     pub fn error(words: impl std::fmt::Display) -> Self {
         Reply::Error(format!("ERR {words}"))
+    }
+
+    /// The error for an answer of the wrong kind.
+    pub fn misfit() -> Self {
+        Reply::error("the node gave an answer that does not fit the command")
+    }
+
+    /// The first word of an error.
+    pub fn error_code(&self) -> Option<&str> {
+        if let Reply::Error(words) = self { words.split(' ').next() } else { None }
     }
 
     /// A map with these names.
@@ -71,8 +99,18 @@ impl Reply {
                 out.extend_from_slice(bytes);
                 out.extend_from_slice(b"\r\n");
             }
-            Reply::Null if version == Version::Three => line(out, b'_', b""),
+            Reply::Double(score) if version == Version::Three => {
+                line(out, b',', score.to_string().as_bytes())
+            }
+            Reply::Double(score) => Reply::text(score.to_string()).encode(version, out),
+            Reply::Null | Reply::NullArray if version == Version::Three => line(out, b'_', b""),
             Reply::Null => line(out, b'$', b"-1"),
+            Reply::NullArray => line(out, b'*', b"-1"),
+            Reply::Encoded(kind, len, parts) => {
+                length(out, *kind, *len);
+                out.extend_from_slice(parts);
+            }
+            Reply::Several(replies) => replies.iter().for_each(|reply| reply.encode(version, out)),
             Reply::Array(replies) => {
                 length(out, b'*', replies.len());
                 replies.iter().for_each(|reply| reply.encode(version, out));
@@ -103,7 +141,8 @@ fn line(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-fn length(out: &mut Vec<u8>, kind: u8, len: usize) {
+/// Appends the line that begins a string or an aggregate.
+pub fn length(out: &mut Vec<u8>, kind: u8, len: usize) {
     // Formatted by hand to avoid an allocation, because every reply with a value has a length.
     let (mut digits, mut at, mut rest) = ([0; 20], 20, len);
     loop {

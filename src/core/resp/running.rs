@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::reply::Reply;
 use super::step::{Continuation, Settings, Step, StepResult};
-use crate::wire::{FailureReason, Request, RequestOutcome, Response, SideEffect};
+use crate::wire::{CommandResult, FailureReason, Request, RequestOutcome, Response, SideEffect};
 
 /// The maximum number of requests in flight for one command.
 pub const REQUESTS_MAX: usize = 128;
@@ -156,6 +156,10 @@ impl Running {
         let spec = answer.spec();
         self.writes += usize::from(spec.wrote);
         if let Response::Failure(failure) = answer {
+            // That is an answer about the key, with which the command may go on.
+            if matches!(failure, FailureReason::WrongType { .. }) {
+                return false;
+            }
             self.refusal.get_or_insert_with(|| Box::new(failure.clone()));
         }
         spec.outcome != RequestOutcome::Ok
@@ -193,6 +197,9 @@ impl Running {
 
 /// The bytes of the values in the answer to a read.
 pub fn value_bytes(answer: &Response) -> usize {
+    if let Response::Results(answer) = answer {
+        return answer.results.iter().map(CommandResult::size).sum();
+    }
     let Response::GetReply(got) = answer else { return 0 };
     got.values.iter().map(|(_, value)| value.bytes.len()).sum()
 }

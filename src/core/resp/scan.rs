@@ -5,9 +5,10 @@ use bytes::Bytes;
 use super::glob;
 use super::parse::Arguments;
 use super::reply::Reply;
-use super::step::{Options, Settings, Step, StepResult, number, refusal, syntax};
+use super::step::{Options, Settings, Step, StepResult, number, refusal, syntax, type_of};
 use crate::key::Key;
 use crate::ring::{Level, MemberNumber, Partition, Token};
+use crate::types::DataType;
 use crate::wire::{Answer, KeyPage, Question, Request, Response};
 
 /// The number of a token's low bits that a cursor leaves out. JavaScript clients keep a cursor as a
@@ -18,14 +19,14 @@ const COUNT: u32 = 10;
 /// The maximum number of keys that `KEYS` returns.
 const KEYS_MAX: usize = 100_000;
 /// The number of keys that `KEYS` requests at a time.
-const KEYS_PAGE: u32 = 1_000;
+pub(super) const KEYS_PAGE: u32 = 1_000;
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let cursor = std::str::from_utf8(&arguments[1]).ok().and_then(|text| text.parse::<u64>().ok());
     let cursor = cursor.filter(|cursor| cursor.leading_zeros() >= LEFT_OUT);
     let cursor = cursor.ok_or_else(|| Reply::error("invalid cursor"))?;
-    let (mut pattern, mut count, mut strings) = (Bytes::from_static(b"*"), COUNT, true);
+    let (mut pattern, mut count, mut wanted) = (Bytes::from_static(b"*"), COUNT, None);
     let mut options = Options::from(arguments, 2);
     while let Some(option) = options.next() {
         let value = options.value()?;
@@ -35,12 +36,12 @@ pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
                 let wanted = Some(number(value)?).filter(|count| *count > 0).ok_or_else(syntax)?;
                 count = u32::try_from(wanted).unwrap_or(u32::MAX);
             }
-            "TYPE" => strings = value.eq_ignore_ascii_case(b"string"),
+            "TYPE" => wanted = Some(value.clone()),
             _ => return Err(syntax()),
         }
     }
     // Request one key more, because the keys at the next cursor are left to the next page.
-    let scan = Scan { pattern, strings, limit: count.saturating_add(1), cursor, found: Vec::new() };
+    let scan = Scan { pattern, wanted, limit: count.saturating_add(1), cursor, found: Vec::new() };
     let after = if cursor == 0 { String::new() } else { (cursor << LEFT_OUT).to_string() };
     scan.ask(settings, after)
 }
@@ -48,11 +49,12 @@ pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// The state of one `SCAN` command.
 struct Scan {
     pattern: Bytes,
-    strings: bool,
+    /// The name of the type that the keys must have.
+    wanted: Option<Bytes>,
     limit: u32,
     cursor: u64,
     /// The keys found so far, each with its own cursor value.
-    found: Vec<(u64, Reply)>,
+    found: Vec<(u64, Bytes)>,
 }
 
 impl Scan {
@@ -66,9 +68,9 @@ impl Scan {
 
     fn on_page(mut self, settings: &Settings, page: KeyPage) -> StepResult {
         for line in page.keys {
-            if self.strings && glob::matches(&self.pattern, &line.key) {
+            if glob::matches(&self.pattern, &line.key) {
                 let key = Key::new(&line.bucket, &line.key).map_err(Reply::error)?;
-                self.found.push((Token::of(&key).0 >> LEFT_OUT, Reply::Bulk(line.key.into())));
+                self.found.push((Token::of(&key).0 >> LEFT_OUT, line.key.into()));
             }
         }
         let next = page.next.parse::<u64>().ok();
@@ -80,8 +82,27 @@ impl Scan {
         let ends = next.is_none();
         // The next page starts at the rounded-down cursor, and will return the keys from there on.
         let keys = self.found.into_iter().filter(|(at, _)| ends || *at < cursor);
-        let keys = keys.map(|(_, key)| key).collect();
-        Ok(Step::Done(Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)])))
+        let keys = Vec::from_iter(keys.map(|(_, key)| key));
+        let reply = move |keys: Vec<Bytes>| {
+            let keys = Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
+            Ok(Step::Done(Reply::Array(vec![Reply::text(cursor.to_string()), keys])))
+        };
+        let Some(wanted) = self.wanted else { return reply(keys) };
+        // A list does not tell the types, so each key is read.
+        let gets = keys.iter().map(|key| settings.get(key)).collect::<Result<_, _>>()?;
+        Ok(Step::Inspect(
+            gets,
+            Box::new(move |answers, _| {
+                let types = answers.into_iter().map(type_of).collect::<Result<Vec<_>, _>>()?;
+                let fits = |it: &DataType| wanted.eq_ignore_ascii_case(it.name().as_bytes());
+                reply(
+                    keys.into_iter()
+                        .zip(types)
+                        .filter_map(|(key, it)| it.filter(fits).map(|_| key))
+                        .collect(),
+                )
+            }),
+        ))
     }
 }
 
@@ -111,12 +132,12 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
     ))
 }
 
-fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {
+pub(super) fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {
     let (bucket, prefix) = (Some(settings.bucket.clone()), glob::prefix(pattern));
     Request::Question(Question::Keys { bucket, prefix, after, limit })
 }
 
-fn listed(answer: Response, settings: &Settings) -> Result<KeyPage, Reply> {
+pub(super) fn listed(answer: Response, settings: &Settings) -> Result<KeyPage, Reply> {
     match answer {
         Response::Answer(Answer::Keys(page))
             if page.missing.is_empty() || can_do_without(&page.missing, settings) =>

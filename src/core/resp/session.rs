@@ -17,13 +17,13 @@ use super::discovery::Topology;
 use super::keys::supersedes;
 use super::locks::Locks;
 use super::login::Login;
-use super::multi::MultiBlock;
+use super::multi::Transaction;
 use super::node_stats::NodeStats;
 use super::parse::{Arguments, ProtocolError, first_argument};
 use super::reply::Reply;
 use super::running::{Finished, Running, Sender, value_bytes};
 use super::step::Settings;
-use super::table::{Footprint, begin};
+use super::table::{Footprint, begin, begin_all, can_share_request, check};
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::ring::{Feature, Token, View};
 use crate::wire::{self, Response};
@@ -47,7 +47,6 @@ const COMMANDS_KEPT: usize = 64;
 /// One connection's state.
 pub struct Session {
     settings: Settings,
-    group: MultiBlock,
     locks: Locks,
     /// The commands whose reply is not sent yet, oldest first.
     commands: VecDeque<Command>,
@@ -80,6 +79,8 @@ struct Command {
 enum Stage {
     /// The command waits for the locks of this many keys.
     Queued(Arguments, usize),
+    /// Like `Queued`, for commands on one counter or collection that will travel together.
+    QueuedTogether(Vec<Arguments>, usize),
     Running(Running),
     /// The command's encoded reply waits for the earlier replies.
     Done(Vec<u8>),
@@ -117,7 +118,6 @@ impl Session {
     pub fn new(settings: Settings) -> Self {
         Session {
             settings,
-            group: MultiBlock::default(),
             locks: Locks::default(),
             commands: VecDeque::new(),
             first: 0,
@@ -194,9 +194,17 @@ impl Session {
         self.has_commands() && Footprint::of(arguments).runs_alone()
     }
 
-    /// Whether this command will be refused, because it comes between `MULTI` and `EXEC`.
+    /// Whether this command will not run now, because it comes between `MULTI` and `EXEC`.
+    #[inline]
     pub fn refuses(&self, arguments: &Arguments) -> bool {
-        arguments.first().is_some_and(|name| self.group.contains(name))
+        self.settings.transaction.is_some()
+            && arguments.first().is_some_and(|name| Transaction::queues(name))
+    }
+
+    /// The size of the commands since `MULTI`. It is not part of [`Session::held`], because only
+    /// further commands can free it.
+    pub fn transaction_bytes(&self) -> usize {
+        self.settings.transaction.as_ref().map_or(0, Transaction::bytes)
     }
 
     /// Whether replies are still to come.
@@ -250,13 +258,14 @@ impl Session {
         out: &mut Vec<u8>,
     ) {
         // Redis ignores an empty line.
-        let Some(name) = arguments.first() else { return };
+        if arguments.is_empty() {
+            return;
+        }
         self.settings.now_ms = now_ms;
-        if !self.settings.login.is_in() {
-            // The client's commands are refused anyway, and an open `MULTI` block would refuse its
-            // `AUTH`.
-            self.group = MultiBlock::default();
-        } else if let Some(reply) = self.group.refuse(name) {
+        if self.refuses(&arguments) {
+            let checked = check(&self.settings, &arguments).map(drop);
+            let transaction = self.settings.transaction.as_mut().expect("it is open");
+            let reply = transaction.queue(arguments, checked);
             return self.reply_at_once(Finished { reply, closes: false }, out);
         }
         let footprint = Footprint::of(&arguments);
@@ -277,6 +286,7 @@ impl Session {
             (*earlier, last.replies) = (arguments, last.replies + 1);
             return self.load.change(&mut last.load, load);
         }
+        let Some(arguments) = self.join_last(arguments, load) else { return };
         let number = self.first + self.commands.len() as u64;
         let missing = self.locks.acquire(number, &keys, footprint.writes);
         self.alone = footprint.runs_alone();
@@ -285,6 +295,32 @@ impl Session {
             self.ready.push_back(number);
             self.begin_ready(ask, out);
         }
+    }
+
+    /// Lets a command on a counter or a collection travel with the write before it, if that waits
+    /// for the same key. They then share one round trip and one fsync. Otherwise it is given back.
+    #[inline]
+    fn join_last(&mut self, arguments: Arguments, load: Load) -> Option<Arguments> {
+        let Some(last) = self.commands.back_mut() else { return Some(arguments) };
+        let fits = |first: &Arguments| {
+            first.get(1) == arguments.get(1) && can_share_request(&self.settings, &arguments)
+        };
+        match &mut last.stage {
+            Stage::Queued(first, missing)
+                if fits(first)
+                    && can_share_request(&self.settings, first)
+                    && Footprint::of(first).writes =>
+            {
+                last.stage =
+                    Stage::QueuedTogether(vec![std::mem::take(first), arguments], *missing);
+            }
+            Stage::QueuedTogether(all, _) if fits(&all[0]) => all.push(arguments),
+            _ => return Some(arguments),
+        }
+        let mut sum = last.load;
+        sum.change(&mut Load::default(), load);
+        self.load.change(&mut last.load, sum);
+        None
     }
 
     /// Replies to a protocol error after the earlier commands have their replies, and then closes
@@ -306,7 +342,7 @@ impl Session {
         let (number, place) =
             (request >> REQUEST_INDEX_BITS, (request % (1 << REQUEST_INDEX_BITS)) as usize);
         self.settings.now_ms = now_ms;
-        if matches!(answer, Response::GetReply(_)) {
+        if matches!(answer, Response::GetReply(_) | Response::Results(_)) {
             let bytes = value_bytes(&answer);
             // The estimates rise at once and decay gradually, so that a few small values do not
             // admit many large ones.
@@ -356,6 +392,13 @@ impl Session {
                 (command.stage, load.held) = (Stage::Running(running), 0);
                 finished
             }
+            (Stage::QueuedTogether(all, _), None) => {
+                let mut running = Running::default();
+                let finished =
+                    running.step(begin_all(settings, std::mem::take(all)), settings, sender);
+                (command.stage, load.held) = (Stage::Running(running), 0);
+                finished
+            }
             (Stage::Running(running), Some(answer)) => {
                 let finished = running.answer(answer, settings, sender);
                 (load.reads, load.held) = (load.reads.saturating_sub(1), running.held());
@@ -377,7 +420,9 @@ impl Session {
         let keys = std::mem::take(&mut self.commands[at].keys);
         self.locks.release(&keys, |number| {
             let waiting = &mut self.commands[(number - self.first) as usize];
-            if let Stage::Queued(_, missing) = &mut waiting.stage {
+            if let Stage::Queued(_, missing) | Stage::QueuedTogether(_, missing) =
+                &mut waiting.stage
+            {
                 *missing -= 1;
                 self.ready.extend((*missing == 0).then_some(number));
             }

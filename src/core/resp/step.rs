@@ -7,12 +7,14 @@ use bytes::Bytes;
 
 use super::discovery::Discovery;
 use super::login::Login;
+use super::multi::Transaction;
 use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::ring::{BucketPolicy, MemberNumber, Ring, Token};
+use crate::types::DataType;
 use crate::wire::{
     Action, Basis, Consistency, FailureCode, FailureReason, Get, GetReply, Level, Operation,
     Outcome, Put, PutReply, Read, Request, Response, Write,
@@ -43,6 +45,26 @@ pub type Continuation<A> = Box<dyn FnOnce(A, &mut Settings) -> Result<Step, Repl
 /// The next step of a command, or the error that is its reply.
 pub type StepResult = Result<Step, Reply>;
 
+/// Runs a command to its end, and then passes its reply to `then`.
+pub fn and_then(
+    step: StepResult,
+    settings: &mut Settings,
+    then: impl FnOnce(Reply, &mut Settings) -> StepResult + Send + 'static,
+) -> StepResult {
+    fn followed<A: 'static>(
+        first: Continuation<A>,
+        then: impl FnOnce(Reply, &mut Settings) -> StepResult + Send + 'static,
+    ) -> Continuation<A> {
+        Box::new(|answer, settings| and_then(first(answer, settings), settings, then))
+    }
+    match step.unwrap_or_else(Step::Done) {
+        Step::Done(reply) | Step::Close(reply) => then(reply, settings),
+        Step::Ask(request, next) => Ok(Step::Ask(request, followed(next, then))),
+        Step::AskAll(requests, next) => Ok(Step::AskAll(requests, followed(next, then))),
+        Step::Inspect(requests, next) => Ok(Step::Inspect(requests, followed(next, then))),
+    }
+}
+
 /// A connection's settings, which commands read and change.
 #[derive(Debug)]
 pub struct Settings {
@@ -54,6 +76,10 @@ pub struct Settings {
     pub name: String,
     /// The bucket of the connection's keys.
     pub bucket: String,
+    /// The number that `SELECT` has chosen the bucket by, or else 0.
+    pub database: i64,
+    /// The commands since `MULTI`.
+    pub transaction: Option<Transaction>,
     /// How many replicas must answer a read. With `None` the bucket's policy applies.
     pub read: Option<Level>,
     /// The level of writes, and the options of all requests.
@@ -83,6 +109,8 @@ impl Settings {
             id,
             name: String::new(),
             bucket: DEFAULT_BUCKET.to_owned(),
+            database: 0,
+            transaction: None,
             read: None,
             write: Consistency::default(),
             now_ms: 0,
@@ -129,11 +157,16 @@ impl Settings {
     }
 
     /// An operation with the connection's write level.
-    pub fn operation(&self, key: Key, action: Action) -> Request {
+    pub fn operation(&self, key: Key, action: Action) -> Operation {
         let operation = Operation::new(key, action)
             .with_level(self.write.sent_level(), self.write.strict)
             .with_options(self.write.options_with_read(self.read));
-        Request::Operation(operation.with_timeout_ms(TIMEOUT_MS))
+        operation.with_timeout_ms(TIMEOUT_MS)
+    }
+
+    /// The name that is stored with what the connection writes.
+    pub fn writer(&self) -> String {
+        if self.name.is_empty() { "redis".to_owned() } else { self.name.clone() }
     }
 
     /// Builds a write with the connection's level. It is a delete if there is no value.
@@ -158,7 +191,7 @@ impl Settings {
             strict: chosen.strict,
             operation: self.operation,
             again: false,
-            writer: if self.name.is_empty() { "redis".to_owned() } else { self.name.clone() },
+            writer: self.writer(),
             timeout_ms: TIMEOUT_MS,
             forwarded: false,
         };
@@ -171,6 +204,14 @@ pub fn read(answer: Response) -> Result<GetReply, Reply> {
     match answer {
         Response::GetReply(reply) => Ok(reply),
         other => Err(refusal(other)),
+    }
+}
+
+/// The type of the key that a read has met, if it exists.
+pub fn type_of(answer: Response) -> Result<Option<DataType>, Reply> {
+    match answer {
+        Response::Failure(FailureReason::WrongType { data_type }) => Ok(Some(data_type)),
+        other => Ok((!read(other)?.values.is_empty()).then_some(DataType::String)),
     }
 }
 
@@ -192,10 +233,9 @@ pub fn written(answer: Response) -> Result<PutReply, Reply> {
 /// The error reply for a refused request. It uses the Redis error codes by which clients decide
 /// whether to retry.
 pub fn refusal(answer: Response) -> Reply {
-    let Response::Failure(reason) = answer else {
-        return Reply::error("the node gave an answer that does not fit the command");
-    };
+    let Response::Failure(reason) = answer else { return Reply::misfit() };
     let code = match reason.code() {
+        _ if matches!(reason, FailureReason::WrongType { .. }) => return wrong_type(),
         _ if matches!(reason, FailureReason::Forbidden(_)) => "NOPERM",
         FailureCode::LevelNotMet | FailureCode::NotYet => "NOREPLICAS",
         FailureCode::Overloaded => "TRYAGAIN",
@@ -252,7 +292,7 @@ pub struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// The options from the argument with index `from` on.
-    pub fn from(arguments: &'a Arguments, from: usize) -> Self {
+    pub fn from(arguments: &'a [Bytes], from: usize) -> Self {
         Options { rest: arguments.get(from..).unwrap_or_default() }
     }
 
@@ -269,6 +309,11 @@ impl<'a> Options<'a> {
         self.rest = rest;
         Ok(value)
     }
+}
+
+/// The reply to a command for a key of another type.
+pub fn wrong_type() -> Reply {
+    Reply::Error("WRONGTYPE Operation against a key holding the wrong kind of value".to_owned())
 }
 
 /// The reply to invalid options.

@@ -7,8 +7,10 @@ use super::running::REQUESTS_MAX;
 use super::step::{
     EXCERPT_BYTES, Settings, Step, StepResult, excerpt, unknown_subcommand, wrong_arity,
 };
+use super::types::batch::{Batch, Handlers};
+use super::types::{self, PlanResult, algebra, members, rename, sorted, strings};
 use super::unsupported::reason;
-use super::{connection, expiry, extensions, info, keys, scan, step};
+use super::{connection, databases, expiry, extensions, info, keys, multi, scan, step};
 use crate::ring::Token;
 
 /// An entry of the command table.
@@ -21,8 +23,14 @@ pub struct Command {
     /// -1 means the last argument.
     keys: (i64, i64, i64),
     kind: Kind,
-    begin: fn(&mut Settings, &Arguments) -> StepResult,
+    /// Starts the command on its own. Without this, its plan is run.
+    begin: Option<Begin>,
+    /// Translates the command, so that it can travel with others for the same key.
+    plan: Option<Translate>,
 }
+
+type Begin = fn(&mut Settings, &Arguments) -> StepResult;
+type Translate = fn(&Settings, &Arguments) -> PlanResult;
 
 /// What a command does. A command that reads or writes but names no keys concerns all keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,9 +55,18 @@ impl Command {
         arity: i64,
         keys: (i64, i64, i64),
         kind: Kind,
-        begin: fn(&mut Settings, &Arguments) -> StepResult,
+        begin: Begin,
     ) -> Self {
-        Command { name, arity, keys, kind, begin }
+        Command { name, arity, keys, kind, begin: Some(begin), plan: None }
+    }
+
+    /// A command on a counter or a collection.
+    const fn typed(name: &'static str, arity: i64, kind: Kind, plan: Translate) -> Self {
+        Command { name, arity, keys: ONE, kind, begin: None, plan: Some(plan) }
+    }
+
+    const fn or(self, plan: Translate) -> Self {
+        Command { plan: Some(plan), ..self }
     }
 
     /// The description of this command in the reply to `COMMAND`.
@@ -81,34 +98,93 @@ const ONE: (i64, i64, i64) = (1, 1, 1);
 const ALL: (i64, i64, i64) = (1, -1, 1);
 
 /// All commands. The most frequent come first, because look-ups search linearly.
-pub const COMMANDS: [Command; 55] = [
-    Command::new("GET", 2, ONE, Kind::Reads, step::get),
-    Command::new("SET", -3, ONE, Kind::Writes, keys::set),
-    Command::new("MGET", -2, ALL, Kind::Reads, keys::mget),
-    Command::new("MSET", -3, (1, -1, 2), Kind::Writes, keys::mset),
-    Command::new("SETEX", 4, ONE, Kind::Writes, keys::setex),
-    Command::new("PSETEX", 4, ONE, Kind::Writes, keys::setex),
-    Command::new("GETSET", 3, ONE, Kind::Changes, keys::getset),
-    Command::new("GETDEL", 2, ONE, Kind::Changes, keys::getdel),
-    Command::new("GETEX", -2, ONE, Kind::Changes, expiry::getex),
-    Command::new("DEL", -2, ALL, Kind::Changes, keys::del),
-    Command::new("UNLINK", -2, ALL, Kind::Changes, keys::del),
-    Command::new("EXISTS", -2, ALL, Kind::Reads, keys::exists),
-    Command::new("TOUCH", -2, ALL, Kind::Reads, keys::exists),
-    Command::new("STRLEN", 2, ONE, Kind::Reads, keys::strlen),
-    Command::new("TYPE", 2, ONE, Kind::Reads, keys::type_of),
-    Command::new("EXPIRE", -3, ONE, Kind::Renews, expiry::expire),
-    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expiry::expire),
-    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expiry::expire),
-    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expiry::expire),
-    Command::new("PERSIST", 2, ONE, Kind::Renews, expiry::persist),
-    Command::new("TTL", 2, ONE, Kind::Reads, expiry::ttl),
-    Command::new("PTTL", 2, ONE, Kind::Reads, expiry::ttl),
-    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl),
-    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl),
+pub static COMMANDS: &[Command] = &[
+    Command::new("GET", 2, ONE, Kind::Reads, step::get).or(strings::get),
+    Command::new("SET", -3, ONE, Kind::Writes, keys::set).or(strings::set),
+    Command::typed("INCR", 2, Kind::Writes, strings::incr),
+    Command::typed("HGET", 3, Kind::Reads, members::get),
+    Command::typed("HSET", -4, Kind::Writes, members::hset),
+    Command::typed("SADD", -3, Kind::Writes, members::sadd),
+    Command::typed("HGETALL", 2, Kind::Reads, members::all),
+    Command::new("MGET", -2, ALL, Kind::Reads, keys::mget).or(strings::mget),
+    Command::new("MSET", -3, (1, -1, 2), Kind::Writes, keys::mset).or(strings::mset),
+    Command::new("SETEX", 4, ONE, Kind::Writes, keys::setex).or(strings::setex),
+    Command::new("PSETEX", 4, ONE, Kind::Writes, keys::setex).or(strings::setex),
+    Command::new("GETSET", 3, ONE, Kind::Changes, keys::getset).or(strings::getset),
+    Command::new("GETDEL", 2, ONE, Kind::Changes, keys::getdel).or(strings::getdel),
+    Command::new("GETEX", -2, ONE, Kind::Changes, expiry::getex).or(strings::getex),
+    Command::new("DEL", -2, ALL, Kind::Changes, keys::del).or(strings::del),
+    Command::new("UNLINK", -2, ALL, Kind::Changes, keys::del).or(strings::del),
+    Command::new("EXISTS", -2, ALL, Kind::Reads, keys::exists).or(strings::exists),
+    Command::new("TOUCH", -2, ALL, Kind::Reads, keys::exists).or(strings::exists),
+    Command::new("STRLEN", 2, ONE, Kind::Reads, keys::strlen).or(strings::strlen),
+    Command::new("TYPE", 2, ONE, Kind::Reads, keys::type_of).or(strings::type_of),
+    Command::new("EXPIRE", -3, ONE, Kind::Renews, expiry::expire).or(strings::expire),
+    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expiry::expire).or(strings::expire),
+    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expiry::expire).or(strings::expire),
+    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expiry::expire).or(strings::expire),
+    Command::new("PERSIST", 2, ONE, Kind::Renews, expiry::persist).or(strings::persist),
+    Command::new("TTL", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
+    Command::new("PTTL", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
+    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
+    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
+    Command::new("MULTI", 1, NONE, Kind::Other, multi::multi),
+    Command::new("EXEC", 1, NONE, Kind::Connection, exec),
+    Command::new("DISCARD", 1, NONE, Kind::Other, multi::discard),
+    Command::typed("INCRBY", 3, Kind::Writes, strings::incr),
+    Command::typed("DECR", 2, Kind::Writes, strings::incr),
+    Command::typed("DECRBY", 3, Kind::Writes, strings::incr),
+    Command::typed("INCRBYFLOAT", 3, Kind::Writes, strings::incrbyfloat),
+    Command::typed("HMSET", -4, Kind::Writes, members::hset),
+    Command::typed("HMGET", -3, Kind::Reads, members::get_many),
+    Command::typed("HDEL", -3, Kind::Writes, members::remove),
+    Command::typed("HINCRBY", 4, Kind::Writes, members::hincrby),
+    Command::typed("HINCRBYFLOAT", 4, Kind::Writes, members::hincrbyfloat),
+    Command::typed("HEXISTS", 3, Kind::Reads, members::contains),
+    Command::typed("HLEN", 2, Kind::Reads, members::count),
+    Command::typed("HSTRLEN", 3, Kind::Reads, members::hstrlen),
+    Command::typed("HKEYS", 2, Kind::Reads, members::all),
+    Command::typed("HVALS", 2, Kind::Reads, members::all),
+    Command::typed("HRANDFIELD", -2, Kind::Reads, members::sample),
+    Command::typed("HSCAN", -3, Kind::Reads, members::scan),
+    Command::typed("SREM", -3, Kind::Writes, members::remove),
+    Command::typed("SISMEMBER", 3, Kind::Reads, members::contains),
+    Command::typed("SMISMEMBER", -3, Kind::Reads, members::smismember),
+    Command::typed("SMEMBERS", 2, Kind::Reads, members::all),
+    Command::typed("SCARD", 2, Kind::Reads, members::count),
+    Command::typed("SRANDMEMBER", -2, Kind::Reads, members::sample),
+    Command::typed("SSCAN", -3, Kind::Reads, members::scan),
+    Command::typed("ZADD", -4, Kind::Writes, sorted::zadd),
+    Command::typed("ZINCRBY", 4, Kind::Writes, sorted::zadd),
+    Command::typed("ZREM", -3, Kind::Writes, members::remove),
+    Command::typed("ZSCORE", 3, Kind::Reads, members::get),
+    Command::typed("ZMSCORE", -3, Kind::Reads, members::get_many),
+    Command::typed("ZCARD", 2, Kind::Reads, members::count),
+    Command::typed("ZRANK", -3, Kind::Reads, sorted::zrank),
+    Command::typed("ZREVRANK", -3, Kind::Reads, sorted::zrank),
+    Command::typed("ZCOUNT", 4, Kind::Reads, sorted::zcount),
+    Command::typed("ZLEXCOUNT", 4, Kind::Reads, sorted::zcount),
+    Command::typed("ZRANGE", -4, Kind::Reads, sorted::zrange),
+    Command::typed("ZREVRANGE", -4, Kind::Reads, sorted::zrange),
+    Command::typed("ZRANGEBYSCORE", -4, Kind::Reads, sorted::zrange),
+    Command::typed("ZREVRANGEBYSCORE", -4, Kind::Reads, sorted::zrange),
+    Command::typed("ZRANGEBYLEX", -4, Kind::Reads, sorted::zrange),
+    Command::typed("ZREVRANGEBYLEX", -4, Kind::Reads, sorted::zrange),
+    Command::typed("ZREMRANGEBYRANK", 4, Kind::Writes, sorted::zremrange),
+    Command::typed("ZREMRANGEBYSCORE", 4, Kind::Writes, sorted::zremrange),
+    Command::typed("ZREMRANGEBYLEX", 4, Kind::Writes, sorted::zremrange),
+    Command::typed("ZRANDMEMBER", -2, Kind::Reads, members::sample),
+    Command::typed("ZSCAN", -3, Kind::Reads, members::scan),
+    Command::new("SINTER", -2, ALL, Kind::Reads, algebra::combine),
+    Command::new("SUNION", -2, ALL, Kind::Reads, algebra::combine),
+    Command::new("SDIFF", -2, ALL, Kind::Reads, algebra::combine),
+    Command::new("GETRANGE", 4, ONE, Kind::Reads, keys::getrange).or(strings::getrange),
+    Command::new("SUBSTR", 4, ONE, Kind::Reads, keys::getrange).or(strings::getrange),
+    Command::new("RENAME", 3, (1, 2, 1), Kind::Changes, rename::rename),
+    Command::new("FLUSHDB", -1, NONE, Kind::Writes, databases::flushdb),
     Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
     Command::new("KEYS", 2, NONE, Kind::Reads, scan::keys),
-    Command::new("DBSIZE", 1, NONE, Kind::Reads, connection::dbsize),
+    Command::new("DBSIZE", 1, NONE, Kind::Reads, databases::dbsize),
     Command::new("RD.GET", -2, ONE, Kind::Reads, extensions::get),
     Command::new("RD.SET", -3, ONE, Kind::Writes, extensions::set),
     Command::new("RD.DEL", -2, ONE, Kind::Writes, extensions::del),
@@ -123,7 +199,7 @@ pub const COMMANDS: [Command; 55] = [
     Command::new("COMMAND", -1, NONE, Kind::Other, command),
     Command::new("CONFIG", -2, NONE, Kind::Other, connection::config),
     Command::new("INFO", -1, NONE, Kind::Connection, info::info),
-    Command::new("SELECT", 2, NONE, Kind::Connection, connection::select),
+    Command::new("SELECT", 2, NONE, Kind::Connection, databases::select),
     Command::new("TIME", 1, NONE, Kind::Other, connection::time),
     Command::new("RESET", 1, NONE, Kind::Connection, connection::reset),
     Command::new("QUIT", -1, NONE, Kind::Other, connection::quit),
@@ -169,8 +245,40 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
     }))
 }
 
-/// Checks a command's name, login and arity, and calls its handler.
+/// Checks a command and calls its handler.
 pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let command = check(settings, arguments)?;
+    match (command.begin, command.plan) {
+        (Some(begin), _) => begin(settings, arguments),
+        (None, plan) => types::start(plan.expect("a handler")(settings, arguments)?, settings),
+    }
+}
+
+/// How batches use this table. Their commands have been checked.
+const HANDLERS: Handlers = Handlers {
+    plan: |settings, arguments| Some(find(&arguments[0])?.plan?(settings, arguments)),
+    begin,
+    writes: |arguments| Footprint::of(arguments).writes,
+};
+
+/// `EXEC`
+fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
+    Batch::new(multi::take_commands(settings)?, HANDLERS, true).advance(settings)
+}
+
+/// Starts pipelined commands together. [`can_share_request`] holds for each.
+pub fn begin_all(settings: &mut Settings, commands: Vec<Arguments>) -> StepResult {
+    Batch::new(commands, HANDLERS, false).advance(settings)
+}
+
+/// Whether a command is valid, and always travels in a request that can take others for its key.
+pub fn can_share_request(settings: &Settings, arguments: &Arguments) -> bool {
+    check(settings, arguments).is_ok_and(|command| command.begin.is_none())
+}
+
+/// Checks a command's name, login and arity.
+#[inline]
+pub fn check(settings: &Settings, arguments: &Arguments) -> Result<&'static Command, Reply> {
     let Some(command) = find(&arguments[0]) else {
         settings.login.check("")?;
         let name = String::from_utf8_lossy(&arguments[0]).to_ascii_uppercase();
@@ -183,7 +291,7 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         return Err(wrong_arity(command.name));
     }
     settings.discovery.subscriptions.check(command.name, settings.version)?;
-    (command.begin)(settings, arguments)
+    Ok(command)
 }
 
 /// What a command touches, which decides its order among the other commands of its connection.

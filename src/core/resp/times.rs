@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::reply::Reply;
-use super::step::{number, syntax};
+use super::step::{Options, number, syntax};
 use crate::wire::Conditions;
 
 /// When a value that a command writes expires.
@@ -85,6 +85,11 @@ impl Unit {
         ms.saturating_add(self.scale / 2) / self.scale
     }
 
+    /// The reply of `TTL` and its relatives, given the deadline of a key if the key exists.
+    pub fn reply(self, deadline: Option<Option<u64>>, now_ms: u64) -> Reply {
+        Reply::Number(deadline.map_or(-2, |at| at.map_or(-1, |at| self.report(at, now_ms))))
+    }
+
     fn origin(self, now_ms: u64) -> i64 {
         if self.absolute { 0 } else { signed(now_ms) }
     }
@@ -134,6 +139,39 @@ impl ExpiryOption {
             ExpiryOption::Time(unit, time) => unit.expiry(time, command, now_ms),
         }
     }
+}
+
+/// Reads the options of `SET`: the expiry, and whether the previous value is wanted.
+pub fn set_options(arguments: &[Bytes], now_ms: u64) -> Result<(Expiry, bool), Reply> {
+    let (mut chosen, mut get) = (None, false);
+    let mut options = Options::from(arguments, 3);
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "GET" => get = true,
+            "NX" | "XX" | "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE" => {
+                return Err(Reply::error(
+                    "SET with a condition is not supported: two nodes could both find it met; write with RD.SET and the \
+                     context of a read",
+                ));
+            }
+            "KEEPTTL" => ExpiryOption::Keep.choose(&mut chosen)?,
+            option => ExpiryOption::timed(option, || options.value())?.choose(&mut chosen)?,
+        }
+    }
+    Ok((chosen.map_or(Ok(Expiry::Never), |it| it.expiry(&arguments[0], now_ms))?, get))
+}
+
+/// Reads the options of `GETEX`.
+pub fn getex_option(arguments: &[Bytes]) -> Result<Option<ExpiryOption>, Reply> {
+    let mut options = Options::from(arguments, 2);
+    let mut chosen = None;
+    while let Some(option) = options.next() {
+        match option.as_str() {
+            "PERSIST" => ExpiryOption::Persist.choose(&mut chosen)?,
+            option => ExpiryOption::timed(option, || options.value())?.choose(&mut chosen)?,
+        }
+    }
+    Ok(chosen)
 }
 
 impl Conditions {

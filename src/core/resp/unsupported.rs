@@ -6,67 +6,69 @@
 
 use super::reply::Reply;
 
-const COUNTERS: &str = "INCR INCRBY INCRBYFLOAT DECR DECRBY";
-const CONDITIONS: &str = "SETNX MSETNX RENAME RENAMENX COPY MOVE SWAPDB";
-const PARTS: &str = "APPEND SETRANGE SETBIT BITOP BITFIELD PFADD PFMERGE PFCOUNT";
-const GROUPS_OF_COMMANDS: &str = "MULTI WATCH UNWATCH";
+const CONDITIONS: &str = "SETNX MSETNX HSETNX RENAMENX WATCH UNWATCH";
+const MOVES: &str = "COPY MOVE SWAPDB SMOVE SUNIONSTORE SINTERSTORE SINTERCARD SDIFFSTORE ZRANGESTORE ZUNION ZUNIONSTORE \
+    ZINTER ZINTERSTORE ZINTERCARD ZDIFF ZDIFFSTORE LCS SORT SORT_RO";
+const POPS: &str = "SPOP ZPOPMIN ZPOPMAX ZMPOP BZPOPMIN BZPOPMAX BZMPOP HGETDEL";
+const PARTS: &str = "APPEND SETRANGE SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO PFADD PFMERGE PFCOUNT";
 const SCRIPTS: &str = "EVAL EVAL_RO EVALSHA EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO";
-const HASHES: &str = "HSET HSETNX HGET HGETALL HMSET HMGET HDEL HEXISTS HINCRBY HINCRBYFLOAT HKEYS HVALS HLEN HSTRLEN \
-    HRANDFIELD HSCAN HGETEX HSETEX HGETDEL HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HTTL HPTTL HEXPIRETIME HPEXPIRETIME \
-    HPERSIST";
+const FIELD_TTLS: &str = "HGETEX HSETEX HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HTTL HPTTL HEXPIRETIME HPEXPIRETIME HPERSIST";
 const LISTS: &str = "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LMPOP LRANGE LLEN LREM LINDEX LINSERT LPOS LSET LTRIM LMOVE \
-    RPOPLPUSH BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH SORT SORT_RO";
-const SETS: &str = "SADD SREM SMEMBERS SISMEMBER SMISMEMBER SCARD SPOP SRANDMEMBER SMOVE SSCAN SUNION SUNIONSTORE \
-    SINTER SINTERSTORE SINTERCARD SDIFF SDIFFSTORE";
-const SORTED_SETS: &str = "ZADD ZREM ZRANGE ZRANGESTORE ZREVRANGE ZRANGEBYSCORE ZREVRANGEBYSCORE ZRANGEBYLEX \
-    ZREVRANGEBYLEX ZSCORE ZMSCORE ZRANK ZREVRANK ZCARD ZCOUNT ZLEXCOUNT ZINCRBY ZPOPMIN ZPOPMAX ZMPOP ZRANDMEMBER \
-    ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREMRANGEBYLEX ZSCAN ZUNION ZUNIONSTORE ZINTER ZINTERSTORE ZINTERCARD ZDIFF \
-    ZDIFFSTORE BZPOPMIN BZPOPMAX BZMPOP GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUSBYMEMBER GEOSEARCH \
-    GEOSEARCHSTORE";
+    RPOPLPUSH BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH";
 const STREAMS: &str = "XADD XREAD XREADGROUP XRANGE XREVRANGE XLEN XDEL XTRIM XACK XPENDING XCLAIM XAUTOCLAIM XGROUP \
     XINFO XSETID";
+const PLACES: &str = "GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEOSEARCH \
+    GEOSEARCHSTORE";
 const MESSAGES: &str = "SSUBSCRIBE PUBLISH SPUBLISH SUNSUBSCRIBE PUBSUB";
 const WAITS: &str = "WAIT WAITAOF";
-const CLEARS: &str = "FLUSHDB FLUSHALL";
-const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY MEMORY MODULE MONITOR REPLICAOF \
-    SAVE SHUTDOWN SLAVEOF SLOWLOG";
+const DUMPS: &str = "DUMP RESTORE RESTORE-ASKING MIGRATE";
+const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY LOLWUT MEMORY MODULE MONITOR OBJECT PFDEBUG \
+    PFSELFTEST PSYNC REPLCONF REPLICAOF SAVE SHUTDOWN SLAVEOF SLOWLOG SYNC";
 
 const NO_MESSAGES: &str =
     "messages have no replicas to wait on; use a message broker beside this store";
-const PLAIN_BYTES: &str = "values are plain bytes; store a document such as JSON, and merge concurrent versions with RD.GET and RD.SET";
 
 /// The reason why each group of commands is refused, and the alternative.
-const REASONS: [(&[&str], &str); 10] = [
-    (
-        &[COUNTERS],
-        "two nodes that count at the same time would lose one step; give each writer a key of its own and add them up",
-    ),
+const REASONS: [(&[&str], &str); 14] = [
     (
         &[CONDITIONS],
         "two nodes could both find the condition met; write with RD.SET and the context of a read, and look at its siblings",
     ),
     (
-        &[PARTS],
-        "concurrent changes of parts of a value would get lost; read it with RD.GET, and write it whole with its context",
+        &[MOVES],
+        "other keys have other replicas; read the keys, and combine or write them in the client",
     ),
     (
-        &[GROUPS_OF_COMMANDS],
-        "no node decides about several keys; send the commands without it (redis-py: pipeline(transaction=False)), and keep \
-         data that change together in one value",
+        &[POPS],
+        "two nodes could hand out the same member; read it, and then remove it with HDEL, SREM or ZREM",
+    ),
+    (
+        &[PARTS],
+        "values are replaced whole, so concurrent changes of their parts would get lost; use a set or a hash, or RD.GET and RD.SET",
     ),
     (
         &[SCRIPTS],
         "a script would run on one node while others take writes; do its work in the client, with RD.GET and RD.SET",
     ),
-    (&[HASHES, LISTS, SETS, SORTED_SETS, STREAMS], PLAIN_BYTES),
+    (&[FIELD_TTLS], "a TTL applies to a whole key; give such a field a key of its own"),
+    (
+        &[LISTS, STREAMS],
+        "positions would shift when concurrent writes merge; use a sorted set, scored by time",
+    ),
+    (&[PLACES], "there is no index of places; use a sorted set, scored by a geohash"),
     (&[MESSAGES], NO_MESSAGES),
     (
         &[WAITS],
         "a write is acknowledged when enough nodes have it on their disks; choose how many with RD.LEVEL WRITE",
     ),
     (
-        &[CLEARS],
-        "other programs may share this cluster; delete keys by their prefix, with `ringdove delete --prefix PREFIX`",
+        &["FLUSHALL"],
+        "other programs may share this cluster; FLUSHDB deletes the keys of this connection's bucket",
+    ),
+    (&["RANDOMKEY"], "no node has all keys; use SCAN"),
+    (
+        &[DUMPS],
+        "keys are not stored in the format of Redis; use `ringdove export` and `ringdove import`",
     ),
     (&[SERVER], "nodes are managed with the `ringdove` command; see `ringdove --help`"),
 ];

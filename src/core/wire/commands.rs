@@ -147,6 +147,11 @@ pub enum Command {
     RemoveRange { range: Range },
     /// Tells which writes a member or a counter comes from: `Contributions`.
     Explain { data_type: DataType, member: Bytes },
+    /// Gives a context that covers all writes of the key so far: `Content`.
+    Context,
+    /// Deletes the string, or those members, whose writes are all covered by the result of an
+    /// earlier [`Command::Context`]: `Members` that stay only because they were incremented since.
+    DeleteSeen { data_type: DataType, context: Bytes },
 }
 
 /// A key's type, size and deadline.
@@ -185,6 +190,9 @@ pub enum CommandError {
     /// The sample would not fit into one answer, which has at most this many members.
     #[error("a sample may have at most {0} members, and must fit into one answer")]
     SampleTooLarge(u64),
+    /// The context is not from this key and this cluster.
+    #[error("the context is not one of this key")]
+    BadContext,
 }
 
 /// The result of one command.
@@ -304,6 +312,7 @@ impl Command {
         match self {
             Command::Get { expiry } => *expiry != Expiry::Kept,
             Command::Delete
+            | Command::DeleteSeen { .. }
             | Command::Expire { .. }
             | Command::Remove { .. }
             | Command::RemoveRange { .. } => true,
@@ -333,7 +342,9 @@ impl Command {
 
     fn value_sizes(&self) -> impl Iterator<Item = usize> {
         let (own, written): (usize, &[Member]) = match self {
-            Command::Set { value, .. } => (value.len(), &[]),
+            Command::Set { value, .. } | Command::DeleteSeen { context: value, .. } => {
+                (value.len(), &[])
+            }
             Command::Put { members, .. } => (0, members),
             Command::Range { range, after, .. } => {
                 (range.size() + after.as_ref().map_or(0, |(_, name)| name.len()), &[])

@@ -89,7 +89,10 @@ impl RedisClient {
     /// The memory of the client's commands and replies, apart from the connection's output buffer.
     pub(in crate::server) fn buffer_memory(&self) -> usize {
         let deferred = self.deferred.as_ref().map_or(0, |(_, len)| *len);
-        self.input.buffer_memory() + self.session.held() + deferred
+        self.input.buffer_memory()
+            + self.session.held()
+            + self.session.transaction_bytes()
+            + deferred
     }
 
     /// Decides whether to read ahead, from how long the unsent replies have not shrunk.

@@ -77,7 +77,7 @@ fn got(bytes: Option<Bytes>) -> Response {
     let meta = Meta { operation: 1, stamp: 0, writer, ttl_ms: None, context };
     let dot = Dot::new(Actor::new(1, 1), 1);
     let values = bytes.map(|bytes| (dot, Value { meta, bytes })).into_iter().collect();
-    let (context, source) = (Bytes::new(), Source::Owners);
+    let (context, source) = (Bytes::from("context"), Source::Owners);
     Response::GetReply(GetReply { values, omitted: 0, context, answered: 2, needed: 2, source })
 }
 
@@ -230,6 +230,6 @@ fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
     let Some((_, wire::Request::Operation(operation))) = model.in_flight.pop() else {
         panic!("no renewal")
     };
-    let Action::Renew(renew) = operation.action;
+    let Action::Renew(renew) = operation.action else { panic!("no renewal") };
     assert_eq!(renew.only, "token");
 }

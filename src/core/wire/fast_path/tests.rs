@@ -61,7 +61,8 @@ fn frames() -> Vec<Vec<u8>> {
             digest: false,
         })
         .into(),
-        PeerMessage::Fetched(Fetched { recovering: false, clock, entry }).into(),
+        PeerMessage::Fetched(Fetched { recovering: false, has_subkeys: false, clock, entry })
+            .into(),
     ];
     let token = Token::of(&key);
     let frame = |message| {

@@ -21,8 +21,8 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::core::Core;
 use crate::storage::Disk;
-use crate::types::DataType;
-use crate::wire::{Command, CommandError, CommandResult, Commands};
+use crate::types::{Content, DataType};
+use crate::wire::{Command, CommandError, CommandResult, Commands, Member};
 
 /// Why a command has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub(super) struct Progress {
     before: Option<(CommandResult, Option<u64>)>,
     /// The first rank of a range that is being removed, and how many members it had.
     span: Option<(usize, usize)>,
+    /// The members of the result so far.
+    members: Vec<Member>,
 }
 
 /// The deltas that commands have made, which are replicated together.
@@ -193,6 +195,13 @@ impl<'a, D: Disk> Execution<'a, D> {
         match *command {
             Command::Describe => Ok(CommandResult::Description(self.describe()?)),
             Command::Delete => self.delete(progress),
+            Command::Context => {
+                let context = self.core.seal_context(self.key, self.clock());
+                Ok(CommandResult::Content(Some(Content::Bytes(context))))
+            }
+            Command::DeleteSeen { data_type, ref context } => {
+                self.delete_seen(data_type, context, progress)
+            }
             Command::Expire { expiry, conditions } => self.expire(expiry, conditions, progress),
             Command::Get { expiry } => self.get(expiry, progress),
             Command::Set { ref value, expiry, get } => self.set(value, expiry, get, progress),

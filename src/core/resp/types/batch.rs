@@ -1,0 +1,190 @@
+//! Runs several commands so that those for one key travel together: the commands of a transaction,
+//! or pipelined commands that wait for the same key.
+//!
+//! The commands are grouped by key, in the order in which the keys first appear. Each such *part*
+//! starts when the one before is acknowledged. A command that has no plan, such as `SCAN`, runs in
+//! its place between the commands before and after it.
+//!
+//! Invariant: nothing is sent after a part has failed, and each command's reply says whether it was
+//! done. Nothing is isolated or rolled back.
+
+use std::collections::VecDeque;
+
+use foldhash::HashMap;
+
+use super::call::{Call, Combine, PlanResult};
+use super::run::Run;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::Reply;
+use crate::resp::step::{Settings, Step, StepResult, and_then};
+
+/// How a batch finds out about its commands. The table of commands provides it.
+#[derive(Clone, Copy)]
+pub struct Handlers {
+    /// Translates a command, if it has a plan.
+    pub plan: fn(&Settings, &Arguments) -> Option<PlanResult>,
+    /// Starts a command on its own.
+    pub begin: fn(&mut Settings, &Arguments) -> StepResult,
+    /// Whether a command may write.
+    pub writes: fn(&Arguments) -> bool,
+}
+
+/// The commands of a batch, and their replies so far.
+pub struct Batch {
+    handlers: Handlers,
+    is_transaction: bool,
+    waiting: VecDeque<Arguments>,
+    /// The commands that are translated and have no reply yet.
+    planned: Vec<Result<Planned, Reply>>,
+    parts: VecDeque<Part>,
+    replies: Vec<Reply>,
+    /// The error that has ended the batch.
+    failure: Option<Reply>,
+    wrote: bool,
+}
+
+struct Planned {
+    combine: Combine,
+    writes: bool,
+    /// The reply of each call that has one.
+    replies: Vec<Option<Reply>>,
+}
+
+#[derive(Default)]
+struct Part {
+    calls: Vec<Call>,
+    /// For each call, the index of its command in `planned`, and its index in that command.
+    places: Vec<(usize, usize)>,
+}
+
+impl Batch {
+    /// The commands of a transaction, which get one reply, or of a pipeline, which get one each.
+    pub fn new(commands: Vec<Arguments>, handlers: Handlers, is_transaction: bool) -> Self {
+        Batch {
+            handlers,
+            is_transaction,
+            waiting: commands.into(),
+            planned: Vec::new(),
+            parts: VecDeque::new(),
+            replies: Vec::new(),
+            failure: None,
+            wrote: false,
+        }
+    }
+
+    /// Goes on until a request has to be sent, or all commands have their replies.
+    pub fn advance(mut self, settings: &mut Settings) -> StepResult {
+        while self.failure.is_none() {
+            if let Some(Part { calls, places }) = self.parts.pop_front() {
+                return Run::of(calls).then(settings, move |run, settings| {
+                    self.end_part(run, &places, settings);
+                    self.advance(settings)
+                });
+            }
+            self.collect_replies();
+            self.plan(settings);
+            if !self.planned.is_empty() {
+                continue;
+            }
+            let Some(arguments) = self.waiting.pop_front() else { break };
+            let writes = (self.handlers.writes)(&arguments);
+            match (self.handlers.begin)(settings, &arguments) {
+                // This is not left to `and_then`, whose recursion would grow with the batch.
+                Ok(Step::Done(reply)) | Err(reply) => self.replies.push(reply),
+                step => {
+                    return and_then(step, settings, move |reply, settings| {
+                        self.end_command(reply, writes);
+                        self.advance(settings)
+                    });
+                }
+            }
+        }
+        self.finish()
+    }
+
+    /// Translates the next commands, up to one that has no plan.
+    fn plan(&mut self, settings: &Settings) {
+        let mut parts = HashMap::default();
+        while let Some(plan) =
+            self.waiting.front().and_then(|it| (self.handlers.plan)(settings, it))
+        {
+            self.waiting.pop_front();
+            let command = self.planned.len();
+            self.planned.push(plan.map(|plan| {
+                let writes = plan.calls.iter().any(|call| call.command.writes());
+                let replies = vec![None; plan.calls.len()];
+                for (place, call) in plan.calls.into_iter().enumerate() {
+                    let at = *parts.entry(call.key.clone()).or_insert_with(|| {
+                        self.parts.push_back(Part::default());
+                        self.parts.len() - 1
+                    });
+                    self.parts[at].calls.push(call);
+                    self.parts[at].places.push((command, place));
+                }
+                Planned { combine: plan.combine, writes, replies }
+            }));
+        }
+    }
+
+    fn end_part(&mut self, run: Run, places: &[(usize, usize)], settings: &Settings) {
+        let done = run.done.into_iter().map(|call| call.into_reply(settings));
+        let failed = run.failure.iter().flat_map(|(error, calls)| vec![error.clone(); *calls]);
+        for (reply, (command, place)) in done.chain(failed).zip(places) {
+            if let Ok(planned) = &mut self.planned[*command] {
+                planned.replies[*place] = Some(reply);
+            }
+        }
+        self.wrote |= run.wrote;
+        self.failure = run.failure.map(|(error, _)| error);
+    }
+
+    fn end_command(&mut self, reply: Reply, writes: bool) {
+        match reply.error_code() {
+            None => self.wrote |= writes,
+            Some("ERR" | "WRONGTYPE") => {}
+            Some(code) => {
+                self.wrote |= code == "UNKNOWN";
+                self.failure = Some(reply.clone());
+            }
+        }
+        self.replies.push(reply);
+    }
+
+    fn collect_replies(&mut self) {
+        let replies =
+            self.planned.drain(..).map(|it| it.map_or_else(|error| error, Planned::reply));
+        self.replies.extend(replies);
+    }
+
+    fn finish(mut self) -> StepResult {
+        if let Some(error) = self.failure.take().filter(|_| self.is_transaction && !self.wrote) {
+            return Err(error);
+        }
+        self.collect_replies();
+        self.replies.extend(self.waiting.iter().map(|_| not_run()));
+        let join = if self.is_transaction { Reply::Array } else { Reply::Several };
+        Ok(Step::Done(join(self.replies)))
+    }
+}
+
+impl Planned {
+    fn reply(self) -> Reply {
+        let replies = Vec::from_iter(self.replies.into_iter().map(|it| it.unwrap_or_else(not_run)));
+        let codes = || replies.iter().map(Reply::error_code);
+        let may_have_written = codes().any(|code| matches!(code, None | Some("UNKNOWN")));
+        if self.writes
+            && replies.len() > 1
+            && may_have_written
+            && codes().any(|code| code.is_some())
+        {
+            return Reply::Error(
+                "UNKNOWN the command may have been done for only some of its keys".to_owned(),
+            );
+        }
+        self.combine.apply(replies)
+    }
+}
+
+fn not_run() -> Reply {
+    Reply::error("not run, because a command before it could not be confirmed")
+}

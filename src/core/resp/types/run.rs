@@ -1,0 +1,150 @@
+//! Sends the calls for one key, and asks again until all their results are complete.
+
+use std::collections::VecDeque;
+
+use super::call::{Call, Plan, PlanResult};
+use crate::key::Key;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::Reply;
+use crate::resp::step::{Settings, Step, StepResult, read, refusal};
+use crate::wire::{
+    Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
+    Response, Results,
+};
+
+/// How long the node may take to remove many members, which it does in steps.
+const REMOVAL_TIMEOUT_MS: u32 = 60_000;
+
+/// The calls for one key, on their way.
+#[derive(Default)]
+pub(super) struct Run {
+    /// The complete calls, in order.
+    pub done: Vec<Call>,
+    pending: VecDeque<Call>,
+    /// The error that has ended the run, and the number of calls after `done` that it is about.
+    pub failure: Option<(Reply, usize)>,
+    /// Whether anything may have been written.
+    pub wrote: bool,
+}
+
+impl Run {
+    pub fn of(calls: Vec<Call>) -> Self {
+        Run { pending: calls.into(), ..Run::default() }
+    }
+
+    /// Runs the calls in order, and goes on with `then`.
+    pub fn then(
+        mut self,
+        settings: &mut Settings,
+        then: impl FnOnce(Run, &mut Settings) -> StepResult + Send + 'static,
+    ) -> StepResult {
+        let Some(first) = self.pending.front().filter(|_| self.failure.is_none()) else {
+            return then(self, settings);
+        };
+        let mut bytes = first.command.size();
+        let others = self.pending.iter().skip(1).take_while(|call| {
+            bytes += call.command.size();
+            bytes <= COMMANDS_BYTES_MAX
+        });
+        let commands =
+            Vec::from_iter([first].into_iter().chain(others).map(|it| it.command.clone()));
+        let sent = commands.len();
+        Ok(Step::Ask(
+            request(settings, first.key.clone(), commands),
+            Box::new(move |answer, settings| {
+                self.wrote |= answer.spec().wrote;
+                match results(answer) {
+                    Ok(answer) => {
+                        answer.results.into_iter().take(sent).for_each(|it| self.take(it))
+                    }
+                    Err(error) => self.failure = Some((error, sent)),
+                }
+                self.then(settings, then)
+            }),
+        ))
+    }
+
+    fn take(&mut self, result: CommandResult) {
+        if self.pending.front_mut().is_some_and(|call| call.take(result)) {
+            self.done.extend(self.pending.pop_front());
+        }
+    }
+}
+
+/// A request with commands for one key, at the connection's levels.
+pub fn request(settings: &Settings, key: Key, commands: Vec<Command>) -> Request {
+    let removes = commands.iter().any(|it| {
+        matches!(it, Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. })
+    });
+    let commands = Commands::new(commands, settings.read.unwrap_or_default(), settings.writer());
+    let operation = settings.operation(key, Action::Commands(commands));
+    Request::Operation(if removes {
+        operation.with_timeout_ms(REMOVAL_TIMEOUT_MS)
+    } else {
+        operation
+    })
+}
+
+/// Extracts the results of commands, or the error to reply with.
+pub fn results(answer: Response) -> Result<Results, Reply> {
+    match answer {
+        Response::Results(answer) if !answer.results.is_empty() => Ok(answer),
+        Response::PutReply(_) => Err(Reply::Error(
+            "UNKNOWN too few nodes confirmed the write in time; it may have happened, and may still spread; \
+             an increment that is repeated may count twice"
+                .to_owned(),
+        )),
+        other => Err(refusal(other)),
+    }
+}
+
+/// Whether a plain read has met a counter or a collection, which only a call can change.
+pub fn is_typed(answer: &Response) -> bool {
+    match answer {
+        Response::GetReply(got) => got.context.is_empty() && !got.values.is_empty(),
+        other => matches!(other, Response::Failure(FailureReason::WrongType { .. })),
+    }
+}
+
+/// Begins a command with a plain read of its key. It goes on with `plain`, or with its `plan` if the
+/// key is a counter or a collection.
+pub fn read_first(
+    settings: &Settings,
+    arguments: &Arguments,
+    plan: fn(&Settings, &Arguments) -> PlanResult,
+    plain: impl FnOnce(GetReply, &mut Settings) -> StepResult + Send + 'static,
+) -> StepResult {
+    let arguments = arguments.clone();
+    Ok(Step::Ask(
+        settings.get(&arguments[1])?,
+        Box::new(move |answer, settings| match is_typed(&answer) {
+            true => start(plan(settings, &arguments)?, settings),
+            false => plain(read(answer)?, settings),
+        }),
+    ))
+}
+
+/// Runs a command for one key on its own.
+pub fn start(plan: Plan, settings: &mut Settings) -> StepResult {
+    Run::of(plan.calls).then(settings, move |run, settings| {
+        if let Some((error, _)) = run.failure {
+            return Err(error);
+        }
+        let replies = run.done.into_iter().map(|call| call.into_reply(settings));
+        Ok(Step::Done(plan.combine.apply(replies.collect())))
+    })
+}
+
+/// Runs commands for one key, and passes their results to `then`. Any error becomes the reply.
+pub(super) fn fetch(
+    settings: &mut Settings,
+    key: &Key,
+    commands: Vec<Command>,
+    then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
+) -> StepResult {
+    let calls = commands.into_iter().map(|command| Call::standard(key.clone(), command));
+    Run::of(calls.collect()).then(settings, |mut run, settings| match run.failure {
+        Some((error, _)) => Err(error),
+        None => then(run.done.iter_mut().map(Call::result).collect::<Result<_, _>>()?, settings),
+    })
+}
