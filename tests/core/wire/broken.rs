@@ -34,6 +34,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Cluster
         | Kind::Policies
         | Kind::ClusterAnswer
+        | Kind::Results
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -49,6 +50,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::StoredBeside
         | Kind::Relay
         | Kind::Relayed
+        | Kind::WriteBatch
         | Kind::Kept
         | Kind::Declined
         | Kind::Fetch
@@ -283,6 +285,8 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::Cluster,
                         Kind::Policies,
                         Kind::ClusterAnswer,
+                        Kind::Results,
+                        Kind::WriteBatch,
                         Kind::Relay,
                         Kind::Relayed
                     ]

@@ -1,6 +1,7 @@
 //! The protocol's bytes: frozen vectors, random messages, and invalid input.
 
 mod broken;
+mod commands;
 mod handshake;
 mod operations;
 mod options;
@@ -68,8 +69,12 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
         Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
-        Kind::Policies | Kind::ClusterAnswer => Frame::decode(header, &body).map(Spoken::Response),
-        Kind::Relay | Kind::Relayed => Frame::decode(header, &body).map(Spoken::Payload),
+        Kind::Policies | Kind::ClusterAnswer | Kind::Results => {
+            Frame::decode(header, &body).map(Spoken::Response)
+        }
+        Kind::Relay | Kind::Relayed | Kind::WriteBatch => {
+            Frame::decode(header, &body).map(Spoken::Payload)
+        }
         _ => wire::decode(header, body).map(Spoken::Message),
     }
 }

@@ -9,10 +9,11 @@ use ringdove::wire::{
 };
 
 use super::Spoken;
+use super::commands::commands;
 use super::random::{bytes, key, level};
 use super::samples::{sample, with_renewals};
 
-fn action() -> impl Strategy<Value = Action> {
+fn renewal() -> impl Strategy<Value = Action> {
     (any::<(Option<u64>, bool)>(), any::<[bool; 4]>(), level(), bytes(40)).prop_map(
         |((time, is_ttl), [without_ttl, with_ttl, later, earlier], read, only)| {
             let mut renew = match time {
@@ -26,8 +27,8 @@ fn action() -> impl Strategy<Value = Action> {
     )
 }
 
-fn operation() -> impl Strategy<Value = Operation> {
-    (key(), action(), level(), any::<(bool, u32, bool)>()).prop_map(
+fn operation(action: impl Strategy<Value = Action>) -> impl Strategy<Value = Operation> {
+    (key(), action, level(), any::<(bool, u32, bool)>()).prop_map(
         |(key, action, level, (strict, timeout_ms, forwarded))| {
             let mut operation =
                 Operation::new(key, action).with_level(level, strict).with_timeout_ms(timeout_ms);
@@ -60,7 +61,18 @@ fn frozen_operation() -> Operation {
 
 proptest! {
     #[test]
-    fn an_operation_comes_back_in_every_protocol(operation in operation()) {
+    fn commands_come_back_and_take_no_more_bytes_than_they_declare(
+        operation in operation(commands().prop_map(Action::Commands)),
+    ) {
+        let bytes = encoded(PROTOCOL_OPERATIONS, operation.clone());
+        let request = Request::Operation(operation);
+        // The rest is for the header and the operation's own fields.
+        prop_assert!(bytes.len() <= request.spec().bytes + 256);
+        prop_assert_eq!(decoded(&bytes)?, request);
+    }
+
+    #[test]
+    fn a_renewal_comes_back_in_every_protocol(operation in operation(renewal())) {
         for protocol in PROTOCOL_MIN..=PROTOCOL_OPERATIONS {
             let bytes = encoded(protocol, operation.clone());
             let kind = if protocol < PROTOCOL_OPERATIONS { Kind::Put } else { Kind::Operation };

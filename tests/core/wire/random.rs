@@ -23,13 +23,13 @@ pub fn key() -> impl Strategy<Value = Key> {
         .prop_map(|(bucket, key)| Key::new(&bucket, &key).expect("within the limits"))
 }
 
-fn dot() -> impl Strategy<Value = Dot> {
+pub fn dot() -> impl Strategy<Value = Dot> {
     (any::<u64>(), 1..=u64::MAX)
         .prop_map(|(actor, counter)| Dot::new(Actor::from_bits(actor), counter))
 }
 
 /// Dots of few actors with gaps between them, so that runs of every shape come up.
-fn set() -> impl Strategy<Value = DotSet> {
+pub fn set() -> impl Strategy<Value = DotSet> {
     let near = (0..4u64, 1..40u64)
         .prop_map(|(actor, counter)| Dot::new(Actor::from_bits(actor << 60), counter));
     let dots = vec(prop_oneof![9 => near, 1 => dot()], 0..30);
@@ -53,7 +53,7 @@ fn meta() -> impl Strategy<Value = Meta> {
     )
 }
 
-fn value() -> impl Strategy<Value = Value> {
+pub fn value() -> impl Strategy<Value = Value> {
     (meta(), bytes(200)).prop_map(|(meta, bytes)| Value { meta, bytes })
 }
 
@@ -70,7 +70,9 @@ fn renewals() -> impl Strategy<Value = Renewals> {
     vec((dot(), renewal), 0..3).prop_map(Renewals::from_iter)
 }
 
-fn delta<V: std::fmt::Debug>(value: impl Strategy<Value = V>) -> impl Strategy<Value = Delta<V>> {
+pub fn delta<V: std::fmt::Debug>(
+    value: impl Strategy<Value = V>,
+) -> impl Strategy<Value = Delta<V>> {
     (vec((dot(), value), 0..4), option::of(dot()), vec(dot(), 0..4), renewals(), set()).prop_map(
         |(values, deleted, replaced, renewals, context)| Delta {
             values,
@@ -279,8 +281,10 @@ fn about_a_key() -> impl Strategy<Value = PeerMessage> {
             let digest = have.len() % 2 == 1;
             PeerMessage::Fetch(Fetch { key, have, synced, local: synced, digest })
         }),
-        (any::<bool>(), set(), entry(option::of(value()))).prop_map(
-            |(recovering, clock, entry)| PeerMessage::Fetched(Fetched { recovering, clock, entry })
+        (any::<[bool; 2]>(), set(), entry(option::of(value()))).prop_map(
+            |([recovering, has_subkeys], clock, entry)| {
+                PeerMessage::Fetched(Fetched { recovering, has_subkeys, clock, entry })
+            }
         ),
         key().prop_map(|key| PeerMessage::Inspect(Inspect { key })),
         inspected.prop_map(PeerMessage::Inspected),

@@ -25,9 +25,11 @@ fn a_header_says_the_same_as_the_request_behind_it() {
                 let spec = request.spec();
                 spec.keyed().map(|_| HeaderSpec { role: spec.role, label: spec.label })
             }
-            Payload::Response(_) | Payload::Peer(_) | Payload::Relay(_) | Payload::Relayed(_) => {
-                None
-            }
+            Payload::Response(_)
+            | Payload::Peer(_)
+            | Payload::Relay(_)
+            | Payload::Relayed(_)
+            | Payload::WriteBatch(_) => None,
         };
         assert_eq!(HeaderSpec::of(payload.kind()), of_request, "{}", payload.kind());
     }
@@ -53,7 +55,7 @@ fn only_what_counts_for_a_quorum_is_fenced() {
         });
         payloads.filter(|it| it.spec().epoch == rule).map(|it| it.kind()).collect()
     };
-    assert_eq!(with_rule(EpochRule::Fenced), [Kind::Store, Kind::Fetch]);
+    assert_eq!(with_rule(EpochRule::Fenced), [Kind::Store, Kind::Fetch, Kind::WriteBatch]);
     // The frames of a relay contain a `Store`, which is fenced when it is unwrapped.
     let unfenced =
         [Kind::Put, Kind::Get, Kind::Operation, Kind::KeepHint, Kind::Relay, Kind::Relayed];

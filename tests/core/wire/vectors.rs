@@ -15,7 +15,7 @@ use ringdove::wire::{
     encode_for, with_ttl,
 };
 
-use super::samples::{Sample, sample, with_renewals};
+use super::samples::{Sample, sample, with_renewals, with_types};
 use super::{Spoken, read};
 
 const HEADER: [(&str, usize); 8] = [
@@ -106,6 +106,14 @@ fn every_kind_has_a_vector_and_keeps_to_it() {
 fn renewals_keep_to_their_vectors() {
     for (name, sample) in with_renewals() {
         let name = format!("../vectors/renewal-{name}.txt");
+        check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
+    }
+}
+
+#[test]
+fn the_forms_of_data_types_keep_to_their_vectors() {
+    for (name, sample) in with_types() {
+        let name = format!("../vectors/types-{name}.txt");
         check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
     }
 }

@@ -103,6 +103,8 @@ fn examples() -> Vec<FailureReason> {
         StrictLocalWrite,
         TooFewReplicasInZone { zone: text("east"), level: Level::Count(2), needed: 2, replicas: 1 },
         TooFewReplicasInZone { zone: text(""), level: Level::Quorum, needed: 1, replicas: 0 },
+        MemberTooLong { bytes: 5_000, limit_bytes: 4_096 },
+        WrongType { data_type: crate::types::DataType::SortedSet },
     ]
 }
 

@@ -129,6 +129,14 @@ fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
 }
 
 #[test]
+fn the_answer_about_a_key_with_subkeys_leaves_the_fast_path() {
+    let mut body = frames().pop().expect("a `Fetched`").split_off(crate::wire::HEADER_BYTES);
+    assert!(MessageRef::read(Kind::Fetched, &body).is_some());
+    body[0] = 2;
+    assert!(MessageRef::read(Kind::Fetched, &body).is_none());
+}
+
+#[test]
 fn a_ttl_stays_on_the_fast_path_in_both_encodings() {
     let first = &frames()[0];
     let frame = split(&mut first.as_slice().into()).expect("valid").expect("whole");
