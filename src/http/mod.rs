@@ -14,6 +14,7 @@
 //! | `query`, `headers`, `percent` | parameters, each given at most once |
 //! | `reads`, `writes` | requests for one key |
 //! | `renewals` | changes of a key's TTL |
+//! | `typed` | counters, maps, sets and sorted sets |
 //! | `batch_lines` | requests in a batch, one per line |
 //! | `changes` | plans and changes of the ring |
 //! | `policies` | changes of bucket policies |
@@ -42,6 +43,7 @@ pub(crate) mod query;
 pub(crate) mod reads;
 pub(crate) mod renewals;
 pub(crate) mod route;
+pub(crate) mod typed;
 pub(crate) mod writes;
 
 use bytes::Bytes;

@@ -9,6 +9,7 @@ use hyper::StatusCode;
 use super::console::Resource;
 use super::percent;
 use super::problem::Problem;
+use super::typed::Shape;
 use crate::key::Key;
 use crate::ring::{BadPattern, BucketPattern};
 
@@ -23,6 +24,10 @@ pub(crate) enum Route {
     Key(Key),
     /// The TTL of one key.
     Ttl(Key),
+    /// A counter or a collection.
+    Typed(Shape, Key),
+    /// The type of a key.
+    Type(Key),
     /// The keys of a bucket.
     Bucket(String),
     /// The buckets that have keys.
@@ -121,6 +126,15 @@ impl Route {
         if let Some((bucket, key)) = path.strip_prefix("/v1/ttl/").and_then(bucket_and_key) {
             return Ok(Route::Ttl(key_of(bucket, key)?));
         }
+        if let Some((bucket, key)) = path.strip_prefix("/v1/type/").and_then(bucket_and_key) {
+            return Ok(Route::Type(key_of(bucket, key)?));
+        }
+        for shape in Shape::ALL {
+            if let Some((bucket, key)) = path.strip_prefix(shape.prefix()).and_then(bucket_and_key)
+            {
+                return Ok(Route::Typed(shape, key_of(bucket, key)?));
+            }
+        }
         if let Some(pattern) = path.strip_prefix("/v1/policies/") {
             return pattern_of(pattern).map(Route::Policy);
         }
@@ -140,11 +154,12 @@ impl Route {
         match self {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
             Route::Ttl(_) | Route::Policy(_) => "PUT, DELETE",
-            Route::Bucket(_) => "GET, HEAD, POST",
+            Route::Bucket(_) | Route::Typed(..) => "GET, HEAD, POST",
             Route::Plan | Route::Apply => "POST",
             Route::Front
             | Route::Console(_)
             | Route::Explain(_)
+            | Route::Type(_)
             | Route::Cluster(_)
             | Route::Policies
             | Route::Buckets

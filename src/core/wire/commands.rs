@@ -29,8 +29,8 @@ pub struct Commands {
     pub read: Level,
     /// The client's name, which is stored with what it writes.
     pub writer: String,
-    /// The TTL of a key that the commands create without one, in milliseconds. The bucket's policy
-    /// sets it.
+    /// The TTL of a key that the commands create without one, in milliseconds. If the client names
+    /// none, the bucket's policy sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_ttl_ms: Option<u64>,
 }

@@ -85,7 +85,8 @@ impl Request {
             Request::Operation(Operation { level, strict, options, action, .. }) => {
                 match action {
                     Action::Commands(commands) => {
-                        commands.default_ttl_ms = options.default_ttl(policy).map(|ttl| ttl.ms);
+                        let of_policy = options.default_ttl(policy).map(|ttl| ttl.ms);
+                        commands.default_ttl_ms = commands.default_ttl_ms.or(of_policy);
                     }
                     Action::Renew(_) => {}
                 }

@@ -8,6 +8,7 @@ mod lists;
 mod policies;
 mod protocol;
 mod ttls;
+mod types;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

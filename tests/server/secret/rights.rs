@@ -4,13 +4,17 @@ use super::*;
 
 /// The actions of a caller, each with the least role that it needs. `None` means that it needs no
 /// token.
-const WANTED: [(&str, Option<Role>); 10] = [
+const WANTED: [(&str, Option<Role>); 14] = [
     ("probe", None),
     ("read a", Some(Role::Read)),
     ("read b", Some(Role::Read)),
     ("list all", Some(Role::Read)),
     ("status", Some(Role::Read)),
     ("write a", Some(Role::Write)),
+    ("read a set in a", Some(Role::Read)),
+    ("read a type in b", Some(Role::Read)),
+    ("increment in a", Some(Role::Write)),
+    ("increment in b", Some(Role::Write)),
     ("change the ring", Some(Role::Admin)),
     ("list policies", Some(Role::Read)),
     ("set a policy", Some(Role::Admin)),
@@ -20,7 +24,7 @@ const WANTED: [(&str, Option<Role>); 10] = [
 /// Whether a token with this role and these buckets may perform the action.
 fn may(wanted: (&str, Option<Role>), role: Option<Role>, buckets: &str) -> bool {
     let (what, needed) = wanted;
-    let elsewhere = !matches!(what, "probe" | "read a" | "write a" | "status") && buckets != "*";
+    let elsewhere = !matches!(what, "probe" | "status") && !what.ends_with(" a") && buckets != "*";
     needed.is_none_or(|needed| role.is_some_and(|role| role >= needed) && !elsewhere)
 }
 
@@ -67,6 +71,10 @@ fn over_http(
         "read a" => ("GET", "/v1/kv/a/k", ""),
         "read b" => ("GET", "/v1/kv/b/k", ""),
         "write a" => ("PUT", "/v1/kv/a/k", "v"),
+        "read a set in a" => ("GET", "/v1/set/a/s", ""),
+        "read a type in b" => ("GET", "/v1/type/b/k", ""),
+        "increment in a" => ("POST", "/v1/counter/a/n", r#"{"op":"increment","by":1}"#),
+        "increment in b" => ("POST", "/v1/counter/b/n", r#"{"op":"increment","by":1}"#),
         "list all" => ("GET", "/v1/siblings", ""),
         "status" => ("GET", "/v1/status", ""),
         "change the ring" => ("POST", "/v1/apply", pause),

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use crate::http::changes;
 use crate::http::problem::Problem;
+use crate::http::typed::errors::wrong_type;
 use crate::http::writes;
+use crate::key::Key;
 use crate::rt;
 use crate::security::TokenError;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
@@ -35,13 +37,12 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
-    /// The error for the refusal of a request about a key in this bucket.
-    pub(super) fn refusal(
-        &self,
-        reason: &FailureReason,
-        bucket: &str,
-        options: Options,
-    ) -> Problem {
+    /// The error for the refusal of a request about a key.
+    pub(super) fn refusal(&self, reason: &FailureReason, key: &Key, options: Options) -> Problem {
+        if let FailureReason::WrongType { data_type, .. } = reason {
+            return wrong_type(key, *data_type);
+        }
+        let bucket = key.bucket();
         let policy = self.view().and_then(|view| view.ring.policies.of(bucket).copied());
         let is_available =
             options.available || options.by_policy && policy.is_some_and(|it| it.available);
@@ -131,7 +132,7 @@ pub(super) async fn ask(
     context.http.timings.record(kind, outcome, began.elapsed());
     match reply? {
         Ok(Response::Failure(failure)) => Err(Some(match key {
-            Some((key, options)) => context.refusal(&failure, key.bucket(), options),
+            Some((key, options)) => context.refusal(&failure, &key, options),
             None => failure.into(),
         })),
         Ok(reply) => Ok(reply),
@@ -166,7 +167,6 @@ mod tests {
 
     use super::*;
     use crate::http::query::Query;
-    use crate::key::Key;
 
     #[test]
     fn a_request_that_is_given_up_says_whether_it_may_still_take_effect() {

@@ -344,7 +344,7 @@ impl Batch {
         self.window = WINDOW.min(self.window + 1);
         let line = match reply {
             Ok(Ok(wire::Response::Failure(reason))) => {
-                self.context.refusal(&reason, key.bucket(), options).document()
+                self.context.refusal(&reason, &key, options).document()
             }
             Ok(reply) => batch_lines::result(&asked, reply.ok()),
             Err(stalled) => stalled.document(),

@@ -14,7 +14,7 @@ use hyper::{Method, Request, Response};
 
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
-use super::{access, batch, figures, health, keys, metrics, policies};
+use super::{access, batch, figures, health, keys, metrics, policies, typed};
 use crate::http::headers::{bearer, check_type, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
@@ -123,6 +123,20 @@ async fn handle_route(
         }
         Route::Key(key) => write(context, key, query, head, body).await,
         Route::Ttl(key) => renew(context, key, query, head, body).await,
+        Route::Typed(shape, key) if head.method == Method::POST => {
+            let write = http::typed::writes::head(shape, key, query, &head.headers)?;
+            let (body, _reservation) =
+                read_body(context, body, http::typed::writes::BODY_BYTES_MAX).await?;
+            typed::answer(context, &write.with_body(&body)?).await
+        }
+        Route::Typed(shape, key) => {
+            let read = http::typed::reads::request(Some(shape), key, query, &head.headers)?;
+            typed::answer(context, &read).await
+        }
+        Route::Type(key) => {
+            let read = http::typed::reads::request(None, key, query, &head.headers)?;
+            typed::answer(context, &read).await
+        }
         Route::Explain(key) => {
             query.end()?;
             let (bucket, name) = (key.bucket().to_owned(), key.key().to_vec());

@@ -1,0 +1,37 @@
+//! Sends the commands of a request about a counter or a collection, and collects their results.
+//!
+//! Invariant: commands that write are sent once.
+
+use super::ask::{RequestContext, ask};
+use crate::http::FullResponse;
+use crate::http::problem::Problem;
+use crate::http::typed::errors::outcome_unknown;
+use crate::http::typed::{TypedRequest, answers};
+use crate::wire::{Request, Response, Results};
+
+/// Answers a request.
+pub(super) async fn answer(
+    context: &RequestContext,
+    request: &TypedRequest,
+) -> Result<FullResponse, Problem> {
+    context.startup_gate.wait(Some(request.timeout_ms)).await;
+    let mut all = Results::new(Vec::new(), false);
+    // A large value fills an answer, and the commands after it have not run. Those only read.
+    while let Some(operation) = request.operation_after(all.results.len()) {
+        match ask(context, Request::Operation(operation)).await {
+            Ok(Response::Results(more)) if !more.results.is_empty() => {
+                all.is_short |= more.is_short;
+                all.results.extend(more.results);
+            }
+            Ok(Response::PutReply(_)) if request.writes() => {
+                return Err(outcome_unknown("too few replicas confirmed the write in time"));
+            }
+            Ok(_) => return Err(Problem::wrong_answer()),
+            Err(None) if request.writes() => {
+                return Err(outcome_unknown("the node stopped before it could answer"));
+            }
+            Err(problem) => return Err(problem.unwrap_or_else(Problem::stopping)),
+        }
+    }
+    answers::response(request, &all, context.view().as_ref().map(|view| &*view.ring))
+}
