@@ -204,6 +204,12 @@ fn values_are_shown_and_written_in_a_browser() {
 
 #[test]
 #[ignore = "needs Chromium and Node.js"]
+fn counters_and_collections_are_shown_in_a_browser() {
+    run_in_browser("types.cjs");
+}
+
+#[test]
+#[ignore = "needs Chromium and Node.js"]
 fn the_demo_tells_its_story_and_is_broken_in_a_browser() {
     run_in_browser("demo.cjs");
 }

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { openDemo, checkUsable, press, follow } = require('./harness.cjs');
+const { openDemo, checkUsable, press, follow, rows } = require('./harness.cjs');
 
 const values = async (page) => (await page.locator('.siblings pre').allTextContents()).map((text) => JSON.parse(text).items.join());
 
@@ -23,8 +23,14 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   await next('Resolve the conflict');
   assert.deepEqual(await values(page), ['tea,milk', 'tea,bread']);
   await checkUsable(page);
-  await next('Start again');
+  await next('See a cart that merged by itself');
   assert.deepEqual(await values(page), ['tea,milk,bread']);
+  await next('Start again');
+  assert.deepEqual((await rows(page, 2)).sort(), [['bread', '1'], ['milk', '1'], ['tea', '3']]);
+  await press(page, 'Why? tea');
+  await page.getByRole('heading', { name: 'Why tea is present' }).waitFor();
+  assert.deepEqual((await rows(page, 3)).slice(3).map(([, effect, writer]) => `${writer} ${effect}`).sort(), ['laptop added 2', 'phone added 1']);
+  await checkUsable(page);
 });
 
 test('nodes are loaded, slowed, killed, restarted and added, and links are cut', async (t) => {

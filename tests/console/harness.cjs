@@ -107,5 +107,7 @@ async function checkUsable(page) {
 
 const press = (page, name) => page.getByRole('button', { name }).first().click();
 const follow = (page, name) => page.getByRole('link', { name, exact: true }).click();
+/** The text of the first `columns` cells in each row of the view's tables. */
+const rows = async (page, columns) => Promise.all((await page.locator('main tbody tr').all()).map(async (row) => (await row.locator('td').allTextContents()).slice(0, columns)));
 
-module.exports = { open, openDemo, checkUsable, press, follow };
+module.exports = { open, openDemo, checkUsable, press, follow, rows };

@@ -10,6 +10,8 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{context: string, values: Value[], omitted: number, short?: boolean}} Read
  * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
  * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[]}} Explanation
+ * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string}} Item a member of a collection
+ * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number}} Listed
  * @typedef {{health: string, node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
  *   keys: number, bytes: number, conflicts: number, hints_pending: number}} Status
@@ -30,14 +32,15 @@ let token = '';
 /** The node of the demo that gets the requests. */
 let node = '';
 
-/** @type {(error: {message: string, hint: string}) => Error} */
-const problem = ({ message, hint }) => new Error(`${message[0].toUpperCase()}${message.slice(1)}.${message.endsWith(hint) ? '' : ` Next: ${hint}.`}`);
+/** @type {(error: {code: string, message: string, hint: string}) => Error} */
+const problem = ({ code, message, hint }) =>
+  new Error(`${message[0].toUpperCase()}${message.slice(1)}.${message.endsWith(hint) ? '' : ` Next: ${hint}.`}`, { cause: code });
 
 /** @type {(path: string, options?: RequestInit & {headers?: Record<string, string>}) => Promise<Response>} */
 async function request(path, options = {}) {
   const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }), ...(node && { 'ringdove-node': node }) };
   const response = await fetch(path, { ...options, headers }).catch(() => {
-    const changes = options.method === 'PUT' || options.method === 'DELETE' || path === 'v1/apply';
+    const changes = options.method === 'PUT' || options.method === 'DELETE' || /^v1\/(apply|map\/)/.test(path) && options.method === 'POST';
     throw new Error(`The node does not answer.${changes ? ' The change may have taken effect.' : ''}`);
   });
   if (response.ok) return response;
@@ -120,6 +123,16 @@ export const renew = async (key, seen, ttl, level) => request(`v1/ttl/${pathOf(k
 
 /** @param {string} path */
 const get = async (path) => (await request(`v1/${path}`)).json();
+/** @type {(key: Key) => Promise<{type: 'value' | 'counter' | 'map' | 'set' | 'sorted', expires_at?: string}>} */
+export const typeOf = (key) => get(`type/${pathOf(key)}`);
+/** @type {(type: string, key: Key, query: Record<string, string>) => Promise<{members: Item[], next: string, count: number, short?: boolean}>} */
+export const page = (type, key, query) => get(`${type}/${pathOf(key)}?${new URLSearchParams(query)}`);
+/**
+ * A counter, or the member with this name, and the writes that it comes from.
+ * @type {(type: string, key: Key, name?: Bytes) => Promise<Item & {contributions: Contribution[], short?: boolean}>}
+ */
+export const explained = (type, key, name) =>
+  get(`${type}/${pathOf(key)}?${new URLSearchParams({ explain: 'true', ...(name && { name_base64: btoa(String.fromCharCode(...name)) }) })}`);
 /** @type {() => Promise<Status>} */
 export const status = () => get('status');
 /** @type {() => Promise<Member[]>} */
@@ -140,9 +153,12 @@ export const keys = (bucket, query) => get(`kv/${encodeURIComponent(bucket)}?${n
 /**
  * @param {string} path
  * @param {object} body
+ * @param {Record<string, string>} [headers]
  */
-const post = async (path, body) =>
-  (await request(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })).json();
+const post = async (path, body, headers) =>
+  (await request(path, { method: 'POST', headers: { ...headers, 'content-type': 'application/json' }, body: JSON.stringify(body) })).json();
+/** @type {(key: Key, change: object, writer: string, level?: string) => Promise<unknown>} */
+export const changeMap = (key, change, writer, level) => post(`v1/map/${pathOf(key)}${level ? `?r=${level}&w=${level}` : ''}`, change, { 'ringdove-writer': writer });
 /** @type {(change: object) => Promise<Plan>} */
 export const plan = (change) => post('v1/plan', { changes: [change] });
 /**

@@ -10,6 +10,7 @@ import { graph } from './graph.js';
 import { format, merge, parse } from './json.js';
 import { drawRing } from './ring.js';
 import { siblings } from './siblings.js';
+import { typed } from './typed.js';
 
 /** The longest text that can be edited or merged, in characters. */
 const EDITED_MAX = 1_000_000;
@@ -58,6 +59,14 @@ function outcome({ values, omitted }, written) {
 }
 
 /**
+ * The values of a key, or `undefined` for a counter or a collection. A counter reads as a value without a context.
+ * @type {(key: api.Key) => Promise<api.Read | undefined>}
+ */
+const readPlain = (key) => api.read(key).then(
+  (read) => (read.values.length && !read.context ? undefined : read),
+  (error) => (error.cause === 'wrong_type' ? undefined : Promise.reject(error)));
+
+/**
  * @param {HTMLElement} view
  * @param {api.Key} key
  * @param {api.Rights} rights
@@ -65,7 +74,7 @@ function outcome({ values, omitted }, written) {
  */
 export async function showKey(view, key, rights, written) {
   // Without a quorum there is still a history to show.
-  const [read, explanation, ring, members] = await Promise.all([api.read(key).catch(failure), api.explain(key), api.ring(), api.members()]);
+  const [read, explanation, ring, members] = await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members()]);
   const { slot, owners, missing, reasons, outlook } = explanation;
   const top = [
     html('div', { class: 'about' },
@@ -73,6 +82,7 @@ export async function showKey(view, key, rights, written) {
       drawRing(ring, members, slot)),
     missing.length > 0 && notice('warn', `No answer from ${missing.join(', ')}. Values that only they have are not shown.`),
   ];
+  if (!read) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), await typed(key).catch(failure)));
   const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values),
     html('ul', {}, ...[...reasons, ...outlook].map((sentence) => html('li', {}, sentence))));
   if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), read, history));

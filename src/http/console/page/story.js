@@ -1,4 +1,5 @@
-// The demo's guided story: a cart is changed on both sides of a split, and nothing is lost.
+// The demo's guided story: two carts are changed on both sides of a split, and nothing is lost.
+// Ann's is a value, whose siblings must be merged. Bob's is a map, which merges by itself.
 
 import * as api from './api.js';
 import { bytesOf } from './bytes.js';
@@ -6,6 +7,7 @@ import { keyAddress } from './conflicts.js';
 import { merge, parse } from './json.js';
 
 const CART = { bucket: 'carts', key: bytesOf('ann') };
+const MAP_CART = { bucket: 'carts', key: bytesOf('bob') };
 const PATIENCE_MS = 60_000;
 const POLL_MS = 250;
 
@@ -40,6 +42,9 @@ async function untilWhole({ use }, nodes) {
 /** @type {(seen: api.Read, items: string[], writer: string, level?: string) => Promise<unknown>} */
 const fill = (seen, items, writer, level = '') => api.write(CART, seen, bytesOf(JSON.stringify({ items })), { level, writer });
 
+/** @type {(name: string, by: number, writer: string) => Promise<unknown>} */
+const add = (name, by, writer) => api.changeMap(MAP_CART, { op: 'increment', name, by }, writer);
+
 /** @param {Controls} controls */
 async function split(controls) {
   // The story must also work after the user has broken the cluster in other ways.
@@ -50,6 +55,7 @@ async function split(controls) {
   if (!east || !west) throw new Error('The story needs a member in each zone. Add a node below.');
   await untilWhole(controls, [west, east]);
   await fill(await api.read(CART), ['tea'], 'phone', 'all');
+  await api.changeMap(MAP_CART, { op: 'remove', members: ['tea', 'milk', 'bread'].map((name) => ({ name })) }, 'shop', 'all');
   cast = { east, west, seen: await api.read(CART) };
   await controls.act({ action: 'split' });
   for (const [node, other] of [[west, 'east'], [east, 'west']]) {
@@ -64,8 +70,12 @@ async function split(controls) {
 async function change({ use }) {
   use(cast.east);
   await fill(cast.seen, ['tea', 'milk'], 'phone');
+  await add('tea', 1, 'phone');
+  await add('milk', 1, 'phone');
   use(cast.west);
   await fill(cast.seen, ['tea', 'bread'], 'laptop');
+  await add('tea', 2, 'laptop');
+  await add('bread', 1, 'laptop');
   return keyAddress(CART.bucket, CART.key);
 }
 
@@ -86,12 +96,19 @@ async function resolve() {
   return keyAddress(CART.bucket, CART.key);
 }
 
+async function showMap() {
+  // A read at `all` makes this node catch up with both sides.
+  await api.page('map', MAP_CART, { r: 'all' });
+  return keyAddress(MAP_CART.bucket, MAP_CART.key);
+}
+
 /** @type {Step[]} */
 export const STEPS = [
   { label: 'Split the network', run: split, text: 'Ann has tea in her cart. Her phone uses the zone east, and her laptop the zone west. Cut all links between the two.' },
   { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts stays available in both. Let the phone add milk, and the laptop bread.' },
   { label: 'Heal the network', run: heal, text: 'Both writes were accepted. This is the view from the west, which knows nothing of the milk.' },
   { label: 'Resolve the conflict', run: resolve, text: 'Neither writer had seen the other, so both values were kept. The history shows why. Merge them into one cart.' },
+  { label: 'See a cart that merged by itself', run: showMap, text: 'Ann has tea, milk and bread. Bob shopped in the same split, but his cart is a map of counters. His phone added a tea and milk, and his laptop two teas and bread.' },
 ];
 
-export const ENDING = 'The cart has tea, milk and bread. No write was refused or lost. Now start the load, and break the cluster in your own way.';
+export const ENDING = 'Bob has three teas, milk and bread, and there was no conflict to resolve. “Why?” shows what each side added. Now start the load, and break the cluster in your own way.';

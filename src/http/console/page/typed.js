@@ -1,0 +1,97 @@
+// A counter or a collection: its members in pages, and the writes that a counter or a member comes from.
+
+import * as api from './api.js';
+import { bytesOf, keyText } from './bytes.js';
+import { button, counted, failure, html, moment, notice, table } from './dom.js';
+
+const PAGE_ROWS = 50;
+/** How much of a value is shown, in characters or bytes. */
+const SHOWN_MAX = 200;
+
+/** The title of each collection, and the column for what its members have beside their names. */
+const COLLECTIONS = { map: ['Map', 'Value'], set: ['Set'], sorted: ['Sorted set', 'Score'] };
+
+/** @type {(member: api.Item) => string} */
+const nameOf = ({ name, name_base64 }) => keyText(bytesOf(name, name_base64)) || '(empty name)';
+
+/** @type {(item: api.Item) => string} */
+function contentOf({ value, value_base64, score }) {
+  if (score !== undefined) return String(score);
+  if (value !== undefined && !/\p{Cc}/u.test(value.slice(0, SHOWN_MAX).replace(/\s/g, ''))) return value.length > SHOWN_MAX ? `${value.slice(0, SHOWN_MAX)} …` : value;
+  const bytes = bytesOf(value, value_base64);
+  return keyText(bytes.slice(0, SHOWN_MAX)) + (bytes.length > SHOWN_MAX ? ' …' : '');
+}
+
+/** @type {(answer: {short?: boolean}) => import('./dom.js').Child} */
+const ifShort = ({ short }) => short && notice('warn', 'Fewer replicas answered than the read level needs, so newer writes may be missing.');
+
+/** @type {(write: api.Contribution, type: string) => string} */
+function effectOf(write, type) {
+  if (write.added === undefined) return type === 'set' ? 'added it' : `set it to ${contentOf(write)}`;
+  return `added ${write.added}${write.inherited === undefined ? '' : `, and holds ${write.inherited} from earlier runs of nodes`}`;
+}
+
+/** @type {(writes: api.Contribution[], type: string) => HTMLElement} */
+function contributions(writes, type) {
+  const values = writes.filter(({ added }) => added === undefined).length;
+  const rules = [
+    'No removal or overwrite has seen these writes.',
+    values > 1 && type !== 'set' && 'The values were written concurrently. All are kept, and one is shown.',
+    values < writes.length && `The increments through each node are summed up, and count on top of ${values ? 'the value' : '0'}.`,
+  ];
+  return html('div', { class: 'members' }, html('p', {}, rules.filter(Boolean).join(' ')),
+    table(['Node', 'What it did', 'Latest writer', 'Time'],
+      writes.map((write) => [write.via ?? 'a former member', html('bdi', {}, effectOf(write, type)), write.written_by, moment(write.written_at)])));
+}
+
+/** @type {(key: api.Key) => Promise<HTMLElement>} */
+async function counter(key) {
+  const read = await api.explained('counter', key);
+  return html('section', {}, html('h2', {}, `Counter at ${read.value}`), ifShort(read), contributions(read.contributions, 'counter'));
+}
+
+/** @type {(key: api.Key, type: keyof COLLECTIONS) => Promise<HTMLElement>} */
+async function collection(key, type) {
+  const [title, column] = COLLECTIONS[type];
+  const [section, detail] = [html('section'), html('div')];
+  /** @type {(work: () => Promise<void>, heading: () => HTMLElement | null) => Promise<void>} */
+  const attempt = async (work, heading) => {
+    // Answers must not overtake each other.
+    section.inert = true;
+    await work().catch((error) => detail.replaceChildren(failure(error)));
+    section.inert = false;
+    heading()?.focus();
+  };
+  /** @param {api.Item} member */
+  const explain = async (member) => {
+    const { contributions: writes } = await api.explained(type, key, bytesOf(member.name, member.name_base64));
+    detail.replaceChildren(html('h2', { tabindex: -1 }, 'Why ', html('bdi', {}, nameOf(member)), ' is present'), contributions(writes, type));
+  };
+  /** @param {api.Item} member */
+  const row = (member) => {
+    const why = button('Why?', () => attempt(() => explain(member), () => detail.querySelector('h2')));
+    why.ariaLabel = `Why? ${nameOf(member)}`;
+    return [html('bdi', {}, nameOf(member)), ...(column ? [html('bdi', {}, contentOf(member))] : []), why];
+  };
+  /** @type {(label: string, cursors: string[]) => HTMLElement} */
+  const turn = (label, cursors) => button(label, () => attempt(() => show(cursors), () => section.querySelector('h2')));
+  /** @param {string[]} cursors those of all pages up to the wanted one */
+  const show = async (cursors) => {
+    const page = await api.page(type, key, { after: cursors.at(-1) ?? '', limit: String(PAGE_ROWS) });
+    detail.replaceChildren();
+    section.replaceChildren(html('div', {}, html('h2', { tabindex: -1 }, `${title} with ${counted(page.count, 'member')}`), ifShort(page),
+      html('div', { class: 'members' }, table(['Name', ...(column ? [column] : []), 'Writes'], page.members.map(row))),
+      html('p', { class: 'row' }, html('span', { class: 'quiet' }, `Page ${cursors.length + 1}, in the order of ${type === 'sorted' ? 'the scores' : "the names' hashes"}`),
+        cursors.length > 0 && turn('Previous', cursors.slice(0, -1)), page.next && turn('Next', [...cursors, page.next]))), detail);
+  };
+  await show([]);
+  return section;
+}
+
+/** @type {(key: api.Key) => Promise<HTMLElement>} */
+export async function typed(key) {
+  const { type, expires_at } = await api.typeOf(key);
+  if (type === 'value') throw new Error('The key was replaced by a value just now. Reload the page to see it.');
+  return html('div', {}, await (type === 'counter' ? counter(key) : collection(key, type)),
+    html('p', { class: 'quiet' }, `Concurrent writes to this key merge by themselves.${expires_at ? ` It expires ${moment(expires_at)}.` : ''}`));
+}
