@@ -2,12 +2,14 @@
 
 use std::net::SocketAddr;
 
-use hyper::header::{ACCEPT, HeaderName};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 
 use crate::http::negotiation::Preferences;
 use crate::http::query::Query;
 use crate::http::route::Route;
+use crate::http::typed::{reads, writes};
 use crate::security::{HostCertificate, Secrets, token_in};
+use crate::wire::Operation;
 
 /// The error messages from parsing `file` as a certificate with its key, as secrets, and as a
 /// token.
@@ -28,6 +30,24 @@ pub fn key_of_path(path: &str) -> Option<Vec<u8>> {
         Route::Key(key) => Some(key.as_bytes().to_vec()),
         _ => None,
     }
+}
+
+/// The operation for a GET of a counter or a collection, or with a body for a POST. `None` if the
+/// request is refused, or is about something else.
+pub fn typed_operation(target: &str, body: Option<&[u8]>) -> Option<Operation> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let query = Query::of(Some(query)).ok()?;
+    let json = HeaderValue::from_static("application/json");
+    let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
+    let request = match (Route::of(path).ok()?, body) {
+        (Route::Typed(shape, key), Some(body)) => {
+            writes::head(shape, key, query, &headers).and_then(|head| head.with_body(body))
+        }
+        (Route::Typed(shape, key), None) => reads::request(Some(shape), key, query, &headers),
+        (Route::Type(key), None) => reads::request(None, key, query, &headers),
+        _ => return None,
+    };
+    request.ok()?.operation_after(0)
 }
 
 /// Percent-encodes bytes for use in a path.

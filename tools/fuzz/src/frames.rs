@@ -36,7 +36,8 @@ pub(crate) fn check(bytes: &[u8]) {
         Kind::Operation | Kind::Cluster => {
             comes_back(header, &body, Frame::<Request>::decode, encode)
         }
-        Kind::Policies | Kind::ClusterAnswer => {
+        Kind::WriteBatch => comes_back(header, &body, Frame::<Payload>::decode, encode),
+        Kind::Policies | Kind::ClusterAnswer | Kind::Results => {
             comes_back(header, &body, Frame::<Response>::decode, encode)
         }
         Kind::Relay | Kind::Relayed => {
@@ -166,6 +167,7 @@ fn is_packed(kind: Kind) -> bool {
             | Kind::Cluster
             | Kind::Policies
             | Kind::ClusterAnswer
+            | Kind::Results
             | Kind::Summary
             | Kind::SlotHashes
             | Kind::Count

@@ -22,6 +22,8 @@ mod segments;
 mod socket_tables;
 mod text;
 mod tokens;
+mod typed_requests;
+mod types;
 
 use std::fs;
 use std::io;
@@ -39,7 +41,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 18] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -56,6 +58,8 @@ pub const TARGETS: [Target; 16] = [
     Target { name: "text", check: text::check, seeds: text::seeds },
     Target { name: "copies", check: copies::check, seeds: copies::seeds },
     Target { name: "segments", check: segments::check, seeds: seeds::segments },
+    Target { name: "types", check: types::check, seeds: types::seeds },
+    Target { name: "typed-requests", check: typed_requests::check, seeds: typed_requests::seeds },
 ];
 
 impl Target {

@@ -33,7 +33,8 @@ fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
 
 pub(crate) fn frames() -> Vec<Vec<u8>> {
     let ttls = frozen("vectors", |file| file.contains("renewal-") || file.contains("ttl-put"));
-    [frozen("vectors/wire", |_| true), ttls, failures()].concat()
+    let types = frozen("vectors", |file| file.contains("/vectors/types-"));
+    [frozen("vectors/wire", |_| true), ttls, types, failures()].concat()
 }
 
 /// A frame for each reason of a failure. Their vector holds one after the other.
@@ -47,7 +48,7 @@ fn failures() -> Vec<Vec<u8>> {
     std::iter::from_fn(next).collect()
 }
 
-/// The body of the frozen operation, and the context of the frozen put that encodes a renewal.
+/// The bodies of the frozen operations, and the context of the frozen put that encodes a renewal.
 pub(crate) fn operations() -> Vec<Vec<u8>> {
     let operation = frozen("vectors/wire", |file| file.contains("Operation")).concat();
     let put = frozen("vectors", |file| file.contains("renewal-put")).concat();
@@ -55,7 +56,8 @@ pub(crate) fn operations() -> Vec<Vec<u8>> {
     let Message::Put(Put { basis: Basis::Context(renewal), .. }) = put.message else {
         panic!("the frozen message is another one")
     };
-    vec![operation[HEADER_BYTES..].to_vec(), renewal.to_vec()]
+    let commands = frozen("vectors", |file| file.contains("types-commands")).concat();
+    vec![operation[HEADER_BYTES..].to_vec(), commands[HEADER_BYTES..].to_vec(), renewal.to_vec()]
 }
 
 pub(crate) fn datagrams() -> Vec<Vec<u8>> {
