@@ -37,7 +37,7 @@ function contributions(writes, type) {
   const rules = [
     'No removal or overwrite has seen these writes.',
     values > 1 && type !== 'set' && 'The values were written concurrently. All are kept, and one is shown.',
-    values < writes.length && `The increments through each node are summed up, and count on top of ${values ? 'the value' : '0'}.`,
+    values < writes.length && `The increments through all nodes add up${values ? ', on top of the value' : ''}.`,
   ];
   return html('div', { class: 'members' }, html('p', {}, rules.filter(Boolean).join(' ')),
     table(['Node', 'What it did', 'Latest writer', 'Time'],
@@ -64,8 +64,8 @@ async function collection(key, type) {
   };
   /** @param {api.Item} member */
   const explain = async (member) => {
-    const { contributions: writes } = await api.explained(type, key, bytesOf(member.name, member.name_base64));
-    detail.replaceChildren(html('h2', { tabindex: -1 }, 'Why ', html('bdi', {}, nameOf(member)), ' is present'), contributions(writes, type));
+    const read = await api.explained(type, key, bytesOf(member.name, member.name_base64));
+    detail.replaceChildren(html('div', {}, html('h2', { tabindex: -1 }, 'Why ', html('bdi', {}, nameOf(member)), ' is present'), ifShort(read), contributions(read.contributions, type)));
   };
   /** @param {api.Item} member */
   const row = (member) => {
@@ -80,8 +80,8 @@ async function collection(key, type) {
     const page = await api.page(type, key, { after: cursors.at(-1) ?? '', limit: String(PAGE_ROWS) });
     detail.replaceChildren();
     section.replaceChildren(html('div', {}, html('h2', { tabindex: -1 }, `${title} with ${counted(page.count, 'member')}`), ifShort(page),
-      html('div', { class: 'members' }, table(['Name', ...(column ? [column] : []), 'Writes'], page.members.map(row))),
-      html('p', { class: 'row' }, html('span', { class: 'quiet' }, `Page ${cursors.length + 1}, in the order of ${type === 'sorted' ? 'the scores' : "the names' hashes"}`),
+      html('div', { class: 'members listed' }, table(['Name', ...(column ? [column] : []), 'Writes'], page.members.map(row))),
+      html('p', { class: 'row' }, html('span', { class: 'quiet' }, `${cursors.length || page.next ? `Page ${cursors.length + 1}, in` : 'In'} the order of ${type === 'sorted' ? 'the scores' : "the names' hashes"}`),
         cursors.length > 0 && turn('Previous', cursors.slice(0, -1)), page.next && turn('Next', [...cursors, page.next]))), detail);
   };
   await show([]);
