@@ -29,6 +29,8 @@ pub(crate) use backup::{
     restored_json, restored_text,
 };
 pub(crate) use doctor::doctor_text;
+#[cfg(feature = "http")]
+pub(crate) use explain::{Remarks, explain_json_with};
 pub(crate) use explain::{explain_json, explain_text};
 pub(crate) use keys::{key_json, key_page_json};
 pub(crate) use members::members_text;

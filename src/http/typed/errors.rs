@@ -11,7 +11,7 @@ use crate::types::DataType;
 use crate::wire::CommandError;
 
 /// The path of a key below a prefix, in a form that no client normalises.
-fn path(prefix: &str, key: &Key) -> String {
+pub(super) fn path(prefix: &str, key: &Key) -> String {
     let slash = if matches!(key.key(), b"." | b"..") { "%2F" } else { "/" };
     let mut path = format!("{prefix}{}{slash}", key.bucket());
     for byte in key.key() {

@@ -7,12 +7,14 @@
 //! | `fields` | names, numbers, ranges and cursors, as clients write them |
 //! | `answers` | the JSON of the results |
 //! | `errors` | why a command was not done |
+//! | `explain` | the type of a key in its explanation |
 //!
 //! Invariant: a write is a POST, which clients and proxies do not repeat by themselves. A repeated
 //! increment would count twice.
 
 pub(crate) mod answers;
 pub(crate) mod errors;
+pub(crate) mod explain;
 mod fields;
 pub(crate) mod reads;
 pub(crate) mod writes;

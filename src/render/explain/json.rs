@@ -10,8 +10,22 @@ use crate::render::words::time;
 use crate::render::{JsonBytes, json_line};
 use crate::wire::{Explanation, ReplicaInfo};
 
+/// What the caller knows about a key beyond its plain values.
+#[derive(Debug, Default)]
+pub(crate) struct Remarks {
+    /// Replaces the verdict.
+    pub(crate) verdict: Option<String>,
+    /// Ends the outlook.
+    pub(crate) outlook: Option<String>,
+}
+
 /// The explanation as JSON: the conclusions of its [`History`], then the answer of every replica.
 pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
+    explain_json_with(key, explanation, Remarks::default())
+}
+
+/// The explanation as JSON, with the caller's remarks among its conclusions.
+pub(crate) fn explain_json_with(key: &Key, explanation: &Explanation, remarks: Remarks) -> String {
     let history = History::of(explanation);
     let encoded = JsonBytes::of(key.key());
     let nodes = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
@@ -62,9 +76,9 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
         slot: explanation.slot,
         replica_set: history.replicas(),
         conflict: history.live_writes() > 1,
-        verdict: verdict(key, &history),
+        verdict: remarks.verdict.unwrap_or_else(|| verdict(key, &history)),
         reasons: reasons(&history),
-        outlook: outlook(&history),
+        outlook: outlook(&history).into_iter().chain(remarks.outlook).collect(),
         values: values.collect(),
         replicas: replicas.collect(),
         missing: &explanation.missing,

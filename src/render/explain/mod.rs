@@ -14,6 +14,8 @@ use std::fmt::Write as _;
 
 use self::history::History;
 pub(crate) use self::json::explain_json;
+#[cfg(feature = "http")]
+pub(crate) use self::json::{Remarks, explain_json_with};
 use self::reasons::reasons;
 use self::timeline::timeline;
 use super::key_command;

@@ -205,6 +205,26 @@ fn both_sides_of_a_split_merge_and_say_when_they_fall_short() {
 }
 
 #[test]
+fn a_request_without_a_level_follows_the_policy_of_its_bucket() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    http.ask("PUT /v1/policies/carts", &[BODY], br#"{"available":true}"#).ok();
+    eventually("the node has the policy", || {
+        let list = http.get("policies").ok();
+        if list == json!([]) { Err(list.to_string()) } else { Ok(()) }
+    });
+    cluster.wait_until_whole();
+    cluster.cut_off_first();
+    let put = change("put", &["tea"]);
+    assert_eq!(http.post("set/carts/ann", &put).ok()["short"], true);
+    let page = json!({"members": [{"name": "tea"}], "next": "", "count": 1, "short": true});
+    assert_eq!(http.get("set/carts/ann").ok(), page);
+    for refused in ["set/other/ann", "set/carts/ann?w=quorum", "set/carts/ann?r=quorum"] {
+        assert_eq!(http.post(refused, &put).error(), "503 level_not_met", "{refused}");
+    }
+}
+
+#[test]
 fn a_ttl_counts_only_for_a_new_key_and_overrides_that_of_the_policy() {
     let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
@@ -250,6 +270,15 @@ fn the_path_of_another_type_names_the_right_one() {
     let batch =
         http.ask("POST /v1/kv/b", &[("content-type", "application/x-ndjson")], line.as_bytes());
     assert_eq!(batch.code(), "wrong_type");
+    http.post("counter/b/n", &add(1)).ok();
+    for (key, advice) in [
+        ("a%3F/%FF", "is a set; GET /v1/set/b/a%3F%2F%FF?name=NAME&explain "),
+        ("n", "is a counter; GET /v1/counter/b/n?explain "),
+        ("plain", "has no value."),
+    ] {
+        let told = http.get(&format!("explain/b/{key}")).ok();
+        assert!(told["verdict"].as_str().unwrap().contains(advice), "{told}");
+    }
     http.ask("PUT /v1/kv/b/plain", &[], b"tea").ok();
     let hint = &http.get("set/b/plain").json()["error"]["hint"];
     assert_eq!(hint, "use /v1/kv/b/plain or /v1/counter/b/plain");

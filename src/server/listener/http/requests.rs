@@ -141,7 +141,7 @@ async fn handle_route(
             query.end()?;
             let (bucket, name) = (key.bucket().to_owned(), key.key().to_vec());
             match question(context, Question::Explain { bucket, key: name }).await? {
-                Answer::Explain(told) => Ok(json(render::explain_json(&key, &told))),
+                Answer::Explain(told) => Ok(json(typed::explained(context, &key, &told).await)),
                 _ => Err(Problem::wrong_answer()),
             }
         }

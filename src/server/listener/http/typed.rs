@@ -6,8 +6,9 @@ use super::ask::{RequestContext, ask};
 use crate::http::FullResponse;
 use crate::http::problem::Problem;
 use crate::http::typed::errors::outcome_unknown;
-use crate::http::typed::{TypedRequest, answers};
-use crate::wire::{Request, Response, Results};
+use crate::http::typed::{TypedRequest, answers, explain};
+use crate::key::Key;
+use crate::wire::{Explanation, Request, Response, Results};
 
 /// Answers a request.
 pub(super) async fn answer(
@@ -34,4 +35,10 @@ pub(super) async fn answer(
         }
     }
     answers::response(request, &all, context.view().as_ref().map(|view| &*view.ring))
+}
+
+/// The JSON of an explanation, whose verdict says if the key is a counter or a collection.
+pub(super) async fn explained(context: &RequestContext, key: &Key, told: &Explanation) -> String {
+    let reply = ask(context, Request::Operation(explain::type_operation(key))).await;
+    explain::json(key, told, reply.map_err(|problem| problem.unwrap_or_else(Problem::stopping)))
 }
