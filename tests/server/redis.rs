@@ -181,18 +181,17 @@ fn commands_do_what_they_do_in_redis() {
         ("SET a 1 EX", "ERR syntax error"),
         ("SET a 1 EX 0", "ERR invalid expire time"),
         ("SET a 1 NX", "ERR SET with a condition is not supported"),
-        ("SELECT 1", "ERR DB index is out of range"),
-        ("INCR a", "ERR INCR is not supported"),
-        ("HSET a b c", "ERR HSET is not supported"),
+        ("SELECT 256", "ERR DB index is out of range"),
+        ("INCR a", "ERR value is not an integer"),
+        ("HSET a b c", "WRONGTYPE"),
+        ("LPUSH a b", "ERR LPUSH is not supported"),
         ("HELLO 4", "NOPROTO"),
         ("AUTH secret", "ERR AUTH <password> called without any password"),
         ("FLUSHALL", "ERR FLUSHALL is not supported"),
-        ("MULTI", "ERR MULTI is not supported"),
     ] {
         let reply = redis.ask(command);
         assert!(matches!(&reply, Reply::Error(words) if words.starts_with(begins)), "{reply:?}");
     }
-    assert_eq!(redis.ask("DISCARD"), simple("OK"));
     let hello = redis.ask("HELLO 3");
     assert_eq!(hello.field("proto"), &number(3));
     assert_eq!(redis.ask("GET none"), Reply::Null);
@@ -474,13 +473,13 @@ fn many_large_values_can_be_read_at_once() {
 }
 
 #[test]
-fn a_refused_group_of_commands_changes_nothing() {
+fn a_transaction_with_a_refused_command_changes_nothing() {
     let cluster = Cluster::start(&[1]);
     let mut redis = Redis::to(cluster.addrs[0]);
-    redis.send_raw(b"MULTI\r\nSET k v\r\nEXEC\r\nGET k\r\n");
-    let replies: Vec<_> = (0..4).map(|_| redis.reply()).collect();
-    assert!(replies[0].text().contains("pipeline(transaction=False)"), "{replies:?}");
-    assert!(replies[1].text().starts_with("ERR") && replies[2].text().starts_with("EXECABORT"));
-    assert_eq!(replies[3], Reply::Null);
+    redis.send_raw(b"MULTI\r\nSET k v\r\nLPUSH list v\r\nEXEC\r\nGET k\r\n");
+    let replies: Vec<_> = (0..5).map(|_| redis.reply()).collect();
+    assert_eq!([replies[0].text(), replies[1].text()], ["OK", "QUEUED"]);
+    assert!(replies[2].text().starts_with("ERR") && replies[3].text().starts_with("EXECABORT"));
+    assert_eq!(replies[4], Reply::Null);
     assert_eq!(redis.ask("EXEC").text(), "ERR EXEC without MULTI");
 }

@@ -7,7 +7,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 20] = [
+const LAYERS: [(&str, &str); 21] = [
     ("fields", ""),
     ("key", ""),
     ("pack", ""),
@@ -17,22 +17,23 @@ const LAYERS: [(&str, &str); 20] = [
     ("text", ""),
     ("causality", "fields key pack rules"),
     ("ring", "fields key pack rules causality"),
-    ("wire", "fields key pack rules causality ring"),
-    ("resp", "fields key pack rules causality ring wire"),
-    ("storage", "fields key pack rules causality ring"),
-    ("shard", "fields key pack rules causality ring wire storage"),
-    ("control", "fields key pack rules causality ring wire"),
+    ("types", "fields key pack rules causality ring"),
+    ("wire", "fields key pack rules causality ring types"),
+    ("resp", "fields key pack rules causality ring types wire"),
+    ("storage", "fields key pack rules causality ring types"),
+    ("shard", "fields key pack rules causality ring types wire storage"),
+    ("control", "fields key pack rules causality ring types wire"),
     ("security", "key wire rt text"),
-    ("client", "fields key pack rules causality ring wire rt security"),
-    ("render", "fields key pack rules causality ring wire storage client"),
-    ("http", "key causality ring wire client render security text"),
+    ("client", "fields key pack rules causality ring types wire rt security"),
+    ("render", "fields key pack rules causality ring types wire storage client"),
+    ("http", "key causality ring types wire client render security text"),
     (
         "server",
-        "fields key pack rules causality ring wire resp storage shard control render http rt security text",
+        "fields key pack rules causality ring types wire resp storage shard control render http rt security text",
     ),
     (
         "cli",
-        "fields key pack rules causality ring wire storage render server client rt security text",
+        "fields key pack rules causality ring types wire storage render server client rt security text",
     ),
 ];
 

@@ -9,7 +9,8 @@ PORTS = [int(port) for port in sys.argv[1:]]
 
 
 def check(thread: int) -> None:
-    store = redis.Redis(port=PORTS[thread % len(PORTS)], socket_timeout=60)
+    port = PORTS[thread % len(PORTS)]
+    store = redis.Redis(port=port, socket_timeout=60)
     keys = [f"{thread}:{number}" for number in range(150)]
     pipeline = store.pipeline(transaction=False)
     pipeline.mset(dict.fromkeys(keys, "old"))
@@ -24,15 +25,15 @@ def check(thread: int) -> None:
     for _ in range(30):
         pipeline.echo(large)
     assert pipeline.execute() == [large] * 30
-    try:
-        store.pipeline(transaction=True).set(keys[0], "lost").execute()
-    except redis.ResponseError as error:
-        assert "MULTI" in str(error), error
-    else:
-        raise AssertionError("a transaction was accepted")
-    assert store.get(keys[0]) is None
+    transaction = store.pipeline(transaction=True)
+    for key in keys:
+        transaction.hincrby(key, "visits", 2).expire(key, 1000).hgetall(key).incr(f"visits:{port}")
+    replies = transaction.execute()
+    del replies[3::4]
+    assert replies == [2, True, {b"visits": b"2"}] * len(keys)
 
 
 with ThreadPoolExecutor(4) as threads:
     list(threads.map(check, range(4)))
+assert sum(int(redis.Redis(port=port).incr(f"visits:{port}", 0)) for port in PORTS) == 600
 print("all well")

@@ -27,12 +27,21 @@ def check(protocol: int) -> None:
     assert store.config_get("appendonly") == {"appendonly": "yes"}
     assert store.client_getname() in (f"py{protocol}", f"py{protocol}".encode())
     assert store.dbsize() >= 100
+    assert store.incr("a", 4) == 5 and store.incrbyfloat("a", 0.1) == 5.1
+    assert store.hset("cart", mapping={"tea": 1, "milk": 2}) == 2
+    assert store.hincrby("cart", "tea") == 2
+    assert store.hgetall("cart") == {b"tea": b"2", b"milk": b"2"}
+    assert store.sadd("tags", *range(100)) == 100
+    assert len(set(store.sscan_iter("tags", count=7))) == 100
+    assert store.zadd("board", {"ann": 1.5, "bob": 1}) == 2
+    assert store.zincrby("board", 1, "bob") == 2 and store.zrevrank("board", "bob") == 0
+    assert store.rename("cart", "order") and store.hlen("order") == 2
     try:
-        store.incr("a")
+        store.spop("tags")
     except redis.ResponseError as error:
         assert "not supported" in str(error)
     else:
-        raise AssertionError("two nodes cannot count at once")
+        raise AssertionError("two nodes could hand out the same member")
     assert store.delete(*store.scan_iter("*")) > 100
     store.close()
 

@@ -41,7 +41,7 @@ const FORMS: &[(u32, &str)] = &[
     (14, "TTL|PTTL|EXPIRETIME|PEXPIRETIME $key"),
     (
         3,
-        "SCAN 0|0|0|x MATCH,$pattern? TYPE,string|TYPE,list? COUNT,10000|COUNT,99999999999|COUNT,0",
+        "SCAN 0|0|0|x MATCH,$pattern? $type? COUNT,10000|COUNT,99999999999|COUNT,0",
     ),
     (3, "KEYS $pattern"),
     (1, "DBSIZE"),
@@ -52,13 +52,59 @@ const FORMS: &[(u32, &str)] = &[
     (1, "RD.LEVEL READ|WRITE quorum|all"),
     (1, "RD.BUCKET default?"),
     (2, "PING|ECHO $value?"),
+    (1, "SELECT 0|0|0|0|1|255|256|-1|x"),
+    (2, "GETRANGE|SUBSTR $key $rank $rank"),
+    (4, "RENAME $key $key"),
+    (1, "FLUSHDB ASYNC|SYNC|x|x|x|x|x|x|x|x"),
+    (8, "INCR|DECR $counter"),
+    (6, "INCRBY|DECRBY $counter $integer"),
+    (2, "INCRBYFLOAT $counter $fraction"),
+    (4, "GET $counter"),
+    (2, "SET $counter $integer KEEPTTL?"),
+    (2, "INCRBY|DECRBY large 9223372036854775807|-9223372036854775808|4611686018427387904|1"),
+    (10, "HSET|HSET|HMSET $hash $member $value $member,$integer? $member,$value?"),
+    (4, "HINCRBY $hash $member $integer"),
+    (2, "HINCRBYFLOAT $hash $member $fraction"),
+    (6, "HGET|HGET|HEXISTS|HSTRLEN $hash $member"),
+    (6, "HMGET|HDEL $hash $members"),
+    (6, "HGETALL|HGETALL|HKEYS|HVALS|HLEN $hash"),
+    (2, "HRANDFIELD $hash $sample|$sample,WITHVALUES|$sample,WITHSCORES?"),
+    (2, "HSCAN $hash $scan"),
+    (12, "SADD|SADD|SREM|SMISMEMBER $set $members"),
+    (2, "SISMEMBER $set $member"),
+    (4, "SMEMBERS|SCARD $set"),
+    (2, "SRANDMEMBER $set $sample?"),
+    (2, "SSCAN $set $scan"),
+    (5, "SINTER|SUNION|SDIFF $set $set? $set?"),
+    (8, "ZADD $sorted $score $member $score,$member? $score,$member?"),
+    (8, "ZADD $sorted NX|XX|CH? GT|LT|GT,LT|NX|CH? INCR|CH? $score $member $score,$member?"),
+    (4, "ZINCRBY $sorted $score $member"),
+    (4, "ZREM|ZMSCORE $sorted $members"),
+    (5, "ZSCORE|ZRANK|ZREVRANK $sorted $member"),
+    (1, "ZCARD $sorted"),
+    (6, "ZRANGE|ZRANGE|ZREVRANGE $sorted $rank $rank REV|WITHSCORES|$limit? WITHSCORES?"),
+    (4, "ZRANGE $sorted $bound $bound BYSCORE REV? $limit? WITHSCORES?"),
+    (4, "ZRANGEBYSCORE|ZREVRANGEBYSCORE $sorted $bound $bound WITHSCORES? $limit?"),
+    (3, "ZCOUNT|ZCOUNT|ZREMRANGEBYSCORE $sorted $bound $bound"),
+    (1, "ZREMRANGEBYRANK $sorted $rank $rank"),
+    (2, "ZRANDMEMBER $sorted $sample|$sample,WITHSCORES?"),
+    (2, "ZSCAN $sorted $scan"),
+    // Ranges by name are defined only where all scores are equal.
+    (4, "ZADD names 0 $member 0 $member"),
+    (3, "ZRANGEBYLEX|ZREVRANGEBYLEX names $place $place $limit?"),
+    (2, "ZRANGE names $place $place BYLEX REV? $limit|$limit|WITHSCORES?"),
+    (3, "ZLEXCOUNT|ZLEXCOUNT|ZREMRANGEBYLEX names $place $place"),
+];
+
+/// The commands that are not sent in a transaction. A node refuses some of them there, and Redis
+/// checks the subcommands of others when it queues them.
+const CONNECTION_FORMS: &[(u32, &str)] = &[
     (2, "HELLO 2|3|3|4|x SETNAME|SETNAME,$name|AUTH,default,word|AUTH,ann,word?"),
     (2, "AUTH default,word|ann,word|word"),
     (3, "CLIENT ID|INFO|GETNAME|GETNAME|SETNAME,$name|NO-EVICT,on|NO-EVICT,x|nothing"),
     (1, "COMMAND COUNT|INFO,nothing|INFO,get|nothing"),
     (1, "CONFIG GET,databases|GET,timeout|GET,nothing|nothing"),
     (1, "INFO server|nothing"),
-    (2, "SELECT 0|0|1|-1|x"),
     (1, "TIME"),
     (1, "RESET"),
     (1, "EXEC|DISCARD"),
@@ -98,9 +144,30 @@ impl Generator {
         Generator { rng: StdRng::seed_from_u64(seed), days: BTreeSet::new(), start_ms }
     }
 
-    /// The next command. Some have an argument too few or too many, or are in small letters.
-    pub fn command(&mut self) -> Command {
-        let (_, form) = FORMS.choose_weighted(&mut self.rng, |(weight, _)| *weight).unwrap();
+    /// The next command, or the commands of a whole transaction.
+    pub fn commands(&mut self) -> Vec<Command> {
+        match self.rng.random_range(0..20) {
+            0 => vec![self.command(CONNECTION_FORMS)],
+            1 => self.transaction(),
+            _ => vec![self.command(FORMS)],
+        }
+    }
+
+    fn transaction(&mut self) -> Vec<Command> {
+        let mut commands = vec![self.expand("MULTI")];
+        for _ in 0..self.pick(&[0, 1, 2, 3, 5, 12]) {
+            commands.push(match self.rng.random_range(0..40) {
+                0 => self.expand("MULTI|NOTHING"),
+                _ => self.command(FORMS),
+            });
+        }
+        commands.push(self.expand("EXEC|EXEC|EXEC|EXEC|EXEC|EXEC|DISCARD|RESET"));
+        commands
+    }
+
+    /// One command. Some have an argument too few or too many, or are in small letters.
+    fn command(&mut self, forms: &[(u32, &str)]) -> Command {
+        let (_, form) = forms.choose_weighted(&mut self.rng, |(weight, _)| *weight).unwrap();
         let mut command = self.expand(form);
         let may_be_wrong = !ALWAYS_WELL_FORMED.iter().any(|name| form.starts_with(name));
         match self.rng.random_range(0..30) {
@@ -131,15 +198,35 @@ impl Generator {
 
     fn placeholder(&mut self, name: &str) -> Command {
         let word: Vec<u8> = match name {
+            "key" if self.rng.random_ratio(1, 3) => return self.expand("n1|n2|h1|h2|s1|s2|z1|z2"),
             "key" => {
                 self.pick(&[&b"a"[..], b"b", b"c", b"user:1", b"k 1", b"\xff\0\r\n", b"k7"]).into()
             }
+            // Most commands meet a key of their own type.
+            "counter" => return self.expand("n1|n1|n1|n2|n2|$key"),
+            "hash" => return self.expand("h1|h1|h1|h2|h2|$key"),
+            "set" => return self.expand("s1|s1|s1|s2|s2|$key"),
+            "sorted" => return self.expand("z1|z1|z1|z2|z2|$key"),
+            "member" => self.pick(&[&b"a"[..], b"b", b"k1", b"k7", b"10", b"", b"\xff\0\r\n"]).into(),
+            "members" => return self.expand("$member $member? $member?"),
+            "integer" => self.pick(&["1", "1", "2", "-3", "40", "0", "-1", "1.5", "05", ""]).into(),
+            // These have exact sums in binary, where Redis adds, and in decimal, where a node does.
+            "fraction" => self.pick(&["0.5", "-1.25", "3", "1e2", ".5", "x", ""]).into(),
+            "score" => return self.expand("1|1|2|3|-1|0|0.5|2.25|1e3|inf|-inf|nan|x"),
+            "bound" => return self.expand("-inf|-inf|+inf|inf|0|1|(1|2|(3|2.25|(-inf|(0|x"),
+            "place" => return self.expand("-|-|+|+|[a|(a|[b|(k|[k7|(k7|[|(|a"),
+            "rank" => return self.expand("0|0|0|1|2|5|-1|-1|-1|-2|-4|100|-100|x"),
+            "limit" => return self.expand("LIMIT 0|0|1|2|100|-1|x 1|2|3|0|-1|100"),
+            "sample" => return self.expand("0|1|2|-1|-20|1000|1000|x"),
+            "scan" => return self.expand("0|0|0|0|x MATCH,$pattern? COUNT,1000|COUNT,1000|COUNT,0"),
+            "type" => return self.expand("TYPE string|hash|set|zset|list"),
             "keys" => return self.many(false),
             "pairs" => return self.many(true),
             "value" => match self.rng.random_range(0..20) {
                 0 => Vec::new(),
                 1 => b"\r\n\0\xfe \"'\\".to_vec(),
                 2 => vec![b'v'; self.rng.random_range(100..10_000)],
+                3..6 => self.rng.random_range(-5..100).to_string().into(),
                 _ => format!("v{}", self.rng.random_range(0..1_000)).into(),
             },
             "expiry" => return self.expand("EX,$seconds|PX,$millis|EXAT,$second|PXAT,$milli"),

@@ -8,11 +8,14 @@ use std::time::Duration;
 use super::{Command, Raw, name_of};
 
 /// The beginnings of the command forms that never get an argument too few or too many.
-pub const ALWAYS_WELL_FORMED: [&str; 3] = [
+pub const ALWAYS_WELL_FORMED: [&str; 4] = [
     // Redis lacks these commands, so it cannot tell what is wrong with them.
-    "RD.", // Redis 7.0 applies the options before a wrong one; a node applies none.
+    "RD.",
+    // Redis 7.0 lacks the option `WITHSCORE`, and so has another arity.
+    "ZSCORE|ZRANK",
+    // Redis 7.0 applies the options before a wrong one; a node applies none.
     "HELLO",
-    // A node has no transactions, and does not look at the arguments of their commands.
+    // Redis has an error of its own for this, which also ends a transaction.
     "EXEC",
 ];
 
@@ -54,6 +57,27 @@ const DIFFERENCES: &[Difference] = &[
     ),
     (&["KEYS"], "keys come in the order of the ring", |case| {
         sorted(case.ours) == sorted(case.theirs)
+    }),
+    (
+        &["HKEYS", "HVALS", "SMEMBERS", "SINTER", "SUNION", "SDIFF"],
+        "members come in the order of their hashes",
+        |case| same_type(case) && sorted(case.ours) == sorted(case.theirs),
+    ),
+    (&["HGETALL"], "members come in the order of their hashes", |case| {
+        same_type(case) && sorted_pairs(case.ours) == sorted_pairs(case.theirs)
+    }),
+    (&["HSCAN", "SSCAN", "ZSCAN"], "members come in the order of their hashes", |case| {
+        let [ours, theirs] = [case.ours, case.theirs].map(|page| &page.items[1]);
+        case.ours.items[0] == case.theirs.items[0]
+            && match name_of(case.command).starts_with('S') {
+                true => sorted(ours) == sorted(theirs),
+                false => sorted_pairs(ours) == sorted_pairs(theirs),
+            }
+    }),
+    (&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "each server picks at random", |case| {
+        // No collection is this large, so both list all members.
+        let lists_all = case.command.get(2).is_some_and(|count| count == b"1000");
+        same_type(case) && (!lists_all || leaves(case.ours) == leaves(case.theirs))
     }),
     (&["SCAN"], "cursors are opaque, and each server decides where a page ends", |case| {
         let is_whole = |page: &Raw| page.items[0].bytes == b"0";
@@ -113,9 +137,24 @@ const DIFFERENCES: &[Difference] = &[
 pub fn stand_in(command: &Command) -> Command {
     match name_of(command).strip_prefix("RD.") {
         Some(name @ ("GET" | "SET" | "DEL")) => [&[name.into()], &command[1..]].concat(),
+        Some("BUCKET") if command.len() > 1 => vec![b"SELECT".to_vec(), b"0".to_vec()],
         Some(_) => vec![b"PING".to_vec()],
         None => command.clone(),
     }
+}
+
+/// Compares the replies to `EXEC`, each with regard to the command that it answers.
+pub fn compare_transaction(
+    queued: &[Command],
+    ours: &Raw,
+    theirs: &Raw,
+    elapsed: Duration,
+) -> Result<(), String> {
+    if (ours.items.len(), theirs.items.len()) != (queued.len(), queued.len()) {
+        return Err("each queued command has one reply".to_owned());
+    }
+    let mut all = queued.iter().zip(&ours.items).zip(&theirs.items);
+    all.try_for_each(|((command, ours), theirs)| compare(command, ours, theirs, elapsed))
 }
 
 /// Compares two replies. An error explains what may differ, if anything may.
@@ -153,6 +192,20 @@ fn sorted(keys: &Raw) -> Vec<&[u8]> {
     let mut keys: Vec<_> = keys.items.iter().map(|key| &key.bytes[..]).collect();
     keys.sort_unstable();
     keys
+}
+
+fn sorted_pairs(map: &Raw) -> Vec<&[Raw]> {
+    let mut pairs: Vec<_> = map.items.chunks(2).collect();
+    pairs.sort_unstable_by_key(|pair| &pair[0].bytes);
+    pairs
+}
+
+/// The simple replies within an aggregate, at any depth, in order of their bytes.
+fn leaves(reply: &Raw) -> Vec<(&[u8], u8)> {
+    let mut all: Vec<_> = reply.items.iter().flat_map(leaves).collect();
+    all.push((&reply.bytes, reply.kind));
+    all.sort_unstable();
+    all
 }
 
 /// Whether two times differ by no more than the test has taken. Negative replies are no times.

@@ -1,4 +1,4 @@
-//! The same random commands go to three nodes and to a real Redis, and the replies are compared.
+//! The same random commands go to five nodes and to a real Redis, and the replies are compared.
 //!
 //! To cover a new command, add an entry to `commands.rs`. If its reply is meant to differ from that
 //! of Redis, add the reason to `differences.rs`.
@@ -87,7 +87,7 @@ impl RealRedis {
         let (addr, directory) = (free_addr(), tempfile::tempdir().unwrap());
         let process = std::process::Command::new("redis-server")
             .args(["--bind", "127.0.0.1", "--port", &addr.port().to_string()])
-            .args(["--save", "", "--databases", "1"])
+            .args(["--save", "", "--databases", "256"])
             .current_dir(&directory)
             .stdout(Stdio::null())
             .spawn()
@@ -128,6 +128,8 @@ struct Run {
     began: Instant,
     /// All commands so far, to show how a difference came about.
     log: Vec<Command>,
+    /// The commands of the latest transaction.
+    queued: Vec<Command>,
 }
 
 impl Run {
@@ -153,7 +155,19 @@ impl Run {
         let mut worked = Vec::new();
         for command in commands {
             let [ours, theirs] = sides.each_mut().map(Raw::read);
-            let compared = differences::compare(&command, &ours, &theirs, self.began.elapsed());
+            let elapsed = self.began.elapsed();
+            let compared = match (&*name_of(&command), ours.kind, theirs.kind) {
+                ("EXEC", b'*', b'*') => {
+                    differences::compare_transaction(&self.queued, &ours, &theirs, elapsed)
+                }
+                ("MULTI", b'+', _) if ours == theirs => { self.queued.clear(); Ok(()) }
+                (_, b'+', _) if ours.bytes == b"QUEUED" && ours == theirs => {
+                    self.queued.push(command.clone());
+                    self.log.push(command);
+                    continue;
+                }
+                _ => differences::compare(&command, &ours, &theirs, elapsed),
+            };
             worked.extend((ours.kind != b'-').then(|| name_of(&command)));
             self.log.push(command);
             if let Err(why) = compared {
@@ -171,28 +185,26 @@ impl Run {
 /// Deletes all keys of a server.
 fn empty(addr: SocketAddr) {
     let mut redis = Redis::to(addr);
-    redis.send(&[b"KEYS", b"*"]);
-    let mut command = vec![b"DEL".to_vec(), b"none".to_vec()];
-    command.extend(Raw::read(&mut redis).items.into_iter().map(|key| key.bytes));
-    redis.send_raw(&encoded(&command));
-    assert_eq!(Raw::read(&mut redis).kind, b':');
+    for command in ["FLUSHDB", "SELECT 1", "FLUSHDB", "SELECT 255", "FLUSHDB"] {
+        assert_eq!(redis.ask(command).text(), "OK");
+    }
 }
 
 #[test]
 #[ignore = "needs redis-server"]
 fn random_commands_have_the_replies_of_redis() {
-    let (cluster, real) = (Cluster::start(&[1, 2, 4]), RealRedis::start());
+    let (cluster, real) = (Cluster::start(&[1, 2, 4, 1, 1]), RealRedis::start());
     let (mut worked, mut endings) = (BTreeSet::new(), ENDINGS.iter().cycle());
     for seed in histories::some_of(0..40) {
         [cluster.addrs[0], real.addr].into_iter().for_each(empty);
         let generator = Generator::new(seed);
-        let mut run = Run { seed, generator, began: Instant::now(), log: Vec::new() };
+        let mut run = Run { seed, generator, began: Instant::now(), log: Vec::new(), queued: Vec::new() };
         // Each node sees what was done through the one before.
         for (node, ending) in cluster.addrs.iter().zip(&mut endings) {
             let mut sides = [*node, real.addr].map(Redis::to);
             for _ in 0..BATCHES {
                 let size = run.generator.pick(&BATCH_SIZES);
-                let commands = (0..size).map(|_| run.generator.command()).collect();
+                let commands = (0..size).flat_map(|_| run.generator.commands()).collect();
                 worked.extend(run.batch(&mut sides, commands));
             }
             let [ours, theirs] = sides.map(|mut side| {
