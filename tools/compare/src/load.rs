@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use mio::{Events, Poll, Token};
 
 use crate::Fallible;
+use crate::options::RedisCommand;
 use crate::process::{Process, check_interrupted};
 use crate::socket::{ReadBuffer, Socket, new_read_buffer};
 use crate::window::{Cell, Data, Run, Window};
@@ -17,6 +18,7 @@ pub const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 /// What the requests of a batch do.
 pub struct Work<'a> {
     pub write: bool,
+    pub command: Option<RedisCommand>,
     /// The value to write. A read expects a value of this length.
     pub value: &'a [u8],
 }
@@ -63,11 +65,11 @@ pub struct Polled<P> {
 
 impl<P: Protocol> Client for Polled<P> {
     fn fill(&mut self, data: &Data) -> Fallible<()> {
-        self.visit(data, true)
+        self.visit(data, true, None)
     }
 
     fn read_all(&mut self, data: &Data) -> Fallible<()> {
-        self.visit(data, false)
+        self.visit(data, false, None)
     }
 
     fn measure(
@@ -80,7 +82,7 @@ impl<P: Protocol> Client for Polled<P> {
         let source = |batch: &mut Vec<u32>, limit: usize| {
             batch.extend((0..limit).map(|_| data.random_key()));
         };
-        let work = Work { write: cell.write, value: &data.value };
+        let work = Work { write: cell.write, command: cell.command, value: &data.value };
         let mut pool = ConnectionPool::dial(self, work, cell.connections)?;
         let mut window = Window::new(servers, seconds)?;
         pool.drive(cell.pipe.into(), source, |requests, sent_at| {
@@ -93,14 +95,19 @@ impl<P: Protocol> Client for Polled<P> {
 
 impl<P: Protocol> Polled<P> {
     /// Writes or reads each key once.
-    fn visit(&mut self, data: &Data, write: bool) -> Fallible<()> {
+    pub fn visit(
+        &mut self,
+        data: &Data,
+        write: bool,
+        command: Option<RedisCommand>,
+    ) -> Fallible<()> {
         let (batch, mut next) = (if data.value.len() > 4096 { 1 } else { 16 }, 0);
         let source = |batch: &mut Vec<u32>, limit: usize| {
             let end = data.keys.min(next + limit as u32);
             batch.extend(next..end);
             next = end;
         };
-        let work = Work { write, value: &data.value };
+        let work = Work { write, command, value: &data.value };
         let mut pool = ConnectionPool::dial(self, work, 16)?;
         pool.drive(batch, source, |_, _| Ok(false))
     }

@@ -18,6 +18,9 @@ pub struct Options {
     /// Measure writes that are synced to disk before the answer, later, or both
     #[arg(long, value_name = "yes,no", value_delimiter = ',', default_value = "yes,no")]
     pub synced: Vec<Synced>,
+    /// Measure these Redis commands, on the stores that have them, in place of puts and gets
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub commands: Vec<RedisCommand>,
     /// Sizes of values
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100",
         value_parser = clap::value_parser!(u32).range(1..=1_048_576))]
@@ -90,6 +93,45 @@ impl Store {
             Store::Etcd => "etcd",
             Store::Cassandra => "cassandra",
             Store::Null => "null",
+        }
+    }
+}
+
+/// A Redis command that can be measured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum RedisCommand {
+    Set,
+    Get,
+    Incr,
+    /// `INCR` of one key
+    HotIncr,
+    Hset,
+    Hget,
+    Sadd,
+    Zadd,
+}
+
+impl RedisCommand {
+    /// The name in the table and in options.
+    pub fn name(self) -> &'static str {
+        match self {
+            RedisCommand::Set => "set",
+            RedisCommand::Get => "get",
+            RedisCommand::Incr => "incr",
+            RedisCommand::HotIncr => "hot-incr",
+            RedisCommand::Hset => "hset",
+            RedisCommand::Hget => "hget",
+            RedisCommand::Sadd => "sadd",
+            RedisCommand::Zadd => "zadd",
+        }
+    }
+
+    /// The command that creates the keys of this one. It is this command if that writes.
+    pub fn writer(self) -> Self {
+        match self {
+            RedisCommand::Get => RedisCommand::Set,
+            RedisCommand::Hget => RedisCommand::Hset,
+            writes => writes,
         }
     }
 }

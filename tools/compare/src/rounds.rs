@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::Fallible;
+use crate::load::Client;
 use crate::options::{Options, Store, Synced, distinct};
 use crate::ports::Ports;
 use crate::process::{check_interrupted, is_interrupted};
@@ -61,6 +62,10 @@ fn sync_words(synced: bool) -> &'static str {
 fn installed(options: &Options, env: &Environment<'_>) -> Fallible<Vec<Store>> {
     let mut installed = Vec::new();
     for store in distinct(&options.stores) {
+        if !options.commands.is_empty() && !store.has_commands() {
+            eprintln!("{} has no Redis commands, and is left out.", store.name());
+            continue;
+        }
         match store.missing(env)? {
             None => installed.push(store),
             Some(missing) if options.skip_missing => {
@@ -83,29 +88,60 @@ fn measure_size(
 ) -> Fallible<Vec<Row>> {
     let keys = options.keys.min((256 << 20) / bytes).max(1);
     let data = Data::new(keys, bytes);
-    for cluster in &mut *clusters {
-        eprintln!("Writing {keys} keys of {bytes} bytes to {}", cluster.store.name());
-        cluster.client.fill(&data).map_err(|error| failed(cluster, &*error))?;
-    }
-    for at in readers(clusters, stores) {
-        let cluster = &mut clusters[at];
-        eprintln!("Reading them from {}", cluster.store.name());
-        cluster.client.read_all(&data).map_err(|error| failed(cluster, &*error))?;
-    }
-    let mut rows = plan(options, clusters, stores, bytes);
+    let mut rows = if options.commands.is_empty() {
+        fill(clusters, stores, &data)?;
+        plan(options, clusters, stores, bytes)
+    } else {
+        fill_for_commands(options, clusters, &data)?;
+        plan_commands(options, clusters, bytes)
+    };
     for round in 1..=options.rounds {
         eprintln!("Round {round} of {}", options.rounds);
         for (at, row) in &mut rows {
             check_interrupted()?;
             let cluster = &mut clusters[*at];
-            let (client, servers) = (&mut cluster.client, &cluster.servers);
-            let run = client.measure(row.cell, &data, options.seconds, servers);
+            let client: &mut dyn Client = match &mut cluster.commands {
+                Some(commands) if row.cell.command.is_some() => commands,
+                _ => &mut *cluster.client,
+            };
+            let run = client.measure(row.cell, &data, options.seconds, &cluster.servers);
             row.runs.push(run.map_err(|error| failed(cluster, &*error))?);
             // The store's work on its last requests must not disturb the next store's measurement.
             std::thread::sleep(Duration::from_millis(50));
         }
     }
     Ok(rows.into_iter().map(|(_, row)| row).collect())
+}
+
+fn fill(clusters: &mut [Cluster], stores: &[Store], data: &Data) -> Fallible<()> {
+    for cluster in &mut *clusters {
+        let (keys, bytes) = (data.keys, data.value.len());
+        eprintln!("Writing {keys} keys of {bytes} bytes to {}", cluster.store.name());
+        cluster.client.fill(data).map_err(|error| failed(cluster, &*error))?;
+    }
+    for at in readers(clusters, stores) {
+        let cluster = &mut clusters[at];
+        eprintln!("Reading them from {}", cluster.store.name());
+        cluster.client.read_all(data).map_err(|error| failed(cluster, &*error))?;
+    }
+    Ok(())
+}
+
+/// Creates the keys of each chosen command.
+fn fill_for_commands(options: &Options, clusters: &mut [Cluster], data: &Data) -> Fallible<()> {
+    for writer in distinct(&Vec::from_iter(options.commands.iter().map(|it| it.writer()))) {
+        for cluster in &mut *clusters {
+            eprintln!(
+                "Sending {} for {} keys to {}",
+                writer.name(),
+                data.keys,
+                cluster.store.name()
+            );
+            let client = cluster.commands.as_mut().expect("other stores are left out");
+            client.visit(data, true, Some(writer)).map_err(|error| failed(cluster, &*error))?;
+        }
+    }
+    Ok(())
 }
 
 fn failed(cluster: &Cluster, error: &dyn std::error::Error) -> String {
@@ -146,9 +182,33 @@ fn plan(
         for connections in distinct(&options.connections) {
             for pipe in distinct(&options.pipes) {
                 for (at, synced) in &group {
-                    let cell = Cell { write: synced.is_some(), bytes, connections, pipe };
+                    let cell =
+                        Cell { write: synced.is_some(), command: None, bytes, connections, pipe };
                     let store = clusters[*at].store;
                     rows.push((*at, Row { store, synced: *synced, cell, runs: Vec::new() }));
+                }
+            }
+        }
+    }
+    rows
+}
+
+/// The rows of the chosen Redis commands for one value size, each with the index of its cluster.
+fn plan_commands(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(usize, Row)> {
+    let mut rows = Vec::new();
+    let all = Vec::from_iter(clusters.iter().enumerate());
+    for command in distinct(&options.commands) {
+        let write = command.writer() == command;
+        // Reads wait for no fsync, so one cluster of each store suffices for them.
+        let groups = all.chunk_by(|a, b| a.1.synced == b.1.synced).take(if write { 2 } else { 1 });
+        for group in groups {
+            for connections in distinct(&options.connections) {
+                for pipe in distinct(&options.pipes) {
+                    let cell = Cell { write, command: Some(command), bytes, connections, pipe };
+                    rows.extend(group.iter().map(|(at, cluster)| {
+                        let synced = write.then_some(cluster.synced);
+                        (*at, Row { store: cluster.store, synced, cell, runs: Vec::new() })
+                    }));
                 }
             }
         }

@@ -5,15 +5,25 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 
 use crate::Fallible;
+use crate::options::RedisCommand;
 use crate::process::{Process, total_time};
 
 /// The requests of a measurement: one operation on random keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cell {
     pub write: bool,
+    /// The command, if it is not the store's own put or get.
+    pub command: Option<RedisCommand>,
     pub bytes: u32,
     pub connections: u16,
     pub pipe: u16,
+}
+
+impl Cell {
+    /// The name of the operation.
+    pub fn name(&self) -> &'static str {
+        self.command.map_or(if self.write { "put" } else { "get" }, RedisCommand::name)
+    }
 }
 
 /// The result of one measurement.

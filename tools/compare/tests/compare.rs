@@ -136,3 +136,20 @@ fn names_the_command_that_installs_a_store() {
     assert_eq!(code, Some(1));
     assert!(message.contains("no store is left to measure"), "{message}");
 }
+
+#[test]
+fn measures_each_redis_command() {
+    if Command::new("redis-server").arg("--version").output().is_err() {
+        eprintln!("skipped: redis-server is not installed");
+        return;
+    }
+    let (_turn, data) = (in_turn(), tempfile::tempdir().unwrap());
+    let commands = "set,get,incr,hot-incr,hset,hget,sadd,zadd";
+    let mut command = tool(data.path());
+    command.args(["--stores", "redis,null", "--synced", "no", "--pipes", "1", "--rounds", "1"]);
+    let output = command.args(["--commands", commands]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let table = String::from_utf8(output.stdout).unwrap();
+    let measured = table.lines().skip(2).filter_map(|line| line.split(' ').nth(1));
+    assert_eq!(Vec::from_iter(measured).join(","), commands);
+}

@@ -9,7 +9,7 @@ pub fn json(rows: &[Row]) -> String {
         row.runs.iter().enumerate().map(move |(at, run)| -> Value {
             json!({
                 "store": row.store.name(),
-                "operation": if row.cell.write { "put" } else { "get" },
+                "operation": row.cell.name(),
                 "synced": row.synced,
                 "bytes": row.cell.bytes,
                 "connections": row.cell.connections,

@@ -66,7 +66,8 @@ pub mod tests {
             let operations = *operations;
             Run { operations, seconds: 1.0, p50_us: 500.0, p99_us: 900.0, server_us: 20.0 }
         };
-        let cell = Cell { write: synced.is_some(), bytes: 100, connections: 64, pipe: 1 };
+        let cell =
+            Cell { write: synced.is_some(), command: None, bytes: 100, connections: 64, pipe: 1 };
         Row { store, synced, cell, runs: rates.iter().map(run).collect() }
     }
 

@@ -81,15 +81,15 @@ fn panel(out: &mut String, rows: &[Row], left: f64, top: f64) {
 
 /// A panel's title, such as "put, synced, 100 bytes, 64 connections, pipe 16".
 fn title(row: &Row) -> String {
-    let operation = match row.synced {
-        Some(true) => "put, synced",
-        Some(false) => "put, synced later",
-        None => "get",
+    let synced = match row.synced {
+        Some(true) => ", synced",
+        Some(false) => ", synced later",
+        None => "",
     };
-    let cell = &row.cell;
+    let (cell, operation) = (&row.cell, row.cell.name());
     let connections = if cell.connections == 1 { "connection" } else { "connections" };
     format!(
-        "{operation}, {} bytes, {} {connections}, pipe {}",
+        "{operation}{synced}, {} bytes, {} {connections}, pipe {}",
         cell.bytes, cell.connections, cell.pipe
     )
 }

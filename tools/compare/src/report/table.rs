@@ -18,7 +18,7 @@ fn line(row: &Row, first: &Row) -> String {
     let (least, most) = row.spread();
     let cell = &row.cell;
     let fields = [
-        if cell.write { "put" } else { "get" }.to_owned(),
+        cell.name().to_owned(),
         row.synced.map_or("–", |synced| if synced { "yes" } else { "no" }).to_owned(),
         cell.bytes.to_string(),
         cell.connections.to_string(),

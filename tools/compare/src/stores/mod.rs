@@ -10,10 +10,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use crate::Fallible;
-use crate::load::Client;
+use crate::load::{Client, Polled};
 use crate::options::Store;
 use crate::ports::Ports;
 use crate::process::Process;
+use redis::Redis;
 
 /// The ports, directories and programs that the stores run with.
 pub struct Environment<'a> {
@@ -31,6 +32,8 @@ pub struct Cluster {
     pub synced: bool,
     pub servers: Vec<Process>,
     pub client: Box<dyn Client>,
+    /// The client for Redis commands, if the store has them.
+    pub commands: Option<Polled<Redis>>,
 }
 
 /// A program that a store needs.
@@ -60,6 +63,11 @@ impl Store {
     /// Whether the store can acknowledge writes before they are fsynced.
     pub fn can_sync_later(self) -> bool {
         self != Store::Etcd
+    }
+
+    /// Whether the store takes Redis commands.
+    pub fn has_commands(self) -> bool {
+        matches!(self, Store::Ringdove | Store::Redis)
     }
 
     pub fn start(self, env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {

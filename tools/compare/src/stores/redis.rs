@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
-use crate::options::Store;
+use crate::options::{RedisCommand, Store};
 use crate::process::{Process, is_installed, wait_until};
 
 const PROGRAM: &str = "redis-server";
@@ -37,8 +37,9 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     }
     let addr = loopback(ports[0]);
     wait_until("Redis has two replicas", &mut servers, || Ok(replicas(addr).unwrap_or(0) == 2))?;
-    let client = Polled { addr, protocol: Redis };
-    Ok(Cluster { store: Store::Redis, synced, servers, client: Box::new(client) })
+    let client = || Polled { addr, protocol: Redis { waits: true } };
+    let (client, commands) = (Box::new(client()), Some(client()));
+    Ok(Cluster { store: Store::Redis, synced, servers, client, commands })
 }
 
 /// How many replicas have received a write within a moment.
@@ -104,29 +105,50 @@ fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply)>> {
     Ok(Some((after, reply)))
 }
 
-struct Redis;
+/// The Redis protocol.
+pub struct Redis {
+    /// Whether each batch of writes ends with `WAIT`. Ringdove's replies need none.
+    pub waits: bool,
+}
+
+fn command_of(work: &Work<'_>) -> RedisCommand {
+    work.command.unwrap_or(if work.write { RedisCommand::Set } else { RedisCommand::Get })
+}
 
 impl Protocol for Redis {
     fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
+        let chosen = command_of(work);
         for key in keys {
-            let key = super::key(*key);
-            if work.write {
-                command(out, &[b"SET", &key, work.value]);
-            } else {
-                command(out, &[b"GET", &key]);
+            let mut key = super::key(*key);
+            // Each type has keys of its own.
+            key[0] += chosen.writer() as u8;
+            // Redis does not replicate a write that changes nothing, so each member is a new one.
+            let member = || rand::random::<u64>().to_be_bytes();
+            match chosen {
+                RedisCommand::Set => command(out, &[b"SET", &key, work.value]),
+                RedisCommand::Get => command(out, &[b"GET", &key]),
+                RedisCommand::Incr => command(out, &[b"INCR", &key]),
+                RedisCommand::HotIncr => command(out, &[b"INCR", b"hot"]),
+                RedisCommand::Hset => command(out, &[b"HSET", &key, b"field", work.value]),
+                RedisCommand::Hget => command(out, &[b"HGET", &key, b"field"]),
+                RedisCommand::Sadd => command(out, &[b"SADD", &key, &member()]),
+                RedisCommand::Zadd => command(out, &[b"ZADD", &key, b"1", &member()]),
             }
         }
-        if work.write {
+        let waits = work.write && self.waits;
+        if waits {
             command(out, &[b"WAIT", b"1", b"10000"]);
         }
-        Ok(keys.len() + usize::from(work.write))
+        Ok(keys.len() + usize::from(waits))
     }
 
     fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>> {
         let Some((bytes, reply)) = reply(unread)? else { return Ok(None) };
         let is_success = match reply {
             Reply::Text => work.write,
-            Reply::Number(replicas) => work.write && replicas > 0,
+            // `HSET` of a field that exists replies 0.
+            Reply::Number(0) => command_of(work) == RedisCommand::Hset,
+            Reply::Number(_) => work.write,
             Reply::Value(length) => !work.write && length == work.value.len(),
             Reply::Nothing => false,
         };
@@ -137,6 +159,8 @@ impl Protocol for Redis {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const REDIS: Redis = Redis { waits: true };
 
     #[test]
     fn reads_replies_only_when_they_are_complete() {
@@ -167,11 +191,11 @@ mod tests {
 
     #[test]
     fn counts_a_write_only_when_a_replica_has_it() {
-        let write = Work { write: true, value: b"v" };
-        assert_eq!(Redis.reply(&write, b":1\r\n").unwrap(), Some(4));
-        assert!(Redis.reply(&write, b":0\r\n").is_err());
-        let read = Work { write: false, value: b"v" };
-        assert_eq!(Redis.reply(&read, b"$1\r\nv\r\n").unwrap(), Some(7));
-        assert!(Redis.reply(&read, b"$-1\r\n").is_err());
+        let write = Work { write: true, command: None, value: b"v" };
+        assert_eq!(REDIS.reply(&write, b":1\r\n").unwrap(), Some(4));
+        assert!(REDIS.reply(&write, b":0\r\n").is_err());
+        let read = Work { write: false, command: None, value: b"v" };
+        assert_eq!(REDIS.reply(&read, b"$1\r\nv\r\n").unwrap(), Some(7));
+        assert!(REDIS.reply(&read, b"$-1\r\n").is_err());
     }
 }

@@ -11,6 +11,7 @@ use ringdove::wire::{
     self, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put,
 };
 
+use super::redis::Redis;
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
@@ -50,7 +51,8 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     Process::start(&mut status, &home)?.finish()?;
     let protocol = Ringdove { value: Bytes::new(), request: 0 };
     let client = Polled { addr: loopback(ports[0]), protocol };
-    Ok(Cluster { store: Store::Ringdove, synced, servers, client: Box::new(client) })
+    let commands = Some(Polled { addr: client.addr, protocol: Redis { waits: false } });
+    Ok(Cluster { store: Store::Ringdove, synced, servers, client: Box::new(client), commands })
 }
 
 struct Ringdove {

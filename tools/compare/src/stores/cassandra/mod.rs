@@ -99,7 +99,13 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         Ok(session.write_to_all().is_ok())
     })?;
     let client = Polled { addr: addrs[0], protocol };
-    Ok(Cluster { store: Store::Cassandra, synced, servers, client: Box::new(client) })
+    Ok(Cluster {
+        store: Store::Cassandra,
+        synced,
+        servers,
+        client: Box::new(client),
+        commands: None,
+    })
 }
 
 /// The settings of a node. Timeouts are longer than the defaults, because all nodes share a disk.

@@ -63,7 +63,13 @@ pub fn start(env: &mut Environment<'_>) -> Fallible<Cluster> {
     wait_until("each member of etcd takes writes", &mut servers, || {
         Ok(client.members.iter().all(|member| client.write_first(*member).is_ok()))
     })?;
-    Ok(Cluster { store: Store::Etcd, synced: true, servers, client: Box::new(client) })
+    Ok(Cluster {
+        store: Store::Etcd,
+        synced: true,
+        servers,
+        client: Box::new(client),
+        commands: None,
+    })
 }
 
 struct Etcd {
