@@ -6,6 +6,7 @@
 //! split`. All of it is inside namespaces that the test creates and removes.
 
 mod sites;
+mod types;
 
 use std::io::Write;
 use std::path::Path;

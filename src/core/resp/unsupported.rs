@@ -68,7 +68,7 @@ const REASONS: [(&[&str], &str); 14] = [
     (&["RANDOMKEY"], "no node has all keys; use SCAN"),
     (
         &[DUMPS],
-        "keys are not stored in the format of Redis; use `ringdove export` and `ringdove import`",
+        "keys are not stored in the format of Redis; use `ringdove export` and `ringdove import FILE`",
     ),
     (&[SERVER], "nodes are managed with the `ringdove` command; see `ringdove --help`"),
 ];

@@ -39,10 +39,7 @@ const FORMS: &[(u32, &str)] = &[
     (4, "PEXPIREAT $key $milli $conditions"),
     (3, "PERSIST $key"),
     (14, "TTL|PTTL|EXPIRETIME|PEXPIRETIME $key"),
-    (
-        3,
-        "SCAN 0|0|0|x MATCH,$pattern? $type? COUNT,10000|COUNT,99999999999|COUNT,0",
-    ),
+    (3, "SCAN 0|0|0|x MATCH,$pattern? $type? COUNT,10000|COUNT,99999999999|COUNT,0"),
     (3, "KEYS $pattern"),
     (1, "DBSIZE"),
     (2, "RD.GET $key"),
@@ -207,7 +204,9 @@ impl Generator {
             "hash" => return self.expand("h1|h1|h1|h2|h2|$key"),
             "set" => return self.expand("s1|s1|s1|s2|s2|$key"),
             "sorted" => return self.expand("z1|z1|z1|z2|z2|$key"),
-            "member" => self.pick(&[&b"a"[..], b"b", b"k1", b"k7", b"10", b"", b"\xff\0\r\n"]).into(),
+            "member" => {
+                self.pick(&[&b"a"[..], b"b", b"k1", b"k7", b"10", b"", b"\xff\0\r\n"]).into()
+            }
             "members" => return self.expand("$member $member? $member?"),
             "integer" => self.pick(&["1", "1", "2", "-3", "40", "0", "-1", "1.5", "05", ""]).into(),
             // These have exact sums in binary, where Redis adds, and in decimal, where a node does.
@@ -218,7 +217,9 @@ impl Generator {
             "rank" => return self.expand("0|0|0|1|2|5|-1|-1|-1|-2|-4|100|-100|x"),
             "limit" => return self.expand("LIMIT 0|0|1|2|100|-1|x 1|2|3|0|-1|100"),
             "sample" => return self.expand("0|1|2|-1|-20|1000|1000|x"),
-            "scan" => return self.expand("0|0|0|0|x MATCH,$pattern? COUNT,1000|COUNT,1000|COUNT,0"),
+            "scan" => {
+                return self.expand("0|0|0|0|x MATCH,$pattern? COUNT,1000|COUNT,1000|COUNT,0");
+            }
             "type" => return self.expand("TYPE string|hash|set|zset|list"),
             "keys" => return self.many(false),
             "pairs" => return self.many(true),

@@ -160,7 +160,10 @@ impl Run {
                 ("EXEC", b'*', b'*') => {
                     differences::compare_transaction(&self.queued, &ours, &theirs, elapsed)
                 }
-                ("MULTI", b'+', _) if ours == theirs => { self.queued.clear(); Ok(()) }
+                ("MULTI", b'+', _) if ours == theirs => {
+                    self.queued.clear();
+                    Ok(())
+                }
                 (_, b'+', _) if ours.bytes == b"QUEUED" && ours == theirs => {
                     self.queued.push(command.clone());
                     self.log.push(command);
@@ -198,7 +201,8 @@ fn random_commands_have_the_replies_of_redis() {
     for seed in histories::some_of(0..40) {
         [cluster.addrs[0], real.addr].into_iter().for_each(empty);
         let generator = Generator::new(seed);
-        let mut run = Run { seed, generator, began: Instant::now(), log: Vec::new(), queued: Vec::new() };
+        let mut run =
+            Run { seed, generator, began: Instant::now(), log: Vec::new(), queued: Vec::new() };
         // Each node sees what was done through the one before.
         for (node, ending) in cluster.addrs.iter().zip(&mut endings) {
             let mut sides = [*node, real.addr].map(Redis::to);
