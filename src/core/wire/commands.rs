@@ -101,10 +101,11 @@ pub enum Command {
     Expire { expiry: Expiry, conditions: Conditions },
     /// Reads a string or a counter, and then changes its TTL: `Content`.
     Get { expiry: Expiry },
-    /// Replaces the key by a string: `Content`. With `get` that is the previous string, and a key of
-    /// another type is refused.
+    /// Replaces the key by a string: `Content`. With `get` that is the previous string, and a key
+    /// of another type is refused.
     Set { value: Bytes, expiry: Expiry, get: bool },
-    /// Adds to a string, a field or a score: `Content`, which is none if the conditions do not hold.
+    /// Adds to a string, a field or a score: `Content`, which is none if the conditions do not
+    /// hold.
     Increment {
         data_type: DataType,
         member: Bytes,
@@ -132,8 +133,8 @@ pub enum Command {
     Sample { data_type: DataType, count: u64, distinct: bool, contents: bool },
     /// Tells a member's rank in a sorted set: `Rank`.
     Rank { member: Bytes, reverse: bool },
-    /// Lists up to `limit` members of a range that follow the position `after`, if there is one, and
-    /// `skip` further members: `Members`, with the number that is left.
+    /// Lists up to `limit` members of a range that follow the position `after`, if there is one,
+    /// and `skip` further members: `Members`, with the number that is left.
     Range {
         range: Range,
         reverse: bool,

@@ -1,7 +1,7 @@
 //! The JSON of counters, members and the outcomes of their writes.
 //!
-//! Invariant: a counter is text, because it has more digits than a double holds. A score is a number
-//! unless it is infinite.
+//! Invariant: a counter is text, because it has more digits than a double holds. A score is a
+//! number unless it is infinite.
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};

@@ -1,6 +1,6 @@
 //! Names, numbers, ranges and cursors, in the forms that queries and bodies share.
 //!
-//! Invariant: a number is parsed from the text that the client sent, so no digit is lost on the way.
+//! Invariant: a number is parsed from the text that the client sent, so no digit is lost.
 
 use bytes::Bytes;
 use data_encoding::{BASE64, BASE64URL_NOPAD};

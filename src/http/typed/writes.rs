@@ -66,7 +66,7 @@ impl Head {
         let body: Body<'_> = object(&body)
             .map_err(|error| invalid(format!("the body is invalid: {error}"), example(shape)))?;
         request.commands.commands = vec![body.command(shape)?, Command::Describe];
-        // Beyond the limits, the request might not fit into a frame for the node that would refuse it.
+        // A request beyond the limits might not fit into a frame for the node that would refuse it.
         request.commands.check_limits()?;
         Ok(request)
     }
