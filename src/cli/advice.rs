@@ -15,12 +15,16 @@ use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
-const KEY_COMMANDS: [&str; 9] = [
+const KEY_COMMANDS: [&str; 13] = [
     "get",
     "put",
     "delete",
     "expire",
     "persist",
+    "counter",
+    "map",
+    "set",
+    "sorted",
     "keys",
     "explain",
     "siblings show",

@@ -9,6 +9,7 @@ use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::credentials::credentials;
 use super::error::CliError;
 use super::exit::Exit;
+use super::type_names::{actual_type, name_type};
 use crate::client::{self, ClientError, ClientOptions, RequestError};
 use crate::key::Key;
 use crate::ring::Policies;
@@ -129,10 +130,14 @@ pub(crate) fn wrong_answer() -> CliError {
     )
 }
 
-/// The error of a request about a key. A refusal for lack of replicas says how to go on with fewer.
+/// The error of a request about a key. A refusal for lack of replicas says how to go on with fewer,
+/// and one for the key's type names the command that reads it.
 pub(crate) fn key_error(key: &Key, error: RequestError) -> CliError {
-    let advice = availability_advice(key, &error);
+    let (advice, actual) = (availability_advice(key, &error), actual_type(&error));
     let mut failure = CliError::from(error);
+    if let Some(actual) = actual {
+        name_type(&mut failure, key, actual);
+    }
     failure.next.extend(advice.map(|advice| format!("\n{advice}")));
     failure
 }
@@ -154,7 +159,7 @@ pub(crate) async fn read_error(
         }
         is_available = policies.of(key.bucket()).is_some_and(|policy| policy.available);
     }
-    if is_available { error.into() } else { key_error(key, error) }
+    if is_available && actual_type(&error).is_none() { error.into() } else { key_error(key, error) }
 }
 
 /// How to be served by fewer replicas, if a request was refused for lack of them.

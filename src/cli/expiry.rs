@@ -10,6 +10,10 @@ use std::time::{Duration, SystemTime};
 
 use crate::wire::{Ttl, Write};
 
+/// Deadlines that differ by less than this count as the same. Copying a value shifts its deadline
+/// by the duration of the write, and by the skew between two clocks.
+const SAME_DEADLINE_MS: u64 = 5_000;
+
 /// When a value expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expiry {
@@ -53,10 +57,16 @@ pub(crate) fn attempt(write: &Write, expiry: Option<Expiry>) -> Option<Write> {
     })
 }
 
+/// Whether a copy of a value expires when the value does.
+pub(crate) fn is_same_deadline(one: Option<u64>, other: Option<u64>) -> bool {
+    one.zip(other).map_or(one == other, |(one, other)| one.abs_diff(other) < SAME_DEADLINE_MS)
+}
+
 fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn now_ms() -> u64 {
+/// The time of this machine, in milliseconds since 1970.
+pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, milliseconds)
 }

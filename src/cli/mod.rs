@@ -32,6 +32,8 @@ mod settings;
 mod terminal;
 #[cfg(test)]
 mod tests;
+mod type_names;
+mod typed;
 mod writes;
 
 use std::borrow::Cow;

@@ -33,6 +33,12 @@ pub(crate) fn not_found(key: &Key, got: &GetResponse) -> CliError {
     )
 }
 
+/// Whether a plain read has found a counter. Its sum is the only value that comes without a
+/// context.
+pub(crate) fn is_counter(got: &GetResponse) -> bool {
+    got.bytes().is_some() && got.context.is_empty()
+}
+
 /// Notes that a read fell short of its level, if it did.
 pub(crate) fn note_short(got: &GetResponse, output: &mut Output) {
     match got.source {

@@ -4,6 +4,7 @@
 //! it.
 
 mod histories;
+mod origins;
 
 use std::path::{Path, PathBuf};
 

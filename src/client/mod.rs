@@ -122,6 +122,8 @@ pub use request::{GetRequest, PutRequest};
 pub use response::{GetResponse, PutResponse};
 pub use stable::StableRequest;
 pub use submit::Pending;
+#[cfg(feature = "cli")]
+pub(crate) use types::Terms;
 pub use types::{CommandRequest, CommandResponse, Counter, Map, Page, Selection, Set, SortedSet};
 
 // The types that the items above name, so that a program needs none of the internal modules.

@@ -32,7 +32,7 @@ pub(crate) use doctor::doctor_text;
 #[cfg(feature = "http")]
 pub(crate) use explain::{Remarks, explain_json_with};
 pub(crate) use explain::{explain_json, explain_text};
-pub(crate) use keys::{key_json, key_page_json};
+pub(crate) use keys::{key_json, key_page_json, key_text};
 pub(crate) use members::members_text;
 pub(crate) use placement::{json_with_placement, members_json};
 pub(crate) use plan::{COPY_RATE, Volume, plan_json, plan_text};

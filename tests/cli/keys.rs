@@ -134,7 +134,8 @@ fn an_export_has_each_listed_value_that_a_replica_has() {
     let keys = vec![KeyInfo { bucket: "default".into(), key: b"k".into(), siblings: 2 }];
     let page = KeyPage { keys, ..KeyPage::default() };
     lister.reply(&question, Message::Answer(Answer::Keys(page)));
-    let mut reader = port.accept();
+    // A node of an earlier release is not asked for the key's collections.
+    let mut reader = port.accept_speaking(6);
     for (level, answered, values) in
         [(Level::Quorum, 2, &["tea"][..]), (Level::Count(3), 3, &["tea", "milk"])]
     {

@@ -11,6 +11,7 @@ mod bucket;
 mod changes;
 mod console;
 mod copies;
+mod data_types;
 mod descriptors;
 mod failover;
 mod files;

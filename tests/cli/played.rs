@@ -26,12 +26,17 @@ impl Port {
 
     /// Accepts the connection of the next command.
     pub fn accept(&self) -> Played {
+        self.accept_speaking(wire::PROTOCOL_MAX)
+    }
+
+    /// Accepts the connection of the next command as a node of this protocol.
+    pub fn accept_speaking(&self, protocol: u16) -> Played {
         let (stream, _) = self.0.accept().expect("a command dials");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         let mut played = Played { stream, read: BytesMut::new() };
         played.frame().expect("a hello");
         let welcome = Welcome {
-            protocol: wire::PROTOCOL_MAX,
+            protocol,
             node: NodeId(7),
             name: "played".to_owned(),
             cluster: Some(ClusterId(1)),

@@ -65,6 +65,13 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     );
     let early = bob.run(&["bucket", "set", "b", "--available"]).with(7).err;
     assert!(early.contains("cannot store bucket policies yet"), "{early}");
+    let early = bob.run(&["counter", "add", "k"]).with(7).err;
+    assert!(early.contains("counters") && early.contains("ringdove status"), "{early}");
+    // The commands that also look for counters and collections work without them.
+    bob.run(&["put", "k", "v"]).with(0);
+    assert_eq!(bob.run(&["export"]).with(0).json()["values"][0]["value"], "v");
+    let explained = bob.run(&["explain", "k"]).with(0);
+    assert!(explained.out.contains("\"v\"") && explained.err.is_empty(), "{}", explained.err);
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);

@@ -154,7 +154,8 @@ Examples:
   ringdove get --lines keys.txt         one key a line in, key<TAB>value out
 
 If values conflict, the command lists them on standard error and exits with 4. If there is no
-value, it exits with 3.";
+value, it exits with 3. A counter is printed as its sum. For a map, a set or a sorted set, the
+command names the one that prints it, and exits with 7.";
 
 /// The arguments of `get`.
 #[derive(Debug, Clone, Args)]
@@ -512,6 +513,8 @@ const EXPLAIN_EXAMPLES: &str = "\
 Examples:
   ringdove explain cart/ann
   ringdove explain cart/ann -o json
+  ringdove explain visits                    a counter: what was added through each node
+  ringdove explain tags/tea --member green   why a member is present
 
 Shows each value with its writer, the values that the writer had read, and the nodes that have it. A
 line in the drawing leads from a value to a later one whose writer had read it. Clock times are for
@@ -523,4 +526,7 @@ information only: they decide nothing.";
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
     pub key: KeyArgs,
+    /// The member of a set or the field of a map to explain [default: up to 20 of them]
+    #[arg(long, value_name = "MEMBER", allow_hyphen_values = true)]
+    pub member: Option<OsString>,
 }

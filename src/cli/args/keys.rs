@@ -61,7 +61,9 @@ Examples:
   ringdove import all.jsonl                    writes them to this cluster, or to another one
 
 Each line is a key as `get -o json` prints it, with all conflicting values. Keys that are written
-meanwhile may be in the export or not. For a copy of a node as it is, use `ringdove backup`.";
+meanwhile may be in the export or not. For a copy of a node as it is, use `ringdove backup`.
+
+Counters, maps, sets and sorted sets have a `data_type`. A large collection takes several lines.";
 
 /// How fast a command goes through many keys.
 #[derive(Debug, Clone, Args)]
@@ -111,6 +113,9 @@ Examples:
 A key that has other values keeps them: they and the imported ones become siblings. With
 --skip-existing such keys are left as they are. Values expire when they would have in their old
 cluster. Those that have expired already are counted and left out.
+
+A collection gets the members that it lacks. A counter or a member that exists with other contents
+keeps them, and its line counts as failed, or as skipped with --skip-existing.
 
 If an import does not finish, run it again: no value is doubled. But values that were replaced or
 deleted since the first import come back.

@@ -17,6 +17,7 @@ mod parse;
 mod plan;
 mod secret;
 mod ttl;
+mod typed;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,6 +50,10 @@ pub(crate) use plan::{
 pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
 pub(crate) use ttl::{ExpireArgs, PersistArgs, RenewArgs};
+pub(crate) use typed::{
+    CounterArgs, CounterCommand, MapArgs, MapCommand, ScoreArgs, SetArgs, SetCommand, SortedArgs,
+    SortedCommand, TypedReadArgs, TypedWriteArgs,
+};
 
 /// The endpoint that commands connect to unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
@@ -210,6 +215,14 @@ pub(crate) enum Command {
     Expire(ExpireArgs),
     /// Remove the TTL of a key, so that it never expires
     Persist(PersistArgs),
+    /// Add to and read counters, which count every increment
+    Counter(CounterArgs),
+    /// Write and read maps, whose fields merge
+    Map(MapArgs),
+    /// Write and read sets, whose members merge
+    Set(SetArgs),
+    /// Write and read sorted sets, which order their members by score
+    Sorted(SortedArgs),
     /// List keys, sorted
     Keys(KeysArgs),
     /// List, show and resolve conflicting values
@@ -314,6 +327,7 @@ mod tests {
         "edit",
         "edited",
         "expires",
+        "first",
         "floor",
         "format",
         "from",
@@ -323,7 +337,10 @@ mod tests {
         "left",
         "lines",
         "lost",
+        "max",
+        "member",
         "merge",
+        "min",
         "most",
         "no_ttl",
         "only",
@@ -339,8 +356,10 @@ mod tests {
         "rejoin",
         "restored",
         "retry",
+        "reverse",
         "role",
         "salvage",
+        "skip",
         "skip_existing",
         "skip_header",
         "ttl",

@@ -23,8 +23,11 @@ use crate::wire::Level;
 const RISKY_COMMANDS: [&str; 9] =
     ["bucket", "abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// The names that other stores use for a command, each with Ringdove's name.
-const SYNONYMS: [(&str, &str); 15] = [
-    ("set", "put"),
+const SYNONYMS: [(&str, &str); 18] = [
+    ("incr", "counter"),
+    ("hash", "map"),
+    ("hset", "map"),
+    ("zset", "sorted"),
     ("write", "put"),
     ("read", "get"),
     ("rm", "delete"),
@@ -234,6 +237,12 @@ fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> 
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             suggest_command(&mut error);
+            // Other stores write a plain value with `set KEY VALUE`.
+            let is_set = command_at(table, typed).is_some_and(|at| typed[at] == "set");
+            if is_set {
+                let tip = "to write a plain value, use 'put'".into();
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+            }
             error
         }
         ErrorKind::UnknownArgument => {
@@ -388,7 +397,7 @@ mod tests {
             ("abot", "abort"),
             ("delte", "delete"),
             ("del", "delete"),
-            ("set", "put"),
+            ("write", "put"),
             ("stauts", "status"),
         ] {
             assert_eq!(proposed(typed), name, "{typed}");

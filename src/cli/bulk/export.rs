@@ -2,22 +2,70 @@
 //!
 //! A list of keys counts every value that any replica has, but a quorum read may miss one of them.
 //! So more replicas are asked if a read returns fewer values than were listed.
+//!
+//! A plain value hides a collection that was written concurrently, so every key is also asked for
+//! its collections.
 
 use async_channel::Sender;
 
+use super::exported::Exported;
 use super::report::{Summary, add_one};
 use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::output::Output;
+use crate::cli::reads::is_counter;
 use crate::cli::render;
+use crate::cli::typed::lines::export_lines;
+use crate::cli::typed::{is_unsupported, read_collections, reading};
 use crate::cli::words::count;
-use crate::client::GetResponse;
 use crate::key::Key;
-use crate::wire::{Consistency, Level};
+use crate::storage::TypedValue;
+use crate::types::{Content, DataType};
+use crate::wire::{Consistency, Level, Source};
 
 impl Worker {
+    /// Reads everything that a key holds.
+    pub(super) async fn export(
+        &self,
+        key: &Key,
+        chosen: Consistency,
+        listed: u16,
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
+        let mut plain = match self.read_listed(key, chosen, listed, done).await {
+            LineOutcome::Read(read) => Some(read.1),
+            LineOutcome::Collection(_) => None,
+            failed => return failed,
+        };
+        // Without a replica there is no node that could run a command.
+        let has_replica = plain.as_ref().is_none_or(|got| got.source == Source::Owners);
+        let mut typed = Vec::from_iter(plain.take_if(|got| is_counter(got)).map(|mut got| {
+            let (_, sum) = got.values.remove(0);
+            let members = vec![(Default::default(), Content::Bytes(sum.bytes))];
+            TypedValue { data_type: DataType::String, members, expires_at: sum.meta.expires_at() }
+        }));
+        let read = |_| async {
+            match read_collections(&self.client, key, reading(chosen)).await {
+                Err(error) if is_unsupported(&error) => Ok((Vec::new(), false)),
+                read => read,
+            }
+        };
+        if has_replica {
+            match self.retried(key, done, read).await {
+                Ok((collections, is_short)) => {
+                    // A short plain read has been counted already.
+                    self.shortfalls.add(is_short && !collections.is_empty());
+                    typed.extend(collections);
+                }
+                Err(failed) => return failed,
+            }
+        }
+        let plain = plain.filter(|got| !got.is_missing());
+        LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed }))
+    }
+
     /// Reads a key until it has as many values as were listed, or all reachable replicas have
     /// answered.
-    pub(super) async fn export(
+    async fn read_listed(
         &self,
         key: &Key,
         chosen: Consistency,
@@ -45,19 +93,19 @@ impl Summary {
     /// outcome and the message of a problem, if there is one.
     pub(super) fn print_export(
         &mut self,
-        read: &(Key, GetResponse),
+        Exported { key, plain, typed }: &Exported,
         output: &mut Output,
     ) -> Option<(&'static str, String)> {
-        let (key, got) = read;
-        if got.is_missing() {
+        if plain.is_none() && typed.is_empty() {
             self.lines -= 1;
             return None;
         }
-        output.print(render::get_json(key, got));
-        add_one(&mut self.exported);
-        if got.omitted == 0 {
-            return None;
+        let lines = plain.iter().map(|got| render::get_json(key, got));
+        for line in lines.chain(typed.iter().flat_map(|value| export_lines(key, value))) {
+            output.print(line);
         }
+        add_one(&mut self.exported);
+        let got = plain.as_ref().filter(|got| got.omitted > 0)?;
         self.failed += 1;
         let more = count(got.omitted.into(), "value does", "values do");
         let command = output.advice.complete(&render::key_command("siblings show", key, ""));

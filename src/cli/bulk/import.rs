@@ -10,15 +10,15 @@
 use async_channel::Sender;
 
 use super::request::{LineOutcome, Worker, WorkerEvent};
+use super::typed::CONTRADICTED;
 use crate::causality::Value;
-use crate::cli::expiry::Expiry;
+use crate::cli::expiry::{Expiry, is_same_deadline};
 use crate::cli::input::Entry;
+use crate::cli::reads::is_counter;
+use crate::cli::type_names::noun;
 use crate::key::Key;
+use crate::types::DataType;
 use crate::wire::{Consistency, Request};
-
-/// Deadlines that differ by less than this count as the same. Copying a value shifts its deadline
-/// by the duration of the write, and by the skew between two clocks.
-const SAME_DEADLINE_MS: u64 = 5_000;
 
 impl Worker {
     /// Writes those values of a line that the key does not have.
@@ -40,7 +40,19 @@ impl Worker {
             return LineOutcome::Expired;
         }
         let read = self.client.get(key).consistency(Consistency { level: None, ..chosen });
+        // A value cannot become the sibling of a counter or a collection.
+        let other_type = |data_type| {
+            if skip_existing {
+                return LineOutcome::Skipped;
+            }
+            self.values.failed.add(live.len());
+            LineOutcome::Failed(format!(
+                "it is a {} in the cluster; {CONTRADICTED}",
+                noun(data_type)
+            ))
+        };
         let got = match self.send(key, read.into_request(), done).await {
+            LineOutcome::Collection(data_type) => return other_type(data_type),
             LineOutcome::Read(read) => read.1,
             failed => {
                 self.values.failed.add(live.len());
@@ -52,6 +64,9 @@ impl Worker {
             live.iter().map(|index| entry.values[*index].as_slice()),
             there.iter().map(|value| value.bytes.as_ref()),
         );
+        if is_counter(&got) && twins.contains(&None) {
+            return other_type(DataType::String);
+        }
         // A key that has only values of this line is not skipped, so an interrupted import can be
         // completed.
         if skip_existing && (others || got.omitted > 0) {
@@ -66,10 +81,7 @@ impl Worker {
                 continue;
             };
             let ours = entry.expiry(index).map(Expiry::deadline);
-            let same = match (ours, there[twin].meta.expires_at()) {
-                (Some(ours), Some(theirs)) => ours.abs_diff(theirs) < SAME_DEADLINE_MS,
-                (ours, theirs) => ours == theirs,
-            };
+            let same = is_same_deadline(ours, there[twin].meta.expires_at());
             self.ttls.differing.add(usize::from(!same));
             self.values.imported.add(1);
         }

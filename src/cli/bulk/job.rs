@@ -121,6 +121,7 @@ impl Job<'_> {
             ttls: Arc::clone(&ttls),
             values: Arc::clone(&values),
             shortfalls: Arc::clone(&shortfalls),
+            begun: Arc::default(),
         };
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();

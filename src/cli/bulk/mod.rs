@@ -15,8 +15,10 @@
 //!   interrupted, or its output is closed. The summary says so.
 
 mod backpressure;
+mod begun;
 mod collect;
 mod export;
+mod exported;
 mod import;
 mod job;
 mod key_locks;
@@ -29,6 +31,7 @@ mod request;
 mod shortfalls;
 mod source;
 mod ttls;
+mod typed;
 
 use std::io::Read;
 use std::path::Path;

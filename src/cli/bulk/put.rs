@@ -22,6 +22,9 @@ impl Worker {
         ttl: Option<Duration>,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
+        if entry.typed.as_ref().is_some_and(|line| !line.value.is_counter()) {
+            return LineOutcome::Failed("it holds a collection, which only `import` writes".into());
+        }
         if ttl.is_some() {
             self.ttls.replaced.add(entry.expiries.iter().flatten().count());
         }

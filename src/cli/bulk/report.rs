@@ -9,6 +9,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
+use crate::cli::type_names::{family, noun};
 use crate::cli::words::{count, grouped};
 
 /// The number of problems that are reported one by one; the rest is counted.
@@ -287,11 +288,14 @@ impl Summary {
                 self.without_value += 1;
                 return (None, None);
             }
-            LineOutcome::Read(read) if self.exported.is_some() => {
-                match self.print_export(&read, output) {
-                    Some(problem) => problem,
-                    None => return (None, None),
-                }
+            LineOutcome::Exported(exported) => match self.print_export(&exported, output) {
+                Some(problem) => problem,
+                None => return (None, None),
+            },
+            LineOutcome::Collection(data_type) => {
+                self.failed += 1;
+                let (noun, family) = (noun(data_type), family(data_type));
+                ("failed", format!("it is a {noun}, which `{family} list` and `export` print"))
             }
             LineOutcome::Read(read) => {
                 let (key, got) = *read;

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use async_channel::{Receiver, Sender};
 
 use super::backpressure::Permit;
+use super::begun::Begun;
+use super::exported::Exported;
 use super::key_locks::KeyGuard;
 use super::read_only::{ReadOnly, Refusals};
 use super::shortfalls::Shortfalls;
@@ -19,7 +21,8 @@ use crate::cli::input::{Entry, RecordError};
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::rt;
-use crate::wire::{Consistency, Request, Response};
+use crate::types::DataType;
+use crate::wire::{Consistency, FailureReason, Request, Response};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -66,6 +69,9 @@ pub(super) enum LineOutcome {
     /// All values of the line had expired.
     Expired,
     Read(Box<(Key, GetResponse)>),
+    Exported(Box<Exported>),
+    /// A plain read found a collection of this type.
+    Collection(DataType),
     /// The value may have been written.
     Unknown(String),
     /// The line was not written or read.
@@ -92,6 +98,7 @@ pub(super) struct Worker {
     pub ttls: Arc<Ttls>,
     pub values: Arc<ImportCounts>,
     pub shortfalls: Arc<Shortfalls>,
+    pub begun: Arc<Begun>,
 }
 
 /// The outcomes of an import, counted by values and not by lines.
@@ -135,6 +142,7 @@ impl Worker {
                 LineOutcome::Read(read) => {
                     permit.grow(read.1.values.iter().map(|(_, value)| value.bytes.len()).sum());
                 }
+                LineOutcome::Exported(exported) => permit.grow(exported.bytes()),
                 _ => {}
             }
             if done
@@ -167,9 +175,10 @@ impl Worker {
                 let delete = self.client.delete(&key).consistency(chosen);
                 self.send(&key, Request::Put(delete.into_write()), done).await
             }
-            BulkAction::Import { chosen, skip_existing } => {
-                self.import(&key, entry, chosen, skip_existing, done).await
-            }
+            BulkAction::Import { chosen, skip_existing } => match &entry.typed {
+                Some(line) => self.import_typed(&key, line, chosen, skip_existing, done).await,
+                None => self.import(&key, entry, chosen, skip_existing, done).await,
+            },
             BulkAction::Put { chosen, blind, ttl } => {
                 self.put(&key, entry, chosen, blind, ttl, done).await
             }
@@ -200,15 +209,12 @@ impl Worker {
         expiry: Option<Expiry>,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
-        let mut pause = FIRST_BACKOFF;
-        let mut refused: Option<Instant> = None;
-        for attempt in 1.. {
+        let request = &request;
+        let attempt = |attempt: u32| async move {
             // Every attempt has the same operation ID, so a retried write never shows twice.
-            let request = match &request {
+            let request = match request {
                 Request::Put(write) => {
-                    let Some(mut write) = expiry::attempt(write, expiry) else {
-                        return LineOutcome::Expired;
-                    };
+                    let Some(mut write) = expiry::attempt(write, expiry) else { return Ok(None) };
                     write.put.again = attempt > 1;
                     Request::Put(write)
                 }
@@ -217,7 +223,40 @@ impl Worker {
                 | Request::Cluster(_)
                 | Request::Operation(_) => request.clone(),
             };
-            let answer = self.client.execute(request).await;
+            match self.client.execute(request).await {
+                Err(RequestError::Refused(FailureReason::WrongType { data_type, .. })) => {
+                    Ok(Some(Err(data_type)))
+                }
+                answer => answer.map(|response| Some(Ok(response))),
+            }
+        };
+        let response = match self.retried(key, done, attempt).await {
+            Ok(Some(Ok(response))) => response,
+            Ok(Some(Err(data_type))) => return LineOutcome::Collection(data_type),
+            Ok(None) => return LineOutcome::Expired,
+            Err(failed) => return failed,
+        };
+        self.shortfalls.add(response.spec().is_short);
+        match response {
+            Response::PutReply(_) => LineOutcome::Written,
+            Response::GetReply(reply) => {
+                LineOutcome::Read(Box::new((key.clone(), GetResponse::from(reply))))
+            }
+            other => LineOutcome::Failed(format!("the node answered with {}", other.kind())),
+        }
+    }
+
+    /// Makes attempts, numbered from 1, until one succeeds or no retry can help.
+    pub(super) async fn retried<T, F: Future<Output = Result<T, RequestError>>>(
+        &self,
+        key: &Key,
+        done: &Sender<WorkerEvent>,
+        make: impl Fn(u32) -> F,
+    ) -> Result<T, LineOutcome> {
+        let mut pause = FIRST_BACKOFF;
+        let mut refused: Option<Instant> = None;
+        for attempt in 1.. {
+            let answer = make(attempt).await;
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
                 if let Some(said) = self.refusals.first(why) {
                     // Sending fails only if the command has ended.
@@ -225,36 +264,30 @@ impl Worker {
                 }
                 let since = *refused.get_or_insert_with(Instant::now);
                 if self.is_stopped() {
-                    return LineOutcome::NotSent;
+                    return Err(LineOutcome::NotSent);
                 }
                 if !self.refusals.should_retry(why, since) {
-                    return LineOutcome::ReadOnly(why);
+                    return Err(LineOutcome::ReadOnly(why));
                 }
                 rt::sleep(pause).await;
                 pause = (pause * 2).min(BACKOFF_MAX);
                 continue;
             }
-            match answer.inspect(|response| self.shortfalls.served(response)) {
-                Ok(Response::PutReply(_)) => return LineOutcome::Written,
-                Ok(Response::GetReply(reply)) => {
-                    return LineOutcome::Read(Box::new((key.clone(), GetResponse::from(reply))));
-                }
-                Ok(other) => {
-                    return LineOutcome::Failed(format!("the node answered with {}", other.kind()));
-                }
+            match answer {
+                Ok(answer) => return Ok(answer),
                 Err(error) if error.retryable() && attempt < ATTEMPTS_MAX && !self.is_stopped() => {
                     rt::sleep(pause).await;
                     pause *= 2;
                 }
                 Err(error @ RequestError::Unreachable { .. }) => {
-                    return LineOutcome::Unreachable(error.into());
+                    return Err(LineOutcome::Unreachable(error.into()));
                 }
                 Err(error) if error.may_have_applied() => {
-                    return LineOutcome::Unknown(error.problem());
+                    return Err(LineOutcome::Unknown(error.problem()));
                 }
                 Err(error) => {
                     self.shortfalls.failed(key, &error);
-                    return LineOutcome::Failed(error.problem());
+                    return Err(LineOutcome::Failed(error.problem()));
                 }
             }
         }

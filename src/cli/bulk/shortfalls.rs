@@ -7,7 +7,6 @@ use crate::cli::connection::availability_advice;
 use crate::cli::words::count;
 use crate::client::RequestError;
 use crate::key::Key;
-use crate::wire::Response;
 
 /// What all workers of a load have seen of unreachable replicas.
 #[derive(Debug, Default)]
@@ -19,11 +18,9 @@ pub(super) struct Shortfalls {
 }
 
 impl Shortfalls {
-    /// Records the response to a request.
-    pub(super) fn served(&self, response: &Response) {
-        if response.spec().is_short {
-            self.short.add(1);
-        }
+    /// Records whether a request that was served fell short of its level.
+    pub(super) fn add(&self, is_short: bool) {
+        self.short.add(is_short.into());
     }
 
     /// Records the error of a request's last attempt.

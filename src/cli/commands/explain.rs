@@ -1,11 +1,15 @@
-//! `explain`: shows the history of a key, and what each replica holds of it.
+//! `explain`: shows the history of a key, and what each replica holds of it. For a counter or a
+//! collection, it shows the writes that the sum or the members come from.
+
+use bytes::Bytes;
 
 use crate::cli::args::{Common, ExplainArgs, Format};
-use crate::cli::connection::{connect, key_of, wrong_answer};
+use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
+use crate::cli::typed::{is_unsupported, note_short, origins};
 use crate::wire::{Answer, Question};
 
 /// Shows the history of a key.
@@ -16,6 +20,36 @@ pub(crate) async fn explain(
 ) -> Result<Exit, CliError> {
     let key = key_of(&args.key)?;
     let client = connect(common).await?;
+    let member = args.member.as_ref().map(|it| Bytes::copy_from_slice(it.as_encoded_bytes()));
+    let no_members = || {
+        let what = format!("{key} is not a map, a set or a sorted set");
+        CliError::new(Exit::NotFound, what, "nothing was changed", "leave out --member")
+    };
+    match origins::read(&client, &key, member.clone()).await {
+        Ok(Some(explained)) if member.is_some() && explained.is_counter() => {
+            return Err(no_members());
+        }
+        Ok(Some(explained)) => {
+            let names = member_names(&client).await;
+            output.print(match output.format {
+                Format::Table => explained.text(&key, &names, output.paint),
+                Format::Json => explained.json(&key, &names),
+            });
+            if member.is_none() && explained.has_more() {
+                output.note("only some members are shown; name another with --member");
+            }
+            note_short(explained.is_short, output);
+            return Ok(Exit::Ok);
+        }
+        Ok(None) if member.is_some() => return Err(no_members()),
+        Err(error) if member.is_some() => return Err(key_error(&key, error)),
+        // The copies of plain values can be shown even if no replica can run a command.
+        Err(error) if !is_unsupported(&error) => output.note(&format!(
+            "only plain values are shown, because the key's type is unknown: {}",
+            error.problem()
+        )),
+        Ok(None) | Err(_) => {}
+    }
     let question = Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
     let Answer::Explain(explanation) = client.ask(question).await? else {
         return Err(wrong_answer());

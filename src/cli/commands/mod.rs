@@ -28,6 +28,7 @@ mod siblings;
 mod start;
 mod status;
 mod ttl;
+mod typed;
 
 use super::args::{Command, Common};
 use super::error::CliError;
@@ -62,6 +63,10 @@ async fn dispatch(
         Command::Delete(args) => delete::delete(common, args, output).await,
         Command::Expire(args) => ttl::expire(common, args, output).await,
         Command::Persist(args) => ttl::persist(common, args, output).await,
+        Command::Counter(args) => typed::counter(common, args, output).await,
+        Command::Map(args) => typed::map(common, args, output).await,
+        Command::Set(args) => typed::set(common, args, output).await,
+        Command::Sorted(args) => typed::sorted(common, args, output).await,
         Command::Keys(args) => keys::keys(common, args, output).await,
         Command::Export(args) => export::export(common, args, output).await,
         Command::Siblings(args) => siblings::siblings(common, args, output).await,

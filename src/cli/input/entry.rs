@@ -4,6 +4,7 @@
 //! (`records`, `json`).
 
 use crate::cli::expiry::Expiry;
+use crate::storage::TypedValue;
 use crate::text::NotText;
 
 /// The parts that are needed of each record.
@@ -32,6 +33,16 @@ pub(crate) struct Entry {
     pub expiries: Vec<Option<Expiry>>,
     /// The number of values according to a list of keys; 0 if the record does not say.
     pub siblings: u16,
+    /// The counter or the members that the record holds. The sum of a counter is in `values`, too.
+    pub typed: Option<TypedLine>,
+}
+
+/// A counter, or members of a collection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TypedLine {
+    pub value: TypedValue,
+    /// Whether other lines have more members of the collection.
+    pub is_part: bool,
 }
 
 impl Entry {
@@ -42,7 +53,9 @@ impl Entry {
 
     /// The size of the key and the values, in bytes.
     pub(crate) fn len(&self) -> usize {
-        self.key.len() + self.values.iter().map(Vec::len).sum::<usize>()
+        let members = self.typed.iter().flat_map(|typed| &typed.value.members);
+        let members: usize = members.map(|(name, content)| name.len() + content.size()).sum();
+        self.key.len() + self.values.iter().map(Vec::len).sum::<usize>() + members
     }
 }
 

@@ -6,9 +6,15 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::csv::first_line;
-use super::entry::{Entry, Parsed, RecordError};
+use super::entry::{Entry, Parsed, RecordError, TypedLine};
+use super::json_bytes::{base64, bytes};
+use super::members::members;
 use super::times::expiry;
+use crate::cli::expiry::Expiry;
+use crate::cli::type_names::family;
+use crate::storage::TypedValue;
 use crate::text::NotText;
+use crate::types::{Content, DataType};
 
 #[derive(Deserialize)]
 struct Line<'a> {
@@ -32,6 +38,14 @@ struct Line<'a> {
     /// may rewrite it as a float or a string.
     #[serde(borrow)]
     omitted: Option<&'a RawValue>,
+    /// The fields of a counter or a collection. They stay raw, because the records of other
+    /// programs may use these names beside a value.
+    #[serde(borrow)]
+    data_type: Option<&'a RawValue>,
+    #[serde(borrow)]
+    members: Option<&'a RawValue>,
+    #[serde(borrow)]
+    parts: Option<&'a RawValue>,
 }
 
 #[derive(Default, Deserialize)]
@@ -116,16 +130,29 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
         let shared = || expiry(&field(said.expires_at), &field(said.ttl));
         expiries.push(if own.is_some() { own } else { shared()? });
     }
+    let named = field(said.data_type);
+    let data_type = DataType::ALL.into_iter().find(|data_type| family(*data_type) == named);
+    let contents = match (data_type, values.as_slice(), said.members) {
+        (Some(DataType::String), [sum], _) => {
+            let sum = (Default::default(), Content::Bytes(sum.clone().into()));
+            Some((DataType::String, vec![sum], expiries[0]))
+        }
+        (None | Some(DataType::String), [], Some(_)) => {
+            let why = "it has `members`, but its `data_type` is not map, set or sorted";
+            return Err(RecordError::Field(why.to_owned()));
+        }
+        (Some(data_type), [], Some(list)) => {
+            let expiry = expiry(&field(said.expires_at), &field(said.ttl))?;
+            Some((data_type, members(data_type, list)?, expiry))
+        }
+        _ => None,
+    };
+    let typed = contents.map(|(data_type, members, expiry)| TypedLine {
+        value: TypedValue { data_type, members, expires_at: expiry.map(Expiry::deadline) },
+        is_part: said.parts.is_some(),
+    });
     let (bucket, siblings) = (said.bucket, said.siblings);
-    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings }))
-}
-
-/// The contents of a JSON string, or the JSON text of any other value.
-fn bytes(value: &RawValue) -> Vec<u8> {
-    match serde_json::from_str::<String>(value.get()) {
-        Ok(text) => text.into_bytes(),
-        Err(_) => value.get().as_bytes().to_vec(),
-    }
+    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings, typed }))
 }
 
 /// The text of a field; empty if the field is missing or null.
@@ -133,15 +160,9 @@ fn field(value: Option<&RawValue>) -> String {
     String::from_utf8_lossy(&value.map(bytes).unwrap_or_default()).into_owned()
 }
 
-fn base64(text: &str) -> Result<Vec<u8>, RecordError> {
-    let decoded = data_encoding::BASE64.decode(text.as_bytes());
-    decoded.map_err(|error| RecordError::Record(format!("its base64 is invalid: {error}")))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::expiry::Expiry;
 
     fn read(line: &str) -> Result<(String, Vec<String>), String> {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
@@ -180,6 +201,26 @@ mod tests {
         assert_eq!(expiries(r#"{"key":"a","value":1,"ttl":null}"#), Ok(Some(vec![None])));
         assert!(read(r#"{"key":"a","value":1,"ttl":60}"#).is_err_and(|why| why.contains("unit")));
         assert!(read(r#"{"key":"a","values":[{"value":"1","expires_at":"soon"}]}"#).is_err());
+    }
+
+    #[test]
+    fn only_a_known_data_type_makes_a_line_typed() {
+        let typed = |line: &str| {
+            let typed = entry(line.as_bytes(), 1).map(|it| it.and_then(|it| it.typed));
+            typed.map(|it| it.map(|it| (it.value.data_type, it.value.members.len()))).ok()
+        };
+        let counter = r#"{"key":"a","data_type":"counter","value":"5"}"#;
+        assert_eq!(typed(counter), Some(Some((DataType::String, 1))));
+        let set = r#"{"key":"a","data_type":"set","members":[{"member":"x"},{"member":""}]}"#;
+        assert_eq!(typed(set), Some(Some((DataType::Set, 2))));
+        assert_eq!(typed(r#"{"key":"a","value":1,"data_type":7,"members":3}"#), Some(None));
+        for wrong in [
+            r#"{"key":"a","data_type":"list","members":[]}"#,
+            r#"{"key":"a","data_type":"map","members":[{"member":"x"}]}"#,
+            r#"{"key":"a","data_type":"sorted","members":[{"member":"x","score":"nan"}]}"#,
+        ] {
+            assert_eq!(typed(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

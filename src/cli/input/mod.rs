@@ -6,6 +6,8 @@
 mod csv;
 mod entry;
 mod json;
+mod json_bytes;
+mod members;
 mod preflight;
 mod records;
 mod table;
@@ -15,7 +17,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-pub(crate) use entry::{Entry, RecordError, Wanted};
+pub(crate) use entry::{Entry, RecordError, TypedLine, Wanted};
 pub(crate) use preflight::{Objection, Preflight, preflight};
 pub(crate) use records::{Record, Records, has_bare_cr_line_ends};
 

@@ -23,8 +23,9 @@ use crate::wire::{Command, Increment};
 /// # }
 /// ```
 ///
-/// A counter is a plain value with increments on top. So [`Client::get`](crate::client::Client::get)
-/// reads it as decimal text, and [`Client::put`](crate::client::Client::put) sets it.
+/// A counter is a plain value with increments on top. So
+/// [`Client::get`](crate::client::Client::get) reads it as decimal text, and
+/// [`Client::put`](crate::client::Client::put) sets it.
 #[derive(Debug, Clone)]
 pub struct Counter<'a, E = ClientError>(pub(super) Handle<'a, E>);
 
@@ -43,7 +44,8 @@ impl<'a, E: From<RequestError>> Counter<'a, E> {
         self.0.request(Command::GET, |it| results::first(it)?.map(results::integer).transpose())
     }
 
-    /// Tells what the sum consists of: the value that was set, and the increments through each node.
+    /// Tells what the sum consists of: the value that was set, and the increments through each
+    /// node.
     pub fn explain(&self) -> CommandRequest<'a, Vec<Contribution>, E> {
         self.0.explain(b"")
     }

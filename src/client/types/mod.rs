@@ -12,6 +12,8 @@ mod sorted_set;
 
 pub use counter::Counter;
 pub use map::Map;
+#[cfg(feature = "cli")]
+pub(crate) use request::Terms;
 pub use request::{CommandRequest, CommandResponse};
 pub use results::Page;
 pub use set::Set;

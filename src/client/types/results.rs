@@ -15,7 +15,8 @@ pub(super) type Decode<T> = fn(CommandResult) -> Decoded<T>;
 pub struct Page<T> {
     /// The members. A page may be empty although more follow.
     pub members: Vec<T>,
-    /// The cursor of the next page; `None` after the last. It is valid at any node, and at any time.
+    /// The cursor of the next page; `None` after the last. It is valid at any node, and at any
+    /// time.
     pub next: Option<u64>,
 }
 

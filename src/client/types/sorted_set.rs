@@ -72,7 +72,7 @@ impl Selection {
         Selection { limit: Some(members), ..self }
     }
 
-    pub(crate) fn command(self) -> Result<Command, InvalidRequest> {
+    fn command(self) -> Result<Command, InvalidRequest> {
         let Selection { range, reverse, after, skip, limit } = self;
         let after = after.map(|(at, member)| score(at).map(|at| (at, member))).transpose()?;
         Ok(Command::Range { range: range?, reverse, after, skip, limit })
@@ -97,7 +97,8 @@ impl<'a, E: From<RequestError>> SortedSet<'a, E> {
         self.0.checked(score(amount).map(add), |result| results::score(results::sum(result)?))
     }
 
-    /// Removes members, and gives the number of those that existed. A concurrent write of one stays.
+    /// Removes members, and gives the number of those that existed. A concurrent write of one
+    /// stays.
     pub fn remove(
         &self,
         members: impl IntoIterator<Item = impl AsRef<[u8]>>,

@@ -40,10 +40,11 @@ mod tests;
 mod types;
 
 pub use backup::check::{CheckReport, DetailedCheckReport, check, examine};
-pub use backup::entries::read_entries;
+pub use backup::entries::{BackupEntry, read_entries};
 pub use backup::manifest::{MANIFEST, Manifest, Origin};
 pub use backup::restore::{restore, restore_with};
 pub use backup::scan::Damage;
+pub use backup::typed::{TypedValue, typed_values};
 pub use backup::verify::{CheckedLog, check_log};
 pub use backup::writer::require_empty;
 pub use backup::writer::{BackupError, BackupSummary, BackupWriter};

@@ -19,12 +19,14 @@ use crate::cli::backup_errors::{BackupOperation, failed, unusable};
 use crate::cli::bulk::{self, LineSource};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
+use crate::cli::expiry::now_ms;
 use crate::cli::output::Output;
 use crate::cli::render;
+use crate::cli::typed::lines::export_lines;
 use crate::client::GetResponse;
 use crate::rt;
 use crate::server::verify_backup;
-use crate::storage::{BackupError, read_entries};
+use crate::storage::{BackupEntry, BackupError, read_entries};
 use crate::wire::{GetReply, Source};
 
 /// Writes every value of a backup to a cluster.
@@ -57,10 +59,21 @@ pub(super) async fn import_backup(
     Ok(exit)
 }
 
-/// Writes a line for each key that has a value, until the other end of the pipe is closed. Blocks.
+/// Writes the lines of each key that has a value, until the other end of the pipe is closed.
+/// Blocks.
 fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), BackupError> {
     let mut pipe = BufWriter::new(pipe);
-    read_entries(backup, shards, |key, entry| {
+    let mut write = |line: String| match pipe.write_all(line.as_bytes()) {
+        Ok(()) => ControlFlow::Continue(()),
+        Err(_) => ControlFlow::Break(()),
+    };
+    read_entries(backup, shards, now_ms(), |key, entry| {
+        let entry = match entry {
+            BackupEntry::Plain(entry) => entry,
+            BackupEntry::Typed(value) => {
+                return export_lines(&key, &value).try_for_each(&mut write);
+            }
+        };
         // Expired values are included, so that the import counts them.
         let values = as_shown(entry.values().to_vec(), entry.renewals());
         if values.is_empty() {
@@ -76,9 +89,6 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
             needed: 1,
             source,
         });
-        match pipe.write_all(render::get_json(&key, &got).as_bytes()) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(_) => ControlFlow::Break(()),
-        }
+        write(render::get_json(&key, &got))
     })
 }

@@ -3,13 +3,15 @@
 //!
 //! A node that ran alone joins a cluster with an empty directory, and this command brings over the
 //! data of its old one. Each value is written blind, so it replaces nothing, and with the operation
-//! ID of its first write, so a repeated import does not duplicate it.
+//! ID of its first write, so a repeated import does not duplicate it. A counter or a
+//! collection counts as one value, and is written as far as the cluster lacks it.
 //!
 //! Invariant: the old directory is not changed. Not here: deletes. A node that ran alone has no
 //! other replica that would need them.
 
 mod backup;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -26,12 +28,15 @@ use crate::cli::exit::Exit;
 use crate::cli::expiry::{self, Expiry};
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
+use crate::cli::typed::import::{Import, Outcome};
 use crate::cli::words::{count, grouped};
 use crate::client::RequestError;
 use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone};
-use crate::storage::{MetaFiles, Options, ReadResult, RealDisk, Store, StoreError};
+use crate::storage::{
+    MetaFiles, Options, ReadResult, RealDisk, Store, StoreError, TypedValue, typed_values,
+};
 use crate::wire::{Basis, Consistency, Request};
 
 /// The number of writes in flight, and of values read ahead.
@@ -43,7 +48,13 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const NAMED_MAX: usize = 20;
 
 /// A value of the old directory, or the reason why it cannot be read.
-type StoredValue = Result<(Key, Value), String>;
+type StoredValue = Result<(Key, Stored), String>;
+
+/// What the old directory holds for a key.
+enum Stored {
+    Plain(Value),
+    Typed(TypedValue),
+}
 
 /// The outcome of all writes.
 #[derive(Debug, Default, Serialize)]
@@ -151,7 +162,24 @@ fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> 
         let of_key = |((_, key), entry): (_, crate::causality::Entry<_>)| {
             (Key::clone(&key), entry.values().to_vec(), entry.renewals().clone())
         };
-        let entries: Vec<_> = store.walk(slot, None).map(of_key).collect();
+        // The plain value of a counter is part of its sum, and would be wrong without the rest.
+        let mut counters = BTreeSet::new();
+        for (key, typed) in typed_values(&mut store, slot, expiry::now_ms()) {
+            if typed.as_ref().map_or(true, |typed| typed.iter().any(TypedValue::is_counter)) {
+                counters.insert(key.clone());
+            }
+            let typed = match typed {
+                Ok(typed) => {
+                    typed.into_iter().map(|it| Ok((key.clone(), Stored::Typed(it)))).collect()
+                }
+                Err(why) => vec![Err(format!("{key}: {why}"))],
+            };
+            if typed.into_iter().any(|value| values.send_blocking(value).is_err()) {
+                return Ok(());
+            }
+        }
+        let plain = store.walk_plain(slot, None).filter(|((_, key), _)| !counters.contains(key));
+        let entries: Vec<_> = plain.map(of_key).collect();
         for (key, places, renewals) in entries {
             let (mut read, mut unreadable) = (Vec::new(), Vec::new());
             for (dot, place) in places {
@@ -163,7 +191,7 @@ fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> 
             }
             // A value's own deadline no longer counts once its TTL was changed.
             let shown = as_shown(read, &renewals).into_iter();
-            let shown = shown.map(|(_, value)| Ok((key.clone(), value)));
+            let shown = shown.map(|(_, value)| Ok((key.clone(), Stored::Plain(value))));
             for value in shown.chain(unreadable.into_iter().map(Err)) {
                 if values.send_blocking(value).is_err() {
                     return Ok(());
@@ -190,7 +218,10 @@ async fn write(client: Client, values: Receiver<StoredValue>, chosen: Consistenc
     let mut summary = Summary::default();
     while let Ok(value) = values.recv().await {
         let written = match value {
-            Ok((key, value)) => write_one(&client, &key, &value, chosen)
+            Ok((key, Stored::Typed(value))) => write_typed(&client, &key, &value, chosen)
+                .await
+                .map_err(|why| format!("{key}: {why}")),
+            Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)
                 .await
                 .map_err(|error| format!("{key}: {}", error.problem())),
             Err(why) => Err(why),
@@ -213,6 +244,26 @@ async fn write(client: Client, values: Receiver<StoredValue>, chosen: Consistenc
 enum Imported {
     Written,
     Expired,
+}
+
+async fn write_typed(
+    client: &Client,
+    key: &Key,
+    value: &TypedValue,
+    chosen: Consistency,
+) -> Result<Imported, String> {
+    let import = Import { client, key, value, chosen, skip_existing: false, earlier: 0 };
+    let (mut pause, mut tries) = (FIRST_BACKOFF, 1);
+    loop {
+        match import.run().await.map(|report| report.outcome) {
+            Ok(Outcome::Expired) => return Ok(Imported::Expired),
+            Ok(Outcome::Contradicted(why)) => return Err(why),
+            Ok(_) => return Ok(Imported::Written),
+            Err(error) if error.retryable() && tries < ATTEMPTS_MAX => rt::sleep(pause).await,
+            Err(error) => return Err(error.problem()),
+        }
+        (pause, tries) = (pause * 2, tries + 1);
+    }
 }
 
 async fn write_one(

@@ -3,28 +3,40 @@
 //! Invariant: nothing is changed or locked, so the backup may be on a read-only disk. Not here:
 //! whether the backup is complete (`check`).
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use super::snapshot::{Snapshot, with_snapshot};
+use super::typed::{TypedValue, typed_values};
 use super::writer::BackupError;
 use crate::causality::{Entry, Value};
 use crate::key::Key;
 use crate::storage::{Options, ReadResult, Store, StoreError, ValuePointer};
 
+/// What a key of a backup holds. After concurrent writes of different types, a key has several.
+#[derive(Debug, Clone)]
+pub enum BackupEntry {
+    /// Plain values, including those that have expired.
+    Plain(Entry<Value>),
+    /// A counter or a collection.
+    Typed(TypedValue),
+}
+
 /// Calls `visit` for each key of a backup that has `shards` logs, always in the same order, until
-/// `visit` breaks.
+/// `visit` breaks. Counters and collections are shown as they are at `now_ms`.
 ///
 /// Hints are left out: they are writes for other members, and nothing in this backup shows whether
 /// they were overwritten since.
 pub fn read_entries(
     backup: &Path,
     shards: usize,
-    mut visit: impl FnMut(Key, Entry<Value>) -> ControlFlow<()>,
+    now_ms: u64,
+    mut visit: impl FnMut(Key, BackupEntry) -> ControlFlow<()>,
 ) -> Result<(), BackupError> {
     for dir in (0..shards).map(|shard| backup.join(format!("shard-{shard}"))) {
-        let read = with_snapshot(&dir, |snapshot| read_log(snapshot, &mut visit));
+        let read = with_snapshot(&dir, |snapshot| read_log(snapshot, now_ms, &mut visit));
         if read.map_err(|why| BackupError::Log { dir, why })?.is_break() {
             break;
         }
@@ -34,14 +46,25 @@ pub fn read_entries(
 
 fn read_log(
     snapshot: &mut Snapshot,
-    visit: &mut impl FnMut(Key, Entry<Value>) -> ControlFlow<()>,
+    now_ms: u64,
+    visit: &mut impl FnMut(Key, BackupEntry) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, StoreError> {
     let (mut store, _) = Store::open(snapshot, Options::default())?;
     for slot in store.occupied().collect::<Vec<_>>() {
-        for ((_, key), entry) in store.walk(slot, None).collect::<Vec<_>>() {
-            if visit(key, load(&mut store, &entry)?).is_break() {
+        let mut typed = Vec::new();
+        for (key, values) in typed_values(&mut store, slot, now_ms) {
+            typed.extend(values?.into_iter().map(|value| (key.clone(), value)));
+        }
+        let counters = typed.iter().filter(|(_, value)| value.is_counter());
+        let counters = BTreeSet::from_iter(counters.map(|(key, _)| key.clone()));
+        let plain = store.walk_plain(slot, None).filter(|((_, key), _)| !counters.contains(key));
+        for ((_, key), entry) in plain.collect::<Vec<_>>() {
+            if visit(key, BackupEntry::Plain(load(&mut store, &entry)?)).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
+        }
+        if typed.into_iter().any(|(key, value)| visit(key, BackupEntry::Typed(value)).is_break()) {
+            return Ok(ControlFlow::Break(()));
         }
     }
     Ok(ControlFlow::Continue(()))

@@ -147,7 +147,7 @@ fn name_keys(store: &Store<&mut Snapshot>, broken: Vec<ValuePointer>, damage: &m
     for (key, pointers) in entries(store) {
         for pointer in pointers {
             if let Some(keys) = keys.get_mut(&pointer) {
-                keys.push(key.clone());
+                keys.push(key.parent());
             }
         }
     }

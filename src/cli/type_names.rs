@@ -1,0 +1,54 @@
+//! What commands and errors call the data types.
+
+use super::error::{CliError, explained};
+use super::render::key_command;
+use crate::client::RequestError;
+use crate::key::Key;
+use crate::types::DataType;
+use crate::wire::{CommandError, FailureReason};
+
+/// The name of the command for a type.
+pub(crate) fn family(data_type: DataType) -> &'static str {
+    match data_type {
+        DataType::String => "counter",
+        DataType::Hash => "map",
+        DataType::Set => "set",
+        DataType::SortedSet => "sorted",
+    }
+}
+
+/// What messages call a counter or a collection.
+pub(crate) fn noun(data_type: DataType) -> &'static str {
+    if data_type == DataType::SortedSet { "sorted set" } else { family(data_type) }
+}
+
+/// The command that prints a key of this type.
+pub(crate) fn read_command(key: &Key, data_type: DataType) -> String {
+    match data_type {
+        DataType::String => key_command("get", key, ""),
+        other => key_command(&format!("{} list", family(other)), key, ""),
+    }
+}
+
+/// The type of a key, if a request failed because it was for another one.
+pub(crate) fn actual_type(error: &RequestError) -> Option<DataType> {
+    match error {
+        RequestError::Command(CommandError::WrongType(data_type))
+        | RequestError::Refused(FailureReason::WrongType { data_type, .. }) => Some(*data_type),
+        _ => None,
+    }
+}
+
+/// Words the error of a request that met a key of another type, in the terms of the command line.
+pub(crate) fn name_type(failure: &mut CliError, key: &Key, actual: DataType) {
+    failure.what = match actual {
+        DataType::String => format!("{key} is a plain value or a counter"),
+        other => format!("{key} is a {}", noun(other)),
+    };
+    failure.detail = Some("wrong_type".to_owned());
+    failure.next = explained(&[
+        (read_command(key, actual), "prints it"),
+        (key_command("explain", key, ""), "who wrote it, and when it expires"),
+        (key_command("delete", key, ""), "frees the key for another type"),
+    ]);
+}

@@ -1,0 +1,194 @@
+//! Imports a counter, or members of a collection.
+//!
+//! Invariant: an import replaces nothing, and repeating it changes nothing. A counter is therefore
+//! set and not added, and only the members that the key lacks are written.
+
+use bytes::Bytes;
+
+use super::lines::parts;
+use super::{run, unfitting};
+use crate::cli::connection::Client;
+use crate::cli::expiry::{self, is_same_deadline};
+use crate::cli::type_names::{actual_type, noun};
+use crate::cli::words::count;
+use crate::client::{RequestError, Terms};
+use crate::key::Key;
+use crate::storage::TypedValue;
+use crate::types::DataType;
+use crate::wire::{Command, CommandResult, Conditions, Consistency, Expiry, Increment, Member};
+
+/// What an import did with a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The key has all of it now.
+    Written,
+    /// The key had all of it already.
+    Unchanged,
+    /// The key has other contents, and was left alone on request.
+    Skipped,
+    /// It had expired.
+    Expired,
+    /// Some of it could be written only by replacing what the key has. The text says what.
+    Contradicted(String),
+}
+
+/// The outcome of an import, and what else it saw.
+#[derive(Debug)]
+pub(crate) struct Report {
+    pub outcome: Outcome,
+    /// Whether the key exists with another deadline, which stays.
+    pub has_other_deadline: bool,
+    /// Whether any request fell short of its level.
+    pub is_short: bool,
+}
+
+/// One value on its way into a cluster.
+pub(crate) struct Import<'a> {
+    pub client: &'a Client,
+    pub key: &'a Key,
+    pub value: &'a TypedValue,
+    pub chosen: Consistency,
+    /// Whether a key with other contents is left alone.
+    pub skip_existing: bool,
+    /// How many members of the key came from earlier parts of the same collection.
+    pub earlier: u64,
+}
+
+impl Import<'_> {
+    /// Writes what the key lacks.
+    pub(crate) async fn run(&self) -> Result<Report, RequestError> {
+        let mut report =
+            Report { outcome: Outcome::Expired, has_other_deadline: false, is_short: false };
+        if self.value.expires_at.is_some_and(|at| expiry::Expiry::At(at).has_passed()) {
+            return Ok(report);
+        }
+        report.outcome = match self.write_missing(&mut report).await {
+            Ok(outcome) => outcome,
+            Err(error) if actual_type(&error).is_none() => return Err(error),
+            Err(_) if self.skip_existing => Outcome::Skipped,
+            Err(_) => {
+                let ours = noun(self.value.data_type);
+                Outcome::Contradicted(format!("it is not a {ours} in the cluster"))
+            }
+        };
+        Ok(report)
+    }
+
+    async fn write_missing(&self, report: &mut Report) -> Result<Outcome, RequestError> {
+        let [CommandResult::Description(about)] = self.send([Command::Describe], report).await?
+        else {
+            return Err(unfitting());
+        };
+        let Some(about) = about else {
+            self.create(report).await?;
+            return Ok(Outcome::Written);
+        };
+        let (missing, differing) = self.compare(report).await?;
+        let equal = self.value.members.len() - missing.len() - differing;
+        let has_others = !self.value.is_counter() && about.members > self.earlier + equal as u64;
+        let is_complete = missing.is_empty() && differing == 0;
+        if self.skip_existing && !is_complete && (has_others || differing > 0) {
+            return Ok(Outcome::Skipped);
+        }
+        report.has_other_deadline = !is_same_deadline(self.value.expires_at, about.expires_at);
+        if self.value.is_counter() && !missing.is_empty() {
+            // It has been deleted since it was described.
+            self.create(report).await?;
+        } else {
+            self.put(parts(&missing).collect(), report).await?;
+        }
+        Ok(match differing {
+            0 if is_complete => Outcome::Unchanged,
+            0 => Outcome::Written,
+            _ if self.value.is_counter() => {
+                Outcome::Contradicted("it has another value in the cluster".to_owned())
+            }
+            _ => Outcome::Contradicted(format!(
+                "{} other contents in the cluster",
+                count(differing as u64, "member has", "members have")
+            )),
+        })
+    }
+
+    /// The members that the key lacks, and the number of those that it has with other contents.
+    async fn compare(&self, report: &mut Report) -> Result<(Vec<Member>, usize), RequestError> {
+        let (data_type, mut missing, mut differing) = (self.value.data_type, Vec::new(), 0);
+        for part in parts(&self.value.members) {
+            let members = part.iter().map(|(name, _)| name.clone()).collect();
+            let lookup = match data_type {
+                DataType::String => Command::GET,
+                _ => Command::Lookup { data_type, members, contents: true },
+            };
+            let there = match self.send([lookup], report).await? {
+                [CommandResult::Content(content)] => vec![content],
+                [CommandResult::Contents(contents)] if contents.len() == part.len() => contents,
+                _ => return Err(unfitting()),
+            };
+            for (member, there) in part.iter().zip(there) {
+                match there {
+                    Some(content) => differing += usize::from(content != member.1),
+                    None => missing.push(member.clone()),
+                }
+            }
+        }
+        Ok((missing, differing))
+    }
+
+    /// Writes a key that does not exist. The deadline goes with the first members, so that an
+    /// interrupted import leaves no key without it.
+    async fn create(&self, report: &mut Report) -> Result<(), RequestError> {
+        let expiry = self.value.expires_at.map_or(Expiry::Never, Expiry::At);
+        let mut parts = parts(&self.value.members);
+        let Some(first) = parts.next() else { return Ok(()) };
+        if self.value.is_counter() {
+            let set = Command::Set { value: first[0].1.clone().into_bytes(), expiry, get: false };
+            // Adding 0 makes the value a counter again. It is refused for a sum beyond 64 bits,
+            // which no increment could change either, so its result does not matter.
+            let add =
+                Command::increment(DataType::String, Bytes::new(), Increment::Decimal(0.into()));
+            report.is_short |=
+                self.client.run(self.key, vec![set, add], self.terms()).await?.is_short;
+            return Ok(());
+        }
+        if expiry == Expiry::Never {
+            self.put(vec![first], report).await?;
+        } else {
+            let put = Command::put(self.value.data_type, first.to_vec());
+            let expire = Command::Expire { expiry, conditions: Conditions::default() };
+            self.send([put, expire], report).await?;
+        }
+        self.put(parts.collect(), report).await
+    }
+
+    async fn put(&self, parts: Vec<&[Member]>, report: &mut Report) -> Result<(), RequestError> {
+        for part in parts {
+            let put = Command::put(self.value.data_type, part.to_vec());
+            match self.value.expires_at {
+                // If the key expires between two parts, the later one begins it anew. The
+                // condition keeps the deadline of a key that is still there.
+                Some(at) if !report.has_other_deadline => {
+                    let conditions = Conditions { without_ttl: true, ..Conditions::default() };
+                    let expire = Command::Expire { expiry: Expiry::At(at), conditions };
+                    self.send([put, expire], report).await?;
+                }
+                _ => drop(self.send([put], report).await?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn send<const N: usize>(
+        &self,
+        commands: [Command; N],
+        report: &mut Report,
+    ) -> Result<[CommandResult; N], RequestError> {
+        let (results, is_short) = run(self.client, self.key, commands, self.terms()).await?;
+        report.is_short |= is_short;
+        Ok(results)
+    }
+
+    /// An imported key keeps its expiry, also if it has none.
+    fn terms(&self) -> Terms {
+        Terms { write: self.chosen, no_default_ttl: true, ..Terms::default() }
+    }
+}

@@ -1,0 +1,149 @@
+//! Counters and collections as lines of JSON, which `export` prints and `import` reads.
+//!
+//! ```text
+//! {"bucket":"b","key":"k","data_type":"counter","value":"12","expires_at":"2040-01-31T12:00:00Z"}
+//! {"bucket":"b","key":"k","data_type":"map","members":[{"member":"tea","value":"2"}]}
+//! {"bucket":"b","key":"k","data_type":"set","members":[{"member_base64":"/w=="}]}
+//! {"bucket":"b","key":"k","data_type":"sorted","members":[{"member":"ann","score":1.5}],"parts":3}
+//! ```
+//!
+//! A large collection takes several lines, each with their number in `parts`. JSON has no
+//! infinities, so those scores are the strings `inf` and `-inf`.
+//!
+//! Not here: parsing them (`input::members`).
+
+use serde::Serialize;
+
+use crate::cli::render::{JsonBytes, json_line};
+use crate::cli::type_names::family;
+use crate::cli::words;
+use crate::key::Key;
+use crate::storage::TypedValue;
+use crate::types::{Content, DataType, Score};
+use crate::wire::Member;
+
+/// The most members of a part, and the most bytes of one with several members.
+const PART_MEMBERS_MAX: usize = 1000;
+const PART_BYTES_MAX: usize = 1 << 20;
+
+/// The fields that name a key.
+#[derive(Serialize)]
+pub(crate) struct KeyJson<'a> {
+    bucket: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    data_type: &'static str,
+}
+
+impl<'a> KeyJson<'a> {
+    pub(crate) fn new(key: &'a Key, data_type: DataType) -> Self {
+        let (text, key_base64) = text_or_base64(key.key());
+        KeyJson { bucket: key.bucket(), key: text, key_base64, data_type: family(data_type) }
+    }
+}
+
+/// The fields for the name of a member and for its content, as far as there are any.
+#[derive(Default, Serialize)]
+pub(crate) struct MemberJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    score: Option<serde_json::Value>,
+}
+
+impl MemberJson {
+    pub(crate) fn new(data_type: DataType, name: Option<&[u8]>, content: Option<&Content>) -> Self {
+        let mut json = MemberJson::default();
+        if let Some(name) = name.filter(|_| data_type != DataType::String) {
+            (json.member, json.member_base64) = text_or_base64(name);
+        }
+        match content.filter(|_| data_type != DataType::Set) {
+            Some(Content::Bytes(bytes)) => (json.value, json.value_base64) = text_or_base64(bytes),
+            Some(Content::Score(score)) => json.score = Some(score_json(*score)),
+            None => {}
+        }
+        json
+    }
+}
+
+fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match JsonBytes::of(bytes) {
+        JsonBytes::Text(text) => (Some(text), None),
+        JsonBytes::Base64(text) => (None, Some(text)),
+    }
+}
+
+fn score_json(score: Score) -> serde_json::Value {
+    if score.get().is_finite() { score.get().into() } else { score.to_string().into() }
+}
+
+/// Splits members into parts that fit into a line, and into a request.
+pub(crate) fn parts(members: &[Member]) -> impl Iterator<Item = &[Member]> {
+    let mut rest = members;
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fits = |(name, content): &&Member| {
+            bytes += name.len() + content.size();
+            bytes <= PART_BYTES_MAX
+        };
+        let fitting = rest.iter().take(PART_MEMBERS_MAX).take_while(fits).count();
+        rest.split_off(..fitting.max(1))
+    })
+}
+
+/// The lines of a counter or a collection.
+pub(crate) fn export_lines(key: &Key, value: &TypedValue) -> impl Iterator<Item = String> {
+    let count = parts(&value.members).count();
+    parts(&value.members).map(move |part| line(key, value, part, (count > 1).then_some(count)))
+}
+
+/// A counter or a collection as one document.
+pub(crate) fn whole_line(key: &Key, value: &TypedValue) -> String {
+    line(key, value, &value.members, None)
+}
+
+fn line(key: &Key, value: &TypedValue, members: &[Member], parts: Option<usize>) -> String {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        #[serde(flatten)]
+        key: KeyJson<'a>,
+        #[serde(flatten)]
+        counter: Option<MemberJson>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        members: Option<Vec<MemberJson>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        expires_at: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        parts: Option<usize>,
+    }
+    let data_type = value.data_type;
+    let mut all = members.iter().map(|(name, it)| MemberJson::new(data_type, Some(name), Some(it)));
+    let (counter, members) =
+        if value.is_counter() { (all.next(), None) } else { (None, Some(all.collect())) };
+    let (key, expires_at) = (KeyJson::new(key, data_type), value.expires_at.map(words::time));
+    json_line(&Line { key, counter, members, expires_at, parts })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_limited_by_members_and_by_bytes() {
+        let lengths = |sizes: &[usize]| {
+            let member = |size: &usize| ("m".into(), Content::Bytes(vec![0; *size].into()));
+            Vec::from_iter(parts(&Vec::from_iter(sizes.iter().map(member))).map(<[_]>::len))
+        };
+        assert_eq!(lengths(&[]), [0; 0]);
+        assert_eq!(lengths(&[1; 2001]), [1000, 1000, 1]);
+        assert_eq!(lengths(&[1, 1, 2 << 20, 600_000, 600_000, 1]), [2, 1, 1, 2]);
+    }
+}

@@ -1,0 +1,88 @@
+//! What the commands share about counters and collections: reading one as a whole, its lines of
+//! JSON, importing it, explaining it, and the notes of their requests.
+
+mod explain;
+pub(crate) mod import;
+pub(crate) mod lines;
+pub(crate) mod origins;
+
+use super::connection::Client;
+use super::output::Output;
+use crate::client::{InvalidRequest, RequestError, Terms};
+use crate::key::Key;
+use crate::storage::TypedValue;
+use crate::types::DataType;
+use crate::wire::{Command, CommandError, CommandResult, Consistency, FailureReason};
+
+const COLLECTIONS: [DataType; 3] = [DataType::Hash, DataType::Set, DataType::SortedSet];
+
+/// The terms of a request that only reads.
+pub(crate) fn reading(chosen: Consistency) -> Terms {
+    Terms { read: chosen.level, write: Consistency { level: None, ..chosen }, ..Terms::default() }
+}
+
+/// Runs commands together, and gives their results and whether they fell short of their level. It
+/// fails if any of them does not fit the key.
+pub(crate) async fn run<const N: usize>(
+    client: &Client,
+    key: &Key,
+    commands: [Command; N],
+    terms: Terms,
+) -> Result<([CommandResult; N], bool), RequestError> {
+    let answer = client.run(key, commands.into(), terms).await?;
+    for result in &answer.results {
+        if let CommandResult::Error(error) = result {
+            return Err(RequestError::Command(*error));
+        }
+    }
+    Ok((answer.results.try_into().map_err(|_| unfitting())?, answer.is_short))
+}
+
+/// The error for a result of another kind than its command gives.
+pub(crate) fn unfitting() -> RequestError {
+    RequestError::Protocol("the result does not fit the command".to_owned())
+}
+
+/// Whether a request failed because the cluster has no counters and collections yet.
+pub(crate) fn is_unsupported(error: &RequestError) -> bool {
+    matches!(
+        error,
+        RequestError::Invalid(InvalidRequest::NodeTooOld { .. })
+            | RequestError::Refused(FailureReason::UpgradeIncomplete { .. })
+    )
+}
+
+/// Reads every collection of a key, with the members in the order of their names. Concurrent writes
+/// of different types leave several, also beside a plain value. Also tells whether the read fell
+/// short of its level.
+pub(crate) async fn read_collections(
+    client: &Client,
+    key: &Key,
+    terms: Terms,
+) -> Result<(Vec<TypedValue>, bool), RequestError> {
+    let lists = COLLECTIONS.map(|data_type| Command::all(data_type, true));
+    let commands = std::iter::once(Command::Describe).chain(lists).collect();
+    let answer = client.run(key, commands, terms).await?;
+    let mut results = answer.results.into_iter();
+    let Some(CommandResult::Description(about)) = results.next() else { return Err(unfitting()) };
+    let (mut values, expires_at) = (Vec::new(), about.and_then(|about| about.expires_at));
+    for (data_type, result) in COLLECTIONS.into_iter().zip(results) {
+        match result {
+            CommandResult::Members { members, .. } if members.is_empty() => {}
+            CommandResult::Members { mut members, .. } => {
+                members.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+                values.push(TypedValue { data_type, members, expires_at });
+            }
+            CommandResult::Error(CommandError::WrongType(_)) => {}
+            _ => return Err(unfitting()),
+        }
+    }
+    Ok((values, answer.is_short))
+}
+
+/// Notes that a request fell short of its level, if it did.
+pub(crate) fn note_short(is_short: bool, output: &mut Output) {
+    if is_short {
+        output.note("the request fell short of its level, so it may not have seen newer writes");
+    }
+}

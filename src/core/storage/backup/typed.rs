@@ -1,0 +1,143 @@
+//! Assembles the counters and collections of a store that no node runs on, as a read would show
+//! them.
+//!
+//! Invariant: no subkey leaves this module. Not here: plain values (`entries`).
+
+use std::io;
+
+use bytes::Bytes;
+
+use crate::causality::{Dot, Entry, Value, as_shown, later};
+use crate::key::Key;
+use crate::ring::{Slot, Token};
+use crate::storage::{Disk, Store, StoreError, ValuePointer};
+use crate::types::{Cell, Content, DataType, Lifetime, Lifetimes, Run, Section, Subkey};
+
+/// All that a key holds of one type.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TypedValue {
+    /// The type. [`DataType::String`] stands for a counter.
+    pub data_type: DataType,
+    /// The members. A counter has one, with an empty name.
+    pub members: Vec<(Bytes, Content)>,
+    /// When the last of them expires, in milliseconds since 1970.
+    pub expires_at: Option<u64>,
+}
+
+impl TypedValue {
+    /// Whether this is a counter. Its sum includes the plain value of its key.
+    pub fn is_counter(&self) -> bool {
+        self.data_type == DataType::String
+    }
+}
+
+/// The keys of a slot that have subkeys, each with what it holds at `now_ms`: one value, or after
+/// concurrent writes of different types one for each. A key that has expired as a whole is included
+/// with its deadline, so that it can be counted.
+pub fn typed_values<D: Disk>(
+    store: &mut Store<D>,
+    slot: Slot,
+    now_ms: u64,
+) -> Vec<(Key, Result<Vec<TypedValue>, StoreError>)> {
+    let keys = Vec::from_iter(store.collections_from(slot, Token(0)).map(|(at, _)| at.clone()));
+    let of_key = |(token, key): (Token, Key)| {
+        let values = StoredKey::read(store, token, &key).map(|stored| {
+            let values = stored.values_at(store, now_ms);
+            let has_expired = values.is_empty() && stored.plain.is_empty();
+            if has_expired { stored.values_at(store, 0) } else { values }
+        });
+        (key, values)
+    };
+    keys.into_iter().map(of_key).collect()
+}
+
+/// Everything that is stored for one key, including what has expired.
+struct StoredKey {
+    /// The plain values, with the deadlines that their renewals give them.
+    plain: Vec<(Dot, Value)>,
+    lifetimes: Lifetimes,
+    cells: Vec<(Bytes, Cell)>,
+}
+
+impl StoredKey {
+    fn read<D: Disk>(store: &mut Store<D>, token: Token, key: &Key) -> Result<Self, StoreError> {
+        let entry = store.entry(token.slot(), key).unwrap_or_default();
+        let plain = as_shown(read_values(store, &entry)?, entry.renewals());
+        let longest =
+            |dot| entry.renewals().of(dot).max_by_key(|(_, it)| it.deadline.unwrap_or(u64::MAX));
+        let renewals = entry.dots().filter_map(longest);
+        let mut lifetimes = Vec::from_iter(renewals.map(|(_, it)| Lifetime::of_renewal(it)));
+        let entries = store.subkeys(token, &Subkey::position(key, Section::Lifetime, 0));
+        let entries = Vec::from_iter(entries.map(|(key, entry)| (key.clone(), entry)));
+        let mut cells: Vec<(Bytes, Cell)> = Vec::new();
+        for (key, entry) in entries.iter().filter(|(_, entry)| !entry.values().is_empty()) {
+            let (subkey, values) = (Subkey::of(key).expect("a subkey"), read_values(store, entry)?);
+            let Section::Cells(data_type) = subkey.section else {
+                lifetimes.extend(values.iter().map(|(_, value)| Lifetime::of_value(value)));
+                continue;
+            };
+            // The entries of a cell are adjacent.
+            if cells
+                .last()
+                .is_none_or(|(name, it)| it.data_type != data_type || name != subkey.member)
+            {
+                let cell = Cell { data_type, values: Vec::new(), runs: Vec::new() };
+                cells.push((Bytes::copy_from_slice(subkey.member), cell));
+            }
+            let (_, cell) = cells.last_mut().expect("one was added if there was none");
+            match subkey.run {
+                None => cell.values = values,
+                Some(id) => cell.runs.push(Run::join(id, values).map_err(|dot| {
+                    io::Error::other(format!("the increment {dot} of {key} cannot be decoded"))
+                })?),
+            }
+        }
+        Ok(StoredKey { plain, lifetimes: Lifetimes(lifetimes), cells })
+    }
+
+    fn values_at<D: Disk>(&self, store: &Store<D>, now_ms: u64) -> Vec<TypedValue> {
+        let mut values: Vec<TypedValue> = Vec::new();
+        for (name, cell) in &self.cells {
+            let Some((cell, expires_at)) = self.unexpired(cell.clone(), now_ms) else { continue };
+            let Some(content) = cell.content(store.retired()) else { continue };
+            let (data_type, member) = (cell.data_type, (name.clone(), content));
+            match values.last_mut().filter(|last| last.data_type == data_type) {
+                Some(last) => {
+                    last.members.push(member);
+                    last.expires_at = later(last.expires_at, expires_at);
+                }
+                None => values.push(TypedValue { data_type, members: vec![member], expires_at }),
+            }
+        }
+        values
+    }
+
+    /// A cell without what has expired, and its latest deadline. `None` if nothing is left.
+    fn unexpired(&self, mut cell: Cell, now_ms: u64) -> Option<(Cell, Option<u64>)> {
+        let mut deadlines = Vec::new();
+        let mut keep = |deadline: Option<u64>| {
+            let is_kept = deadline.is_none_or(|at| at > now_ms);
+            deadlines.extend(is_kept.then_some(deadline));
+            is_kept
+        };
+        let of = |dot, meta: &crate::causality::Meta| {
+            self.lifetimes.deadline_of(dot, meta.stamp, meta.expires_at())
+        };
+        cell.values.retain(|(dot, value)| keep(of(*dot, &value.meta)));
+        for run in &mut cell.runs {
+            run.latest.take_if(|(dot, meta)| !keep(of(*dot, meta)));
+        }
+        if cell.data_type == DataType::String && cell.has_increments() {
+            let plain = self.plain.iter().filter(|(_, value)| keep(value.meta.expires_at()));
+            cell.values = plain.cloned().collect();
+        }
+        Some((cell, deadlines.into_iter().reduce(later)?))
+    }
+}
+
+fn read_values<D: Disk>(
+    store: &mut Store<D>,
+    entry: &Entry<ValuePointer>,
+) -> Result<Vec<(Dot, Value)>, StoreError> {
+    entry.values().iter().map(|(dot, pointer)| Ok((*dot, store.read_now(*pointer)?))).collect()
+}

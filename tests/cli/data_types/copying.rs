@@ -1,0 +1,211 @@
+//! Counters and collections in exports, imports and backups.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use data_encoding::BASE64;
+use ringdove::client::{Client, ClientError, ClientOptions, Key};
+use ringdove::rt;
+use serde_json::{Value, json};
+
+use super::{assert_prints, document, ok, one_of_each, typed};
+use crate::process::{PATIENCE, Peer, directory, run};
+
+/// The members of the large collections, which take three lines each.
+const MANY: u32 = 2_500;
+const DEADLINE: &str = "2040-01-31T12:00:00.000Z";
+
+/// Writes six keys of all types, with awkward bytes and scores, and half of them with a deadline.
+fn fill(peer: &Peer) {
+    let key = |name: &[u8]| Key::new("default", name).expect("a key");
+    let written: Result<(), ClientError> = rt::block_on(async {
+        let client = Client::connect(&[&peer.addr], ClientOptions::default()).await?;
+        let names = (0..MANY).map(u32::to_le_bytes);
+        client.set(&key(b"set")).add(names.clone()).timeout(PATIENCE).await?;
+        let scores = (0..MANY).map(|n| f64::from(n).sqrt() / 7.0);
+        let board = client.sorted_set(&key(b"sorted"));
+        board.add(names.zip(scores)).timeout(PATIENCE).await?;
+        board.add([("top", f64::INFINITY), ("", f64::NEG_INFINITY), ("tiny", 5e-324)]).await?;
+        board.increment("raised", 0.1).await?;
+        let map = client.map(&key(b"map"));
+        map.set(b"\xff\0", vec![0xfe; 2 << 20]).await?;
+        map.set_many([("", ""), ("json", "{\"a\": 1}"), ("count", "40")]).await?;
+        map.increment("count", 2).await?;
+        client.counter(&key(b"\xff")).add(i64::MIN).await?;
+        // The sum of this counter includes a plain value.
+        client.put(&key(b"counter"), "100").await?;
+        client.counter(&key(b"counter")).add(5).await?;
+        client.map(&key(b"small")).set_many([("kept", "1"), ("removed", "2")]).await?;
+        client.map(&key(b"small")).remove(["removed"]).await?;
+        client.set(&key(b"deleted")).add(["a"]).await?;
+        client.set(&key(b"deleted")).delete().await?;
+        Ok(())
+    });
+    written.expect("all is written");
+    for key in ["set", "map", "counter"] {
+        ok(peer, &format!("expire {key} --at {DEADLINE}"));
+    }
+}
+
+/// The lines of an export, sorted.
+fn exported(peer: &Peer) -> Vec<String> {
+    let mut lines = Vec::from_iter(ok(peer, "export").lines().map(str::to_owned));
+    lines.sort();
+    lines
+}
+
+/// Checks a copy of what [`fill`] wrote. A failure does not print megabytes.
+fn assert_copied(copy: &Peer, original: &[String]) {
+    let copied = exported(copy);
+    assert_eq!(copied.len(), original.len());
+    for (copied, original) in copied.iter().zip(original) {
+        assert!(copied == original, "{original:.300}\nbecame\n{copied:.300}");
+    }
+    assert!(ok(copy, "explain counter").starts_with("counter is a counter that expires"));
+}
+
+fn import(peer: &Peer, lines: &str, flags: &[&str]) -> (i32, Value) {
+    let told = peer.fed(&[&["import", "-", "-o", "json"], flags].concat(), lines.as_bytes());
+    (told.code, told.json())
+}
+
+#[test]
+fn an_export_and_an_import_keep_every_type_and_double_nothing() {
+    let (one, other) = (directory(), directory());
+    let (from, to) = (Peer::start(one.path()), Peer::start(other.path()));
+    fill(&from);
+    let (lines, original) = (ok(&from, "export"), exported(&from));
+    assert_eq!(lines.matches("\"key\":\"set\"").count(), 3);
+    assert!(lines.contains(&BASE64.encode(&[0xfe; 2 << 20])));
+    for _ in 0..2 {
+        let (code, told) = import(&to, &lines, &[]);
+        assert_eq!((code, &told["imported"]), (0, &original.len().into()), "{told}");
+        assert_copied(&to, &original);
+    }
+    assert_prints(
+        &to,
+        &[
+            ("set count set", "2500\n"),
+            ("sorted count sorted", "2504\n"),
+            ("sorted list sorted --first 1", "\t-inf\n"),
+            ("map increment map count", "43\n"),
+            ("counter add counter", "106\n"),
+            ("counter get --key-base64 /w==", "-9223372036854775808\n"),
+        ],
+    );
+    for read in ["set list set", "map list map", "counter get counter"] {
+        assert_eq!(document(&to, read)["expires_at"], DEADLINE, "{read}");
+    }
+}
+
+#[test]
+fn an_import_replaces_nothing() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    one_of_each(&peer, "");
+    let before = exported(&peer);
+    for (line, why) in [
+        (json!({"key": "c", "data_type": "counter", "value": "6"}), "it has another value"),
+        (json!({"key": "c", "value": "6"}), "it is a counter"),
+        (json!({"key": "s", "value": "6"}), "it is a set"),
+        (json!({"key": "s", "data_type": "counter", "value": "6"}), "it is not a counter"),
+        (json!({"key": "m", "data_type": "set", "members": [{"member": "f"}]}), "it is not a set"),
+        (
+            json!({"key": "m", "data_type": "map", "members": [{"member": "f", "value": "w"}]}),
+            "1 member has other contents",
+        ),
+    ] {
+        let (code, told) = import(&peer, &line.to_string(), &[]);
+        assert!(code == 1 && told["problems"].to_string().contains(why), "{line}: {told}");
+        let (code, told) = import(&peer, &line.to_string(), &["--skip-existing"]);
+        assert_eq!((code, &told["skipped"]), (0, &1.into()), "{line}: {told}");
+    }
+    let more = json!({"key": "s", "data_type": "set", "members": [{"member": "c"}]}).to_string();
+    assert_eq!(import(&peer, &more, &["--skip-existing"]).1["skipped"], 1);
+    let refused = peer.fed(&["put", "--lines", "-"], more.as_bytes()).with(1);
+    assert!(refused.err.contains("only `import` writes"), "{}", refused.err);
+    let old = json!({"key": "old", "data_type": "set", "members": [{"member": "c"}],
+        "expires_at": "2020-01-01T00:00:00Z"});
+    assert_eq!(import(&peer, &old.to_string(), &[]).1["expired"], 1);
+    assert_eq!(exported(&peer), before);
+
+    assert_eq!(import(&peer, &more, &[]).0, 0);
+    assert_eq!(ok(&peer, "set list s"), "a\nb\nc\n");
+}
+
+#[test]
+fn skip_existing_completes_a_collection_of_several_lines_or_leaves_it_alone() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let lines = |key: &str, members: &[&str]| {
+        let line = |member| json!({"key": key, "data_type": "set", "members": [{"member": member}], "parts": 3});
+        String::from_iter(members.iter().map(|member| format!("{}\n", line(member))))
+    };
+    assert_eq!(import(&peer, &lines("interrupted", &["a"]), &[]).0, 0);
+    ok(&peer, "set add changed a x");
+    for (key, members) in
+        [("new", "a\nb\nc\n"), ("interrupted", "a\nb\nc\n"), ("changed", "a\nx\n")]
+    {
+        assert_eq!(import(&peer, &lines(key, &["a", "b", "c"]), &["--skip-existing"]).0, 0);
+        assert_eq!(ok(&peer, &format!("set list {key}")), members, "{key}");
+    }
+}
+
+#[test]
+fn a_backup_is_verified_restored_and_imported_with_every_type() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let (data, backup) = (path("data"), path("backup"));
+    let peer = Peer::start(data.as_ref());
+    fill(&peer);
+    let original = exported(&peer);
+    run(&["backup", &backup, "--data", &data]).with(0);
+    assert_eq!(peer.stop(), 0);
+    assert_eq!(run(&["verify", &backup, "-o", "json"]).with(0).json()["keys"], 6);
+
+    for (name, source) in [("from backup", &backup), ("from directory", &data)] {
+        let target = Peer::start(path(name).as_ref());
+        for _ in 0..2 {
+            target.run(&["import", source]).with(0);
+            assert_copied(&target, &original);
+        }
+    }
+    for (name, flags) in [("detached", &["--detach"][..]), ("restored", &[])] {
+        run(&[&["restore", &backup, "--data", &path(name)], flags].concat()).with(0);
+        let restored = Peer::start(path(name).as_ref());
+        assert_copied(&restored, &original);
+        assert_eq!(ok(&restored, "counter add counter"), "106\n", "{name}");
+    }
+}
+
+#[test]
+fn an_import_of_a_backup_counts_what_has_expired_and_damage_names_the_key() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let (data, backup) = (path("data"), path("backup"));
+    let peer = Peer::start(data.as_ref());
+    ok(&peer, "map set cart note a-value-of-some-length");
+    ok(&peer, "set add brief a");
+    ok(&peer, "expire brief 3s");
+    // A frozen node cannot delete the set when it expires.
+    peer.freeze();
+    run(&["backup", &backup, "--data", &data]).with(0);
+
+    let (target, deadline) = (Peer::start(path("target").as_ref()), Instant::now() + PATIENCE);
+    while target.run(&["import", &backup, "-o", "json"]).with(0).json()["expired"] != 1 {
+        assert!(Instant::now() < deadline, "the set never counts as expired");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    typed(&target, "set list brief").with(3);
+
+    let segments = fs::read_dir(&backup).expect("a directory").flatten();
+    for segment in segments.map(|shard| shard.path().join("00000001.seg")) {
+        let mut bytes = fs::read(&segment).unwrap_or_default();
+        if let Some(at) = bytes.windows(7).position(|part| part == b"a-value") {
+            bytes[at] ^= 1;
+            fs::write(&segment, bytes).expect("written");
+        }
+    }
+    let told = run(&["verify", &backup]).with(1).out;
+    assert!(told.contains("  1 key:\n    cart\n"), "{told}");
+}
