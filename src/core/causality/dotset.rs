@@ -93,6 +93,16 @@ impl DotSet {
         DotSet { by_actor, closed: self.closed, retired: self.retired.clone() }
     }
 
+    /// The named dots that sort no later than `last`. `closed` is dropped.
+    pub fn named_up_to(&self, last: Dot) -> DotSet {
+        let part =
+            self.by_actor().filter(|(actor, _)| *actor <= last.actor).map(|(actor, runs)| {
+                let end = if actor == last.actor { last.counter } else { runs.highest() };
+                (actor, runs.meet(&Runs::up_to(end)))
+            });
+        DotSet { by_actor: part.filter(|(_, runs)| !runs.is_empty()).collect(), ..DotSet::EMPTY }
+    }
+
     fn find(&self, actor: Actor) -> Result<usize, usize> {
         self.by_actor.binary_search_by_key(&actor, |pair| pair.0)
     }

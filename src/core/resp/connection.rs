@@ -1,5 +1,6 @@
 //! Commands about the connection and the node.
 
+use super::multi::Transaction;
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::step::{
@@ -35,6 +36,21 @@ pub fn echo(_: &mut Settings, arguments: &Arguments) -> StepResult {
 /// `QUIT`
 pub fn quit(_: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Close(Reply::OK))
+}
+
+/// `MULTI`
+pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
+    if settings.transaction.is_some() {
+        return Err(Reply::error("MULTI calls can not be nested"));
+    }
+    settings.transaction = Some(Transaction::default());
+    Ok(Step::Done(Reply::OK))
+}
+
+/// `DISCARD`
+pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
+    settings.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
+    Ok(Step::Done(Reply::OK))
 }
 
 /// `RESET`

@@ -1,11 +1,10 @@
-//! `MULTI`, `EXEC` and `DISCARD`: collects the commands of a transaction, which then run as a batch.
+//! Collects the commands between `MULTI` and `EXEC`, which then run as a batch.
 //!
 //! Invariant: only the client ends a transaction, however long it takes to arrive, and none of its
 //! commands runs if one could not be queued. Not here: how the commands run (`types::batch`).
 
 use super::parse::{Arguments, COMMAND_BYTES_MAX};
 use super::reply::Reply;
-use super::step::{Settings, Step, StepResult};
 
 /// The commands that run at once, also in a transaction.
 const NOT_QUEUED: [&str; 5] = ["MULTI", "EXEC", "DISCARD", "RESET", "QUIT"];
@@ -62,30 +61,13 @@ impl Transaction {
         *self = Transaction { has_failed: true, ..Transaction::default() };
         error
     }
-}
 
-/// `MULTI`
-pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
-    if settings.transaction.is_some() {
-        return Err(Reply::error("MULTI calls can not be nested"));
-    }
-    settings.transaction = Some(Transaction::default());
-    Ok(Step::Done(Reply::OK))
-}
-
-/// `DISCARD`
-pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
-    settings.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
-    Ok(Step::Done(Reply::OK))
-}
-
-/// Ends the transaction for `EXEC`, and returns its commands.
-pub fn take_commands(settings: &mut Settings) -> Result<Vec<Arguments>, Reply> {
-    match settings.transaction.take() {
-        None => Err(Reply::error("EXEC without MULTI")),
-        Some(Transaction { has_failed: true, .. }) => Err(Reply::Error(
-            "EXECABORT Transaction discarded because of previous errors.".to_owned(),
-        )),
-        Some(Transaction { commands, .. }) => Ok(commands),
+    /// The commands for `EXEC` to run, or its reply if it runs none.
+    pub fn into_commands(self) -> Result<Vec<Arguments>, Reply> {
+        if self.has_failed {
+            let aborted = "EXECABORT Transaction discarded because of previous errors.";
+            return Err(Reply::Error(aborted.to_owned()));
+        }
+        Ok(self.commands)
     }
 }

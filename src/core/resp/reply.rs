@@ -75,9 +75,9 @@ impl Reply {
         Reply::error("the node gave an answer that does not fit the command")
     }
 
-    /// The first word of an error.
+    /// The code of an error, which the Redis protocol puts first in its line.
     pub fn error_code(&self) -> Option<&str> {
-        if let Reply::Error(words) = self { words.split(' ').next() } else { None }
+        if let Reply::Error(line) = self { line.split(' ').next() } else { None }
     }
 
     /// A map with these names.

@@ -167,7 +167,18 @@ impl Running {
 
     /// Adds to an error for lack of replicas how to be served by fewer.
     fn with_advice(&self, reply: Reply, settings: &Settings) -> Reply {
-        let (Reply::Error(error), Some(refusal)) = (&reply, &self.refusal) else { return reply };
+        let Some(refusal) = &self.refusal else { return reply };
+        let error = match reply {
+            Reply::Error(ref error) => error,
+            Reply::Several(replies) => {
+                let advise = |reply: Reply| match reply.error_code() {
+                    Some("NOREPLICAS") => self.with_advice(reply, settings),
+                    _ => reply,
+                };
+                return Reply::Several(replies.into_iter().map(advise).collect());
+            }
+            _ => return reply,
+        };
         let by_policy = settings.read.is_none() && settings.write.level.is_none();
         if settings.write.available || by_policy && settings.policy().available {
             return reply;

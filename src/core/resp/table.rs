@@ -10,7 +10,7 @@ use super::step::{
 use super::types::batch::{Batch, Handlers};
 use super::types::{self, PlanResult, algebra, members, rename, sorted, strings};
 use super::unsupported::reason;
-use super::{connection, databases, expiry, extensions, info, keys, multi, scan, step};
+use super::{connection, databases, expiry, extensions, info, keys, scan, step};
 use crate::ring::Token;
 
 /// An entry of the command table.
@@ -128,9 +128,9 @@ pub static COMMANDS: &[Command] = &[
     Command::new("PTTL", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
     Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
     Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expiry::ttl).or(strings::ttl),
-    Command::new("MULTI", 1, NONE, Kind::Other, multi::multi),
+    Command::new("MULTI", 1, NONE, Kind::Other, connection::multi),
     Command::new("EXEC", 1, NONE, Kind::Connection, exec),
-    Command::new("DISCARD", 1, NONE, Kind::Other, multi::discard),
+    Command::new("DISCARD", 1, NONE, Kind::Other, connection::discard),
     Command::typed("INCRBY", 3, Kind::Writes, strings::incr),
     Command::typed("DECR", 2, Kind::Writes, strings::incr),
     Command::typed("DECRBY", 3, Kind::Writes, strings::incr),
@@ -263,7 +263,9 @@ const HANDLERS: Handlers = Handlers {
 
 /// `EXEC`
 fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
-    Batch::new(multi::take_commands(settings)?, HANDLERS, true).advance(settings)
+    let transaction =
+        settings.transaction.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
+    Batch::new(transaction.into_commands()?, HANDLERS, true).advance(settings)
 }
 
 /// Starts pipelined commands together. [`can_share_request`] holds for each.

@@ -197,7 +197,7 @@ impl<D: Disk> Shard<D> {
         match request {
             Request::Put(write) => {
                 let Put { key, value, basis, timeout_ms, .. } = &write.put;
-                // A value that is too large is refused on the usual path.
+                // A value that is too large is refused by the plain write.
                 let fits = value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
                 if *basis == Basis::Overwrite
                     && fits

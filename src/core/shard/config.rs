@@ -115,8 +115,8 @@ pub struct ShardConfig {
     /// How many bytes of values are read to explain one key. Further values are shown by their dots
     /// alone.
     pub inspect_bytes_max: u64,
-    /// The most members of a collection that one step visits, and so that one batch or one page has.
-    /// It is at least 2, because a command that goes on after a pause repeats its last step.
+    /// The most members of a collection that one step visits, and so that one batch or one page
+    /// has. It is at least 2, because a command that goes on after a pause repeats its last step.
     pub members_per_step: usize,
 }
 
@@ -163,7 +163,7 @@ impl Default for ShardConfig {
             list_bytes_max: 4 << 20,
             list_steps: 20_000,
             inspect_bytes_max: 64 << 20,
-            members_per_step: 2_048,
+            members_per_step: 512,
         }
     }
 }

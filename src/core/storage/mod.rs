@@ -58,9 +58,8 @@ pub use files::disk::{
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::meta_files::MetaFiles;
 pub use files::real::{RealDisk, RealMake, RealSync};
-pub use index::collections::Collection;
+pub use index::collections::{Collection, Due};
 pub use index::expiries::Expiry;
-pub use index::subkeys::Due;
 pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::LiveRecord;

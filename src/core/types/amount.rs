@@ -1,7 +1,7 @@
 //! The amounts that increments add.
 //!
-//! Counters are exact decimals, so their sums do not depend on the order in which replicas add them.
-//! Scores are doubles, as in Redis.
+//! Counters are exact decimals, so their sums do not depend on the order in which replicas add
+//! them. Scores are doubles, as in Redis.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -27,8 +27,8 @@ pub fn parse_integer(text: &[u8]) -> Option<i64> {
 }
 
 impl Decimal {
-    /// Parses text like `12`, `-.5` or `3.0e2`, and rounds it to 17 places. Returns `None` for other
-    /// text, and for numbers that are too large.
+    /// Parses text like `12`, `-.5` or `3.0e2`, and rounds it to 17 places. Returns `None` for
+    /// other text, and for numbers that are too large.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(text).ok()?;
         let (digits, exponent) = match text.split_once(['e', 'E']) {

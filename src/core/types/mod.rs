@@ -1,8 +1,8 @@
 //! Data types that merge: counters, hashes, sets and sorted sets.
 //!
 //! A typed key consists of its plain entry and of ordinary entries under *subkeys*, which have the
-//! key's token. So replication, hinted handoff, anti-entropy, compaction and backups treat them like
-//! any other entry, and concurrent writes of different members do not meet at all.
+//! key's token. So replication, hinted handoff, anti-entropy, compaction and backups treat them
+//! like any other entry, and concurrent writes of different members do not meet at all.
 //!
 //! | subkey | one for each | value |
 //! |---|---|---|

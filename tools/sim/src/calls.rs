@@ -1,9 +1,9 @@
 //! The history of the calls on counters and collections, as their clients saw it.
 //!
 //! Each increment and each write of a cell has an amount of its own, which is a power of three. The
-//! digits of a sum therefore name the calls that it consists of, and a digit 2 shows that one counts
-//! twice or is subtracted. Each call reads its key before it changes it, so the history also knows
-//! what a reset has seen.
+//! digits of a sum therefore name the calls that it consists of, and a digit 2 shows that one
+//! counts twice or is subtracted. Each call reads its key before it changes it, so the history also
+//! knows what a reset has seen.
 //!
 //! Not here: choosing and sending calls (`clients::commands`), and the promises
 //! (`checkers::commands`).

@@ -120,7 +120,8 @@ impl Rename {
                 else {
                     return Err(Reply::misfit());
                 };
-                // A number that has grown meanwhile stays, but what was copied must not count twice.
+                // A number that has grown meanwhile stays, but what was copied must not count
+                // twice.
                 let copied =
                     HashMap::from_iter(members.into_iter().filter(|_| !incremented.is_empty()));
                 let subtractions = incremented.into_iter().filter_map(|(name, _)| {

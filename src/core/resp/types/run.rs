@@ -106,8 +106,8 @@ pub fn is_typed(answer: &Response) -> bool {
     }
 }
 
-/// Begins a command with a plain read of its key. It goes on with `plain`, or with its `plan` if the
-/// key is a counter or a collection.
+/// Begins a command with a plain read of its key. It goes on with `plain`, or with its `plan` if
+/// the key is a counter or a collection.
 pub fn read_first(
     settings: &Settings,
     arguments: &Arguments,

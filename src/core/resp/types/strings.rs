@@ -140,8 +140,8 @@ pub fn ttl(settings: &Settings, arguments: &Arguments) -> PlanResult {
     })
 }
 
-/// An expiry as it is sent. A deadline that has passed on this node becomes 0, so that it has passed
-/// on every node, whatever its clock says.
+/// An expiry as it is sent. A deadline that has passed on this node becomes 0, so that it has
+/// passed on every node, whatever its clock says.
 fn sent(expiry: Expiry, settings: &Settings) -> wire::Expiry {
     match expiry {
         _ if expiry.is_past(settings.now_ms) => wire::Expiry::At(0),

@@ -137,9 +137,9 @@ impl<D: Disk> Core<D> {
         }
     }
 
-    /// Gives up the dots of the slots in which this actor has abandoned runs, so that it is retired.
-    /// Other replicas can delete such runs only once their actor is folded. This waits for the end
-    /// of the rebalancing, so that it happens once and not for each partition.
+    /// Gives up the dots of the slots in which this actor has abandoned runs, so that it is
+    /// retired. Other replicas can delete such runs only once their actor is folded. This waits for
+    /// the end of the rebalancing, so that it happens once and not for each partition.
     fn discard_abandoned_runs(&mut self, view: &View) {
         // An earlier process with this actor ID may have dropped slots, and has left no record of
         // their runs. A shard without counters and collections is unlikely to have had any.

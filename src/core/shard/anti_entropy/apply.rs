@@ -209,7 +209,8 @@ fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> u
     };
     let mut own: BTreeMap<Key, u64> = BTreeMap::new();
     // Local entries count too, because the page may rewrite or strip any of them.
-    // Of a collection, only a full list can touch more than it names, and `shorten_page` bounds that.
+    // Of a collection, only a full list can touch more than it names, and `shorten_page` bounds
+    // that.
     let walked = if page.mark.is_some() {
         core.store.walk(slot, None)
     } else {

@@ -20,6 +20,10 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::Disk;
 
+/// A slot's log is trimmed by this many times the members of a step at once. The log of a large
+/// collection takes several rounds, because freeing all of it would hold up requests.
+const TRIM_STEPS: usize = 32;
+
 /// The dots that other replicas are believed to have, for slots with deletes in the log.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct PeerClocks {
@@ -109,13 +113,16 @@ impl AntiEntropy {
     }
 
     fn trim<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, low: &DotSet) {
+        let most = TRIM_STEPS * core.config.members_per_step;
+        let covered = core.store.deleted_dots(slot).filter(|dot| low.contains(*dot));
         // A higher mark sends more replicas a full key list, so it rises only to trim something.
-        if !core.store.deletes(slot).any(|(dot, _)| low.contains(dot)) {
-            return;
+        let Some((before, last)) = covered.take(most + 1).enumerate().last() else { return };
+        match before == most && low.names(last) {
+            true => core.store.stage_mark(slot, &low.named_up_to(last)),
+            false => core.store.stage_mark(slot, low),
         }
-        core.store.stage_mark(slot, low);
         core.staged();
-        if core.store.deletes(slot).next().is_none() {
+        if !core.store.has_deletes(slot) {
             self.forget_peer_clocks(slot);
         }
     }

@@ -23,7 +23,8 @@ const SLOT_RESIDUES_MAX: usize = 2048;
 pub(in crate::shard) struct EntryCounts {
     siblings: BTreeMap<Slot, BTreeMap<Key, u16>>,
     residues: BTreeMap<Slot, BTreeSet<Key>>,
-    /// The slots with too many residues to strip in one step, each with the last key that was tried.
+    /// The slots with too many residues to strip in one step, each with the last key that was
+    /// tried.
     unstripped: BTreeMap<Slot, Key>,
 }
 

@@ -112,8 +112,8 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
     }
 }
 
-/// Whether a counter or a collection exists. A copy that lists it is overruled by one that does not,
-/// and that has seen its values: those that are named, or else all that the first copy has.
+/// Whether a counter or a collection exists. A copy that lists it is overruled by one that does
+/// not, and that has seen its values: those that are named, or else all that the first copy has.
 fn is_collection_live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> bool {
     let all = || copies.iter().zip(entries);
     all().any(|(copy, entry)| {

@@ -153,7 +153,8 @@ impl<D: Disk> Core<D> {
         strips
     }
 
-    /// Strips the residual contexts of all keys in a slot. If there are many, that happens in steps.
+    /// Strips the residual contexts of all keys in a slot. If there are many, that happens in
+    /// steps.
     pub(in crate::shard) fn strip_residuals_of(&mut self, slot: Slot) {
         let limit = if self.store.has_collections(slot) {
             self.config.members_per_step

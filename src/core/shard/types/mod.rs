@@ -4,7 +4,8 @@
 //! requests ─▶ survey (`get`) ─▶ catch up ─▶ run on the local copy ─▶ write batch (`put`) ─▶ answers
 //! ```
 //!
-//! 1. The *survey* is an ordinary read of the key at the read level. It brings the replicas' clocks.
+//! 1. The *survey* is an ordinary read of the key at the read level. It brings the replicas'
+//!    clocks.
 //! 2. If one of them is ahead, the coordinator waits for the writes in flight, or pulls the slot
 //!    (`catch_up`).
 //! 3. The commands run on the local copy, which gives their results (`execution`).

@@ -1,7 +1,7 @@
 //! Runs the requests of a group on the local copy, and replicates what they write.
 //!
-//! Invariant: every check that can refuse a write comes before its first dot is minted. A request is
-//! split over several batches only if it alone is too large for one.
+//! Invariant: every check that can refuse a write comes before its first dot is minted. A request
+//! is split over several batches only if it alone is too large for one.
 
 use std::time::Duration;
 
@@ -123,14 +123,15 @@ impl<D: Disk> Shard<D> {
             }
             (None, _) => ((Level::Quorum, true), Options::NONE.with_local(options.local)),
         };
-        // A request that has begun goes on past its deadline, so each batch gets the default timeout.
+        // A request that has begun goes on past its deadline, so each batch gets the default
+        // timeout.
         let timeout_ms =
             if job.has_begun { 0 } else { timeout_ms(self.core.now.elapsed, group.deadline) };
         BatchPlan::of(&self.core, &self.hints, &group.key, level, options, timeout_ms)
     }
 
-    /// Refuses a write for which the disk or the memory has no room, and otherwise keeps its records
-    /// in one batch of the log.
+    /// Refuses a write for which the disk or the memory has no room, and otherwise keeps its
+    /// records in one batch of the log.
     fn make_room(&mut self, group: &Group, job: &Job) -> Result<(), FailureReason> {
         let commands = &job.request.commands;
         let adds = commands.commands.iter().any(Command::adds);

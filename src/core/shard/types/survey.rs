@@ -18,7 +18,8 @@ use crate::wire::{Get, Level, Options, Read};
 const GATHER_MAX: Duration = Duration::from_millis(5);
 /// The most requests in a group.
 const GROUP_MAX: usize = 256;
-/// How long after its deadline a group's timer fires while its read or write has a timer of its own.
+/// How long after its deadline a group's timer fires while its read or write has a timer of its
+/// own.
 pub(super) const TIMER_GRACE: Duration = Duration::from_secs(1);
 
 /// The time from `now` until `deadline` as the timeout of a request, for which 0 would mean the

@@ -22,6 +22,9 @@ pub(super) const ENTRY_BYTES: u64 = 260;
 /// The approximate memory of a summary besides its key's bytes.
 pub(super) const COLLECTION_BYTES: u64 = 260;
 
+/// A key with something to delete from this time on, in milliseconds since 1970.
+pub type Due = (u64, Position);
+
 /// A summary of one key's subkeys.
 #[derive(Debug, Default)]
 pub struct Collection {
@@ -176,8 +179,8 @@ impl Collections {
         }
     }
 
-    /// Replaces the entry at a position, and returns the previous one. `deadline` gives those of the
-    /// previous values. The caller must then add the deadlines of the new ones.
+    /// Replaces the entry at a position, and returns the previous one. `deadline` gives those of
+    /// the previous values. The caller must then add the deadlines of the new ones.
     pub(super) fn replace(
         &mut self,
         (parent, at): (&Position, &Position),

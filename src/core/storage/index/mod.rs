@@ -3,9 +3,9 @@
 //! `slots` is the index of one shard, and `changes` applies records to it. Each slot has an
 //! `ordered` table that maps `packed` keys to their `entry`. The index also has the `fingerprints`
 //! of the slots' clocks, the `expiries` of values with a TTL, and the counts of live bytes and
-//! garbage (`space`). `victims` finds the data that compaction must move. The members of counters and
-//! collections are in `collections`, and `subkeys` applies their records. Not here: the bytes of
-//! values.
+//! garbage (`space`). `victims` finds the data that compaction must move. The members of counters
+//! and collections are in `collections`, and `subkeys` applies their records. Not here: the bytes
+//! of values.
 
 mod changes;
 pub(super) mod collections;

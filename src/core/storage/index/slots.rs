@@ -9,14 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::collections::{Collections, unknown_to};
+use super::collections::{Collections, Due, unknown_to};
 use super::entry::{IndexEntry, account_replacement};
 use super::expiries::Expiries;
 use super::fingerprints::Fingerprints;
 use super::ordered::OrderedTable;
 use super::packed::PackedKey;
 use super::space::{self, SpaceUsage};
-use super::subkeys::Due;
 use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
@@ -366,6 +365,10 @@ impl Index {
     pub(in crate::storage) fn deletes(&self, slot: Slot) -> impl Iterator<Item = (Dot, Key)> + '_ {
         let log = self.slot(slot).map(|slot| slot.deletes.iter());
         log.into_iter().flatten().map(|(dot, logged)| (*dot, logged.key.unpack()))
+    }
+
+    pub(in crate::storage) fn deleted_dots(&self, slot: Slot) -> impl Iterator<Item = Dot> {
+        self.slot(slot).into_iter().flat_map(|slot| slot.deletes.keys().copied())
     }
 
     pub(in crate::storage) fn deletes_unknown_to<'a>(

@@ -1,4 +1,5 @@
-//! Applies the records of subkeys to the index, and keeps the shard's lists of what must be deleted.
+//! Applies the records of subkeys to the index, and keeps the shard's lists of what must be
+//! deleted.
 //!
 //! Invariant: a key counts once, whether it has a plain value, live subkeys, or both. Not here: the
 //! entries and summaries of one slot (`collections`).
@@ -15,9 +16,6 @@ use crate::key::{self, Key};
 use crate::ring::{Slot, Token};
 use crate::storage::Position;
 use crate::types::Subkey;
-
-/// A key with something to delete from this time on, in milliseconds since 1970.
-pub type Due = (u64, Position);
 
 /// What the index's totals depend on in a summary.
 #[derive(Clone, Copy, Default)]

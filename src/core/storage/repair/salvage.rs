@@ -422,8 +422,8 @@ fn write<D: Disk>(
     Ok(salvaged)
 }
 
-/// Whether the client's key to which a stored key belongs is not among those `counted`, and adds it.
-/// Keys come in the order of their tokens, so only those of the latest token are kept.
+/// Whether the client's key to which a stored key belongs is not among those `counted`, and adds
+/// it. Keys come in the order of their tokens, so only those of the latest token are kept.
 fn is_new_key(counted: &mut BTreeSet<(Token, Key)>, token: Token, key: &Key) -> bool {
     counted.retain(|(other, _)| *other == token);
     counted.insert((token, key.parent()))

@@ -49,8 +49,8 @@ impl<D: Disk> Store<D> {
         std::hint::black_box(sum);
     }
 
-    /// Looks up a key. Returns `None` if the key needs the slow path, because it has several values,
-    /// a residual context or subkeys, or because its slot was never written to.
+    /// Looks up a key. Returns `None` if the key needs the slow path, because it has several
+    /// values, a residual context or subkeys, or because its slot was never written to.
     pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
         if self.is_typed(token, key) {

@@ -8,7 +8,8 @@
 //! - `read` answers queries, and `capacity` knows how much the disk still takes.
 //!
 //! Beside them are the `fast_path` for writes and reads, borrowed access for key listings
-//! (`listed`), queries about subkeys (`collections`), and the repair of a corrupt value (`repair_value`).
+//! (`listed`), queries about subkeys (`collections`), and the repair of a corrupt value
+//! (`repair_value`).
 
 mod append;
 mod capacity;

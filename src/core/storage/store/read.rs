@@ -76,6 +76,11 @@ impl<D: Disk> Store<D> {
         Box::new(self.index.deletes(slot))
     }
 
+    /// The dots of a slot's delete log, in order.
+    pub fn deleted_dots(&self, slot: Slot) -> impl Iterator<Item = Dot> {
+        self.index.deleted_dots(slot)
+    }
+
     /// The part of a slot's delete log whose dots `clock` lacks.
     pub fn deletes_unknown_to<'a>(
         &'a self,

@@ -1,7 +1,8 @@
 //! Increments, resets, and keeping counters small. `types::run` explains runs and floors.
 //!
-//! Every restart under a new actor ID leaves a run behind. Once such actors are folded in the slot's
-//! clock, the next increment makes its own run *inherit* their sum, and a later one deletes them.
+//! Every restart under a new actor ID leaves a run behind. Once such actors are folded in the
+//! slot's clock, the next increment makes its own run *inherit* their sum, and a later one deletes
+//! them.
 //!
 //! Both steps need a *stable* clock: one that every replica had on its disk, at a time since which
 //! this replica has received all that they had.
@@ -39,7 +40,8 @@ fn amount_of(
     };
     let (before, step) = match by {
         Increment::Integer(step) => {
-            // Concurrent increments can take a sum beyond 64 bits, and it must be able to come back.
+            // Concurrent increments can take a sum beyond 64 bits, and it must be able to come
+            // back.
             let is_integer = parse_integer(text).is_some() || is_sum && !text.contains(&b'.');
             let before = Decimal::parse(text).filter(|_| is_integer);
             (before.ok_or(CommandError::NotAnInteger)?, Decimal::from(step))
@@ -152,8 +154,8 @@ impl<D: Disk> Execution<'_, D> {
         state.inherited_since = self.core.next_dot(self.token.slot()).counter;
     }
 
-    /// Deletes the runs that another has taken over, once all replicas know of that. The heir may be
-    /// any actor's, because that actor may never increment again.
+    /// Deletes the runs that another has taken over, once all replicas know of that. The heir may
+    /// be any actor's, because that actor may never increment again.
     fn delete_inherited(&mut self, cell: &Cell, stored: &StoredCell) {
         let heirs =
             cell.runs.iter().filter(|run| run.latest.is_some() && run.state.inherited_since > 0);

@@ -1,8 +1,8 @@
 //! Deadlines, and what becomes of expired values before a request's commands run: they are deleted,
 //! or hidden if the request may not delete them. `types::lifetime` has the rules.
 //!
-//! Invariant: a lifetime is deleted only after the values that it has ended, and only by a copy that
-//! has all that its writer had seen.
+//! Invariant: a lifetime is deleted only after the values that it has ended, and only by a copy
+//! that has all that its writer had seen.
 
 use super::{Execution, Hidden, Progress, Stop, Visible};
 use crate::causality::{Dot, Entry, Value, later};

@@ -18,8 +18,8 @@ impl<D: Disk> Execution<'_, D> {
         Ok(Some(Description { data_type, members: members.max(1), is_counter, expires_at }))
     }
 
-    /// The deadline that an expiry stands for, given the key's `current` one. A TTL starts after the
-    /// read, so that a slow read cannot turn a short TTL into a delete.
+    /// The deadline that an expiry stands for, given the key's `current` one. A TTL starts after
+    /// the read, so that a slow read cannot turn a short TTL into a delete.
     fn deadline_by(&self, expiry: Expiry, current: Option<u64>) -> Option<u64> {
         match expiry {
             Expiry::Kept => current,

@@ -14,6 +14,9 @@ use crate::wire::{CommandError, CommandResult, MEMBER_OVERHEAD, Member, ScoreCon
 
 /// A sample from a collection with up to this many entries is drawn uniformly from a list of all.
 const LISTED_FOR_SAMPLE_MAX: u64 = 256;
+/// A sample is drawn without a pause. It may have this many times the members of a step, because
+/// drawing one costs much less than writing one.
+const SAMPLE_STEPS: usize = 8;
 
 impl<D: Disk> Execution<'_, D> {
     pub(super) fn put(
@@ -198,7 +201,8 @@ impl<D: Disk> Execution<'_, D> {
         contents: bool,
     ) -> Result<CommandResult, Stop> {
         self.check_type(data_type)?;
-        let (len, most) = (self.member_count(data_type), self.core.config.members_per_step as u64);
+        let len = self.member_count(data_type);
+        let most = (SAMPLE_STEPS * self.core.config.members_per_step) as u64;
         let count = if distinct || len == 0 { count.min(len) } else { count };
         let too_large = Stop::Error(CommandError::SampleTooLarge(most));
         if count > most {

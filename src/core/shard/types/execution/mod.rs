@@ -1,7 +1,7 @@
 //! Runs commands on the local copy of one key, as a single Redis would.
 //!
-//! Each change is minted, applied to the store and added to the batch at once, so later commands see
-//! it. Values are read synchronously. Work that would hold up other keys for long stops after a
+//! Each change is minted, applied to the store and added to the batch at once, so later commands
+//! see it. Values are read synchronously. Work that would hold up other keys for long stops after a
 //! bounded number of steps, and goes on from its [`Progress`] when it is called again.
 //!
 //! Invariant: a command that fails has written nothing. Not here: bringing the copy up to date
