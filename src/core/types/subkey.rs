@@ -185,7 +185,7 @@ mod tests {
         let run = [[0, 0, 0, 0, 0, 0, 0, 2], [0, 0, 0, 0, 0, 0, 0, 3]].concat();
         let expected = [b"\x81b\0\x01k\x02", &hash.to_be_bytes()[..], b"\0\x01f", &run].concat();
         assert_eq!(key.key(&parent).as_bytes(), expected);
-        assert_eq!(hash, 0);
+        assert_eq!(hash, 1_080_193_566_874_438);
     }
 
     proptest! {
