@@ -90,7 +90,7 @@ pub(super) fn values_to_read_ahead<D: Disk>(
     core: &Core<D>,
     get: &GetRequest,
 ) -> Vec<(Dot, ValuePointer)> {
-    let last = get.takes_last_resort() && get.recovering.contains(&core.me());
+    let last = get.takes_last_resort(core) && get.recovering.contains(&core.me());
     if !last || get.reply_to.is_none() || get.loading {
         return Vec::new();
     }

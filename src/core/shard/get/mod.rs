@@ -177,10 +177,13 @@ impl GetRequest {
 
     /// Whether a replica that is catching up may answer if no other does. A local quorum does not
     /// allow that even if it is one replica, because it promises the zone's finished writes.
-    fn takes_last_resort(&self) -> bool {
-        let is_local_quorum =
-            self.options.local && matches!(self.level, Level::Quorum | Level::All);
-        self.needed == 1 && (self.options.available || !is_local_quorum)
+    /// Nor does a quorum for commands, whose results cannot say that they come from such a replica.
+    fn takes_last_resort<D: Disk>(&self, core: &Core<D>) -> bool {
+        let promises_writes = || {
+            matches!(self.level, Level::Quorum | Level::All)
+                && (self.options.local || self.is_typed(core))
+        };
+        self.needed == 1 && (self.options.available || !promises_writes())
     }
 
     /// Returns the source that the reply will name, or `None` if there are not enough answers yet.
@@ -191,7 +194,7 @@ impl GetRequest {
             Some(Source::Owners)
         } else if self.options.available {
             self.short_source(core)
-        } else if self.takes_last_resort() && !left && !self.answers.is_empty() {
+        } else if self.takes_last_resort(core) && !left && !self.answers.is_empty() {
             // At level one, a replica that is catching up is better than no answer. It is the last
             // resort, and the reply says so.
             Some(Source::Recovering)
