@@ -27,6 +27,7 @@ pages! {
     consistency: "consistency.md",
     conflicts: "conflicts.md",
     console: "console.md",
+    data_types: "data-types.md",
     expiry: "expiry.md",
     http: "http.md",
     redis: "redis.md",

@@ -86,6 +86,8 @@ pages! {
     consistency_runs: "src/docs/consistency.md",
     conflicts_runs: "src/docs/conflicts.md",
     console_runs: "src/docs/console.md",
+    #[ignore = "needs redis-cli"]
+    data_types_run: "src/docs/data-types.md",
     expiry_runs: "src/docs/expiry.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",

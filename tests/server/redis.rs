@@ -4,6 +4,7 @@ mod differential;
 mod discovery;
 mod pipelines;
 mod renewals;
+mod types;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

@@ -112,6 +112,7 @@ say "ann holds the switch, so bob can go back"
 eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
 restart 1 "$OLD"
 check back
+expect "a counter before the switch" 7 exit_code "$NEW" --endpoint "$SEEDS" counter add visits
 restart 1 "$NEW"
 
 say "the protocol is switched"
@@ -128,6 +129,9 @@ for peer in 0 1 2; do reads_back $peer acknowledged.tsv; done
 at 1 put conflict "tea, milk" --context "$context"
 expect "a write with an old context" "tea, milk" siblings 2 conflict
 "$NEW" verify backup
+at 0 put visits 5
+at 1 counter add visits 2
+RINGDOVE=$OLD expect "a counter, to an old client" 7 at 2 get visits
 at 0 delete w1
 at 0 import export.jsonl
 reads_back 1 words.tsv

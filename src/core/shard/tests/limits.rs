@@ -277,3 +277,27 @@ fn without_memory_for_keys_only_new_keys_are_refused() {
     }
     assert_eq!(write(&mut cluster, named(taken + deleted)), Some(FailureCode::DiskFull));
 }
+
+#[test]
+fn a_long_delete_log_is_trimmed_in_parts_until_it_is_empty() {
+    let mut plan = Plan::default();
+    plan.config.members_per_step = 2;
+    let mut cluster = Cluster::new(plan);
+    let slot = Token::of(&put("k", 1).key).slot();
+    for number in 0..300 {
+        let node = 1 + (number % 3) as u16;
+        let delete = Put { value: None, basis: Basis::Overwrite, ..put("k", 1) };
+        for (request, put) in [(2 * number, put("k", 1)), (2 * number + 1, delete)] {
+            cluster.client(node, frame(request, put));
+            cluster.settle();
+        }
+    }
+    let logged = |cluster: &Cluster| cluster.shard(1, slot).core.store.deleted_dots(slot).count();
+    let mut lengths = vec![logged(&cluster)];
+    for _ in 0..300 {
+        cluster.wait(Duration::from_millis(100));
+        lengths.push(logged(&cluster));
+    }
+    lengths.dedup();
+    assert_eq!(lengths, [300, 235, 170, 105, 40, 0]);
+}

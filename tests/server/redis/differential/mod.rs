@@ -225,3 +225,30 @@ fn random_commands_have_the_replies_of_redis() {
     let untested: Vec<_> = compared.filter(|name| !worked.contains(name)).collect();
     assert!(untested.is_empty(), "{untested:?} never succeeded; add entries to commands.rs");
 }
+
+#[test]
+#[ignore = "needs redis-server"]
+fn the_manual_lists_each_command_of_redis_in_the_right_table() {
+    let page = include_str!("../../../../src/docs/redis.md");
+    let named_under = |heading: &str| -> BTreeSet<String> {
+        let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+        let cells = section.lines().filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
+        let quoted = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        quoted.filter(|command| !command.contains(' ')).map(str::to_owned).collect()
+    };
+    let (supported, refused) = (named_under("Commands"), named_under("Not supported"));
+    let (cluster, real) = (Cluster::start(&[1]), RealRedis::start());
+    let listed_by = |addr| -> BTreeSet<String> {
+        let names =
+            Vec::from_iter(Redis::to(addr).ask("COMMAND LIST").items().iter().map(|it| it.text()));
+        let is_standard = |name: &&String| !name.contains(['|', '.']);
+        names.iter().filter(is_standard).map(|name| name.to_uppercase()).collect()
+    };
+    assert_eq!(supported, listed_by(cluster.addrs[0]));
+    assert_eq!(&(&listed_by(real.addr) - &supported) - &refused, BTreeSet::new());
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for name in refused {
+        let reply = redis.ask(&name).text();
+        assert!(reply.starts_with(&format!("ERR {name} is not supported: ")), "{reply}");
+    }
+}

@@ -1,0 +1,238 @@
+//! Counters and collections through the Redis front, where a real Redis is no measure: concurrent
+//! clients, splits, large collections and limits.
+
+use std::collections::BTreeSet;
+use std::thread;
+
+use super::{Redis, Reply, encoded};
+use crate::http::Http;
+use crate::{Cluster, eventually};
+
+/// Sends the commands at once, and returns their replies.
+fn pipeline(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Vec<Reply> {
+    let words = |command: &str| encoded(&Vec::from_iter(command.split(' ')));
+    redis.send_raw(&Vec::from_iter(commands.iter().flat_map(|it| words(it.as_ref()))));
+    commands.iter().map(|_| redis.reply()).collect()
+}
+
+fn texts(reply: &Reply) -> Vec<String> {
+    reply.items().iter().map(Reply::text).collect()
+}
+
+fn sorted(reply: &Reply) -> String {
+    Vec::from_iter(BTreeSet::from_iter(texts(reply))).join(" ")
+}
+
+fn assert_begins(reply: &Reply, prefix: &str) {
+    assert!(matches!(reply, Reply::Error(error) if error.starts_with(prefix)), "{reply:?}");
+}
+
+fn wait_until_nothing_is_indexed(cluster: &Cluster) {
+    for addr in &cluster.addrs {
+        eventually("the index is empty", || {
+            let page = Http::to(*addr).ask("GET /metrics", &[], b"").text();
+            let line = page.lines().find(|line| line.starts_with("ringdove_key_memory_bytes "));
+            if line.is_some_and(|it| it.ends_with(" 0")) {
+                Ok(())
+            } else {
+                Err(format!("{line:?}"))
+            }
+        });
+    }
+}
+
+#[test]
+fn pipelines_through_every_node_lose_and_double_nothing_while_a_node_joins() {
+    const ROUNDS: usize = 30;
+    let mut cluster = Cluster::start(&[2, 1, 1, 1]);
+    let clients = Vec::from_iter(cluster.addrs.iter().enumerate().map(|(client, addr)| {
+        let mut redis = Redis::to(*addr);
+        thread::spawn(move || {
+            let mut latest = 0;
+            for round in 0..ROUNDS {
+                let commands = Vec::from_iter((0..8).flat_map(|key| {
+                    [format!("HINCRBY h{key} sum 3"), format!("SADD s{key} {client}:{round}")]
+                }));
+                let failed = pipeline(&mut redis, &commands);
+                assert!(failed.iter().all(|it| matches!(it, Reply::Number(1..))), "{failed:?}");
+                // Other clients may get the same numbers, but this one never does.
+                for reply in pipeline(&mut redis, &["INCR hot"; 10]) {
+                    let Reply::Number(sum) = reply else { panic!("{reply:?}") };
+                    assert!(std::mem::replace(&mut latest, sum) < sum);
+                }
+            }
+        })
+    }));
+    cluster.add_node(1);
+    clients.into_iter().for_each(|client| client.join().unwrap());
+    cluster.wait_until_whole();
+    for addr in &cluster.addrs {
+        let mut redis = Redis::to(*addr);
+        assert_eq!(redis.ask("GET hot").text(), (4 * ROUNDS * 10).to_string());
+        for key in 0..8 {
+            assert_eq!(redis.ask(&format!("HGET h{key} sum")).text(), (4 * ROUNDS * 3).to_string());
+            assert_eq!(redis.ask(&format!("SCARD s{key}")), Reply::Number(4 * ROUNDS as i64));
+        }
+    }
+}
+
+#[test]
+fn both_sides_of_a_split_merge_as_the_manual_says() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    cluster.set_policy("default", |policy| policy.available = true);
+    let [mut alone, mut others] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    let before = ["INCRBY sum 5", "INCRBY reset 5", "SADD set a b", "HSET cart tea 1 jam 1"];
+    pipeline(
+        &mut alone,
+        &[&["RD.LEVEL WRITE all"], &before[..], &["RD.LEVEL WRITE DEFAULT"]].concat(),
+    );
+
+    cluster.cut_off_first();
+    pipeline(
+        &mut alone,
+        &["INCR sum", "DEL reset", "SREM set a b", "DEL cart", "ZADD best GT 9 ann", "SADD two a"],
+    );
+    pipeline(
+        &mut others,
+        &[
+            "INCRBY sum 10",
+            "INCR reset",
+            "SADD set a",
+            "HINCRBY cart tea 2",
+            "HSET cart milk 1",
+            "ZADD best GT 7 ann",
+            "HSET two a b",
+        ],
+    );
+    assert_eq!([alone.ask("GET sum").text(), others.ask("GET sum").text()], ["6", "15"]);
+
+    cluster.links.heal();
+    cluster.wait_until_whole();
+    for mut redis in [alone, others] {
+        redis.ask("RD.LEVEL READ all");
+        assert_eq!(texts(&redis.ask("MGET sum reset")), ["16", "1"]);
+        assert_eq!(sorted(&redis.ask("SMEMBERS set")), "a");
+        assert_eq!(sorted(&redis.ask("HKEYS cart")), "milk tea");
+        assert_eq!(redis.ask("HGET cart tea").text(), "2");
+        assert_eq!(redis.ask("ZSCORE best ann").text(), "9");
+        let both = pipeline(&mut redis, &["TYPE two", "HLEN two", "SCARD two"]);
+        assert_eq!(both, [Reply::Simple("hash".to_owned()), Reply::Number(1), Reply::Number(1)]);
+    }
+}
+
+#[test]
+fn a_node_without_a_quorum_refuses_pipelines_and_transactions_and_writes_nothing() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    cluster.cut_off_first();
+    for reply in pipeline(&mut redis, &["INCR a", "INCR a", "INCR a", "HGET b c"]) {
+        assert_begins(&reply, "NOREPLICAS");
+        assert!(reply.text().contains("ringdove bucket set default --available"), "{reply:?}");
+    }
+    let replies = pipeline(&mut redis, &["MULTI", "INCR a", "SADD b c", "EXEC"]);
+    assert_begins(&replies[3], "NOREPLICAS");
+    cluster.links.heal();
+    cluster.wait_until_whole();
+    assert_eq!(redis.ask("EXISTS a b"), Reply::Number(0));
+}
+
+#[test]
+fn a_transaction_on_one_key_is_never_seen_in_part() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let [mut writer, mut reader] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    writer.ask("HSET accounts ann 0 bob 0");
+    let transfers = thread::spawn(move || {
+        for _ in 0..100 {
+            let transfer = ["MULTI", "HINCRBY accounts ann 7", "HINCRBY accounts bob -7", "EXEC"];
+            assert_eq!(pipeline(&mut writer, &transfer)[3].items().len(), 2);
+        }
+    });
+    while !transfers.is_finished() {
+        let balances = texts(&reader.ask("HVALS accounts"));
+        assert_eq!(balances.iter().map(|it| it.parse::<i64>().unwrap()).sum::<i64>(), 0);
+    }
+    transfers.join().unwrap();
+    assert_eq!(reader.ask("HGET accounts ann").text(), "700");
+}
+
+#[test]
+fn a_collection_of_many_steps_is_read_in_order_and_deleted_without_a_trace() {
+    const MEMBERS: usize = 5_000;
+    let cluster = Cluster::start(&[1, 1, 1, 1]);
+    let mut nodes = Vec::from_iter(cluster.addrs.iter().map(|addr| Redis::to(*addr)));
+    let names = Vec::from_iter((0..MEMBERS).map(|number| format!("m{number}")));
+    let scored = names.iter().enumerate().map(|(score, name)| format!(" {score} {name}"));
+    let count = |count: usize| Reply::Number(count as i64);
+    assert_eq!(nodes[0].ask(&format!("ZADD z{}", String::from_iter(scored))), count(MEMBERS));
+    assert_eq!(nodes[1].ask(&format!("SADD s {}", names.join(" "))), count(MEMBERS));
+    assert_eq!(nodes[2].ask(&format!("SADD t x {}", names[100..].join(" "))), count(MEMBERS - 99));
+
+    assert_eq!(texts(&nodes[1].ask("ZRANGE z 0 -1")), names);
+    let backwards = texts(&nodes[2].ask("ZREVRANGEBYSCORE z (4000 -inf LIMIT 1000 2000"));
+    assert!(backwards.iter().eq(names[1_000..3_000].iter().rev()));
+    assert_eq!(nodes[3].ask("SINTER s t").items().len(), MEMBERS - 100);
+    assert_eq!(nodes[3].ask("SUNION s t").items().len(), MEMBERS + 1);
+    assert_eq!(texts(&nodes[3].ask("SDIFF t s")), ["x"]);
+    // Any node continues a cursor.
+    let (mut cursor, mut scanned) = ("0".to_owned(), Vec::new());
+    for node in (0..nodes.len()).cycle() {
+        let page = nodes[node].ask(&format!("SSCAN s {cursor} COUNT 300"));
+        scanned.extend(texts(&page.items()[1]));
+        cursor = page.items()[0].text();
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert_eq!(
+        (scanned.len(), BTreeSet::from_iter(scanned)),
+        (MEMBERS, names.into_iter().collect())
+    );
+
+    assert_eq!(nodes[0].ask("ZREMRANGEBYRANK z 10 -11"), count(MEMBERS - 20));
+    assert_eq!(nodes[1].ask("ZRANK z m4990"), count(10));
+    assert_eq!(nodes[2].ask("RENAME s renamed").text(), "OK");
+    assert_eq!(nodes[3].ask("SCARD renamed"), count(MEMBERS));
+    assert_eq!(nodes[0].ask("DEL s z renamed"), count(2));
+    assert_eq!(nodes[1].ask("PEXPIRE t 1"), count(1));
+    wait_until_nothing_is_indexed(&cluster);
+}
+
+#[test]
+fn requests_beyond_the_limits_are_refused_and_write_nothing() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let (longest, largest) = (vec![b'm'; 4 << 10], vec![b'v'; 8 << 20]);
+    redis.send(&[b"HSET", b"fits", &longest, &largest]);
+    redis.send(&[b"HSTRLEN", b"fits", &longest]);
+    assert_eq!([redis.reply(), redis.reply()], [Reply::Number(1), Reply::Number(8 << 20)]);
+
+    redis.send(&[b"SADD", b"k", b"short", &[&longest[..], b"m"].concat()]);
+    redis.send(&[b"HSET", b"k", b"one", &largest, b"two", &largest]);
+    (0..2).for_each(|_| assert_begins(&redis.reply(), "ERR"));
+    assert_eq!(redis.ask("EXISTS k"), Reply::Number(0));
+
+    redis.send(&[b"HSET", b"fits", b"more", &largest]);
+    assert_eq!(redis.reply(), Reply::Number(1));
+    assert_begins(&redis.ask("RENAME fits k"), "ERR");
+    assert_eq!(redis.ask("HVALS fits").items().len(), 2);
+    redis.ask("SADD set a");
+    assert_eq!(redis.ask("SRANDMEMBER set -4096").items().len(), 4_096);
+    assert_begins(&redis.ask("SRANDMEMBER set -4097"), "ERR");
+}
+
+#[test]
+fn a_database_is_a_bucket_that_flushdb_empties_alone() {
+    let cluster = Cluster::start(&[2, 1]);
+    cluster.set_policy("db3", |policy| policy.ttl_ms = Some(500_000));
+    let [mut first, mut third] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    pipeline(&mut first, &["SET a 1", "SADD b c"]);
+    pipeline(&mut third, &["SELECT 3", "INCR a", "HSET b c d", "SET c 1"]);
+    assert!(matches!(third.ask("TTL b"), Reply::Number(400..=500)));
+    assert_eq!(third.ask("DBSIZE"), Reply::Number(3));
+    first.ask("RD.BUCKET db3");
+    assert_eq!(first.ask("HGET b c").text(), "d");
+    assert_eq!(third.ask("FLUSHDB").text(), "OK");
+    assert_eq!(sorted(&first.ask("KEYS *")), "");
+    first.ask("RD.BUCKET default");
+    assert_eq!(sorted(&first.ask("KEYS *")), "a b");
+}
