@@ -47,6 +47,17 @@ impl<V: Clone> Seen<V> {
         }
     }
 
+    /// Like [`join`], for answers that are not in a slice.
+    pub fn of_all<'a>(answers: impl IntoIterator<Item = &'a Self>) -> Self
+    where
+        V: 'a,
+    {
+        let mut answers = answers.into_iter();
+        let mut joined = answers.next().cloned().unwrap_or_default();
+        answers.for_each(|answer| joined.join(answer));
+        joined
+    }
+
     /// The dots of the live values, ascending.
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.values.iter().map(|(dot, _)| *dot)
@@ -91,8 +102,5 @@ impl<V: Clone> Seen<V> {
 
 /// Joins the answers of several replicas. Without answers the result is empty.
 pub fn join<V: Clone>(answers: &[Seen<V>]) -> Seen<V> {
-    let mut answers = answers.iter();
-    let mut joined = answers.next().cloned().unwrap_or_default();
-    answers.for_each(|answer| joined.join(answer));
-    joined
+    Seen::of_all(answers)
 }

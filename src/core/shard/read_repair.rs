@@ -17,7 +17,7 @@ use super::in_flight::continuations::{AfterRead, PendingRepair};
 use super::in_flight::loads::Values;
 use super::local_replica::written::as_written;
 use super::replies::Head;
-use crate::causality::{Delta, Dot, Entry, Seen, Value, join};
+use crate::causality::{Delta, Dot, Entry, Seen, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
@@ -37,7 +37,11 @@ pub(super) fn repair<D: Disk>(
     local: Entry<ValuePointer>,
     values: Values,
 ) {
-    let joined = join(&answers.values().cloned().collect::<Vec<_>>());
+    // This is usual for a counter or a collection, which has no plain value.
+    if answers.values().all(|seen| seen.values.is_empty() && seen.renewals.is_empty()) {
+        return;
+    }
+    let joined = Seen::of_all(answers.values());
     // Renewals go first. A value that arrived without its renewal could look expired.
     for (member, seen) in answers.iter().filter(|_| !joined.renewals.is_empty()) {
         let lacking = joined.renewals.only(|dot| seen.renewals.dots().all(|has| has != dot));

@@ -15,7 +15,7 @@
 //! | flags | u8; 1 means that the amounts are doubles | |
 //! | total | u128 | |
 //! | counter of the floor's dot, floor | varint, u128 | 2 |
-//! | inherited actors, counter of the dot that first had them, their sum | varint, varint, u128 | 4 |
+//! | inherited actors, counter of the first dot with them, their sum | varint, varint, u128 | 4 |
 //! | voided actors | varint | 8 |
 
 use bytes::Bytes;

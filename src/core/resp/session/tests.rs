@@ -165,16 +165,15 @@ fn a_run_of_writes_of_one_key_takes_two_requests() {
 }
 
 #[test]
-fn a_refused_group_ends_only_when_the_client_ends_it() {
-    for end in ["exec", "DISCARD", "RESET"] {
+fn a_transaction_ends_only_when_the_client_ends_it() {
+    for (end, requests) in [("exec", 1), ("DISCARD", 0), ("RESET", 0)] {
         let mut model = Model::new();
         model.send("multi");
         model.now_ms = 86_400_000;
         model.send("SET k v");
         assert!(model.in_flight.is_empty() && model.session.refuses(&typed("AUTH token")));
         model.send(end);
-        model.send("SET k v");
-        assert_eq!(model.in_flight.len(), 1, "{end}");
+        assert_eq!(model.in_flight.len(), requests, "{end}");
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Run {
 
 impl Run {
     pub fn of(calls: Vec<Call>) -> Self {
-        Run { pending: calls.into(), ..Run::default() }
+        Run { done: Vec::with_capacity(calls.len()), pending: calls.into(), ..Run::default() }
     }
 
     /// Runs the calls in order, and goes on with `then`.

@@ -41,7 +41,7 @@ use super::in_flight::window::Window;
 use super::read_repair::repair;
 use super::replies::ReplyTo;
 use super::zones;
-use crate::causality::{Dot, DotSet, Entry, Seen, join};
+use crate::causality::{Dot, DotSet, Entry, Seen};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
@@ -482,7 +482,7 @@ impl Gets {
             self.waiting.rearm(id, get.wake_by(core, core.now.elapsed + get.hedge_delay));
         }
         if let (Some(_), Some(source)) = (get.reply_to, get.source(core))
-            && let joined = join(&get.answers.values().cloned().collect::<Vec<_>>())
+            && let joined = Seen::of_all(get.answers.values())
             && !get.cannot_know(core, &joined, source)
         {
             if !get.has_floor(&joined) && holds(Rule::Floor) {

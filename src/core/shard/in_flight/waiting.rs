@@ -31,7 +31,8 @@ struct Waiter<T> {
 /// The waiting requests of one part.
 #[derive(Debug)]
 pub(in crate::shard) struct Waiting<T> {
-    waiters: BTreeMap<u64, Waiter<T>>,
+    /// Boxed, because a request has hundreds of bytes, and the tree shifts its values.
+    waiters: BTreeMap<u64, Box<Waiter<T>>>,
     wakes: BTreeSet<(Duration, u64)>,
     bytes: u64,
 }
@@ -46,7 +47,7 @@ impl<T> Waiting<T> {
     /// Registers a request that the caller is still working on, as if it had been taken. `wake` is
     /// its timer, and `bytes` the memory that it holds.
     pub(in crate::shard) fn begin(&mut self, id: u64, wake: Duration, bytes: u64) {
-        let before = self.waiters.insert(id, Waiter { wake, bytes, request: None });
+        let before = self.waiters.insert(id, Box::new(Waiter { wake, bytes, request: None }));
         assert!(before.is_none(), "a request id is given once");
         self.wakes.insert((wake, id));
         self.bytes += bytes;

@@ -282,6 +282,7 @@ fn without_memory_for_keys_only_new_keys_are_refused() {
 fn a_long_delete_log_is_trimmed_in_parts_until_it_is_empty() {
     let mut plan = Plan::default();
     plan.config.members_per_step = 2;
+    plan.config.anti_entropy_interval = Duration::from_secs(1);
     let mut cluster = Cluster::new(plan);
     let slot = Token::of(&put("k", 1).key).slot();
     for number in 0..300 {

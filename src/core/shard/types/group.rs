@@ -90,7 +90,8 @@ impl Group {
             key,
             terms,
             stage: Stage::Gathering,
-            jobs: VecDeque::new(),
+            // Most groups have one request, and room for four would be a large allocation.
+            jobs: VecDeque::with_capacity(1),
             finished: Vec::new(),
             deadline,
             survey: Survey::default(),

@@ -1,7 +1,7 @@
 //! Coordinates the commands on counters, hashes, sets and sorted sets.
 //!
 //! ```text
-//! requests ─▶ survey (`get`) ─▶ catch up ─▶ run on the local copy ─▶ write batch (`put`) ─▶ answers
+//! requests ─▶ survey (`get`) ─▶ catch up ─▶ run locally ─▶ write batch (`put`) ─▶ answers
 //! ```
 //!
 //! 1. The *survey* is an ordinary read of the key at the read level. It brings the replicas'

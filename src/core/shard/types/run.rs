@@ -68,6 +68,7 @@ impl<D: Disk> Shard<D> {
         } else {
             DotSet::EMPTY
         };
+        group.finished.reserve_exact(group.jobs.len());
         let (mut round, mut needs_majority) = (Round::default(), false);
         while round.steps <= self.core.config.members_per_step / 2
             && let Some(mut job) = group.jobs.pop_front()

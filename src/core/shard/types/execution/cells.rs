@@ -146,8 +146,11 @@ impl<D: Disk> Execution<'_, D> {
         stored: &StoredCell,
     ) -> Result<Cell, Stop> {
         let values = self.read(&stored.key, &stored.entry, |it, dot| it.shows(&stored.key, dot))?;
-        let runs = stored.runs.iter().map(|(key, entry)| self.run_at(key, entry));
-        Ok(Cell { data_type, values, runs: runs.collect::<Result<_, _>>()? })
+        let mut runs = Vec::with_capacity(stored.runs.len());
+        for (key, entry) in &stored.runs {
+            runs.push(self.run_at(key, entry)?);
+        }
+        Ok(Cell { data_type, values, runs })
     }
 
     /// What a member or the string shows, if it exists.
