@@ -297,7 +297,7 @@ impl Session {
         }
     }
 
-    /// Lets a command on a counter or a collection travel with the write before it, if that waits
+    /// Lets a write to a counter or a collection travel with the one before it, if that waits
     /// for the same key. They then share one round trip and one fsync. Otherwise it is given back.
     #[inline]
     fn join_last(&mut self, arguments: Arguments, load: Load) -> Option<Arguments> {
@@ -307,9 +307,7 @@ impl Session {
         };
         match &mut last.stage {
             Stage::Queued(first, missing)
-                if fits(first)
-                    && can_share_request(&self.settings, first)
-                    && Footprint::of(first).writes =>
+                if fits(first) && can_share_request(&self.settings, first) =>
             {
                 last.stage =
                     Stage::QueuedTogether(vec![std::mem::take(first), arguments], *missing);

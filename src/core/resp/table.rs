@@ -12,6 +12,7 @@ use super::types::{self, PlanResult, algebra, members, rename, sorted, strings};
 use super::unsupported::reason;
 use super::{connection, databases, expiry, extensions, info, keys, scan, step};
 use crate::ring::Token;
+use crate::types::MEMBER_BYTES_MAX;
 
 /// An entry of the command table.
 pub struct Command {
@@ -273,9 +274,11 @@ pub fn begin_all(settings: &mut Settings, commands: Vec<Arguments>) -> StepResul
     Batch::new(commands, HANDLERS, false).advance(settings)
 }
 
-/// Whether a command is valid, and always travels in a request that can take others for its key.
+/// Whether a command is a valid write that can travel with others for its key. A request is refused
+/// as a whole, so no command may be in it that a limit or a token would refuse for itself.
 pub fn can_share_request(settings: &Settings, arguments: &Arguments) -> bool {
-    check(settings, arguments).is_ok_and(|command| command.begin.is_none())
+    check(settings, arguments).is_ok_and(|it| it.begin.is_none() && it.kind == Kind::Writes)
+        && arguments.iter().map(|it| it.len()).sum::<usize>() <= MEMBER_BYTES_MAX
 }
 
 /// Checks a command's name, login and arity.

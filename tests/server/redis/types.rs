@@ -211,6 +211,12 @@ fn requests_beyond_the_limits_are_refused_and_write_nothing() {
     (0..2).for_each(|_| assert_begins(&redis.reply(), "ERR"));
     assert_eq!(redis.ask("EXISTS k"), Reply::Number(0));
 
+    // A command beyond a limit does not take its neighbours in a pipeline with it.
+    let members = ["a", "b", "c", &"m".repeat(5_000), "d", "e"];
+    let replies = pipeline(&mut redis, &members.map(|member| format!("SADD piped {member}")));
+    assert_begins(&replies[3], "ERR");
+    assert_eq!(sorted(&redis.ask("SMEMBERS piped")), "a b c d e");
+
     redis.send(&[b"HSET", b"fits", b"more", &largest]);
     assert_eq!(redis.reply(), Reply::Number(1));
     assert_begins(&redis.ask("RENAME fits k"), "ERR");
