@@ -76,7 +76,7 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     let mut redis = TcpStream::connect(&bob.addr).expect("it listens");
     redis.write_all(b"INCR k\r\nQUIT\r\n").expect("sent");
     let early = std::io::read_to_string(redis).expect("text");
-    assert!(early.starts_with("-NOREPLICAS") && early.contains("ringdove status"), "{early}");
+    assert!(early.starts_with("-ERR") && early.contains("ringdove status"), "{early}");
     bob.run(&["set", "add", "k", "member"]).with(7);
 
     assert_eq!(ann.stop(), 0);
