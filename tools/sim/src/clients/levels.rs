@@ -22,7 +22,9 @@ pub(super) fn check_write(cluster: &mut Cluster, id: OpId, reply: &PutReply) {
     let fallbacks = if op.strict { 0 } else { reply.fallbacks };
     let counted = usize::from(reply.owners) + usize::from(fallbacks);
     let may_be_short = op.options.available && reply.is_short();
-    if reply.dot.is_none() || counted < needed && !may_be_short || counted > replicas_max {
+    // In a zone without replicas, a short write may rest on its coordinator's hint.
+    let counted_max = replicas_max.max(may_be_short.into());
+    if reply.dot.is_none() || counted < needed && !may_be_short || counted > counted_max {
         let line = cluster.history.describe(id);
         cluster.violate("level", format!("{line} is ok with {reply:?}"));
     }
