@@ -77,13 +77,14 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     redis.write_all(b"INCR k\r\nQUIT\r\n").expect("sent");
     let early = std::io::read_to_string(redis).expect("text");
     assert!(early.starts_with("-ERR") && early.contains("ringdove status"), "{early}");
-    bob.run(&["set", "add", "k", "member"]).with(7);
+    let early = bob.run(&["set", "add", "tags", "tea"]).with(7).err;
+    assert!(early.contains("counters and collections yet"), "{early}");
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
     until_shown("\nringdove_ring_protocol 7\n", || metrics(&bob));
     bob.run(&["bucket", "set", "b", "--available"]).with(0);
-    bob.run(&["set", "add", "k", "member"]).with(0);
+    bob.run(&["set", "add", "tags", "tea"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
     assert_eq!([format_of(&data[0]), format_of(&data[1])], [4, 4]);
 
