@@ -66,14 +66,21 @@ const DIFFERENCES: &[Difference] = &[
     (&["HGETALL"], "members come in the order of their hashes", |case| {
         same_type(case) && sorted_pairs(case.ours) == sorted_pairs(case.theirs)
     }),
-    (&["HSCAN", "SSCAN", "ZSCAN"], "members come in the order of their hashes", |case| {
-        let [ours, theirs] = [case.ours, case.theirs].map(|page| &page.items[1]);
-        case.ours.items[0] == case.theirs.items[0]
-            && match name_of(case.command).starts_with('S') {
-                true => sorted(ours) == sorted(theirs),
-                false => sorted_pairs(ours) == sorted_pairs(theirs),
-            }
-    }),
+    (
+        &["HSCAN", "SSCAN", "ZSCAN"],
+        "members come in the order of their hashes, and in Redis `**` misses the empty name",
+        |case| {
+            let width = if name_of(case.command).starts_with('S') { 1 } else { 2 };
+            let has_stars = case.command.iter().any(|word| word.starts_with(b"**"));
+            let [ours, theirs] = [case.ours, case.theirs].map(|page| {
+                let mut members = Vec::from_iter(page.items[1].items.chunks(width));
+                members.retain(|member| !(has_stars && member[0].bytes.is_empty()));
+                members.sort_unstable_by_key(|member| &member[0].bytes);
+                (&page.items[0], members)
+            });
+            ours == theirs
+        },
+    ),
     (&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "each server picks at random", |case| {
         // No collection is this large, so both list all members.
         let lists_all = case.command.get(2).is_some_and(|count| count == b"1000");
