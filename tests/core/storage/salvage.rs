@@ -85,8 +85,11 @@ fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, Sa
     let (mut store, _) = Store::open(new, SMALL).expect("it is sound");
     assert!(store.recovering(), "it knows that something is missing");
     let state = state(&mut store);
-    let with_value = state.entries.values().filter(|(values, _)| !values.is_empty()).count();
-    assert_eq!(told.keys, with_value as u64);
+    let with_value = state.entries.iter().filter(|(_, (values, _))| !values.is_empty());
+    let mut keys = Vec::from_iter(with_value.map(|((_, _, key), _)| key));
+    // Unlike a node, the oracle writes one key to several slots. Neighbours count as one key.
+    keys.dedup();
+    assert_eq!(told.keys, keys.len() as u64);
     (state, told)
 }
 
