@@ -277,10 +277,10 @@ pub enum Rule {
     FloorVoidsInheritance,
     /// A member or an increment carries the deadline that its key had.
     CarryDeadline,
-    /// A lifetime does not reach a value whose own deadline had passed when it began.
-    LifetimeBegan,
-    /// A lifetime does not reach a value that was written after its end.
-    LifetimeEnded,
+    /// A TTL record does not reach a value whose own deadline had passed when it began.
+    TtlRecordBegan,
+    /// A TTL record does not reach a value that was written after its end.
+    TtlRecordEnded,
     /// A counter or collection is deleted as expired only after a majority was asked, if one is up.
     ExpiryAsksMajority,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
@@ -454,8 +454,8 @@ impl Rule {
         Rule::InheritWaits,
         Rule::FloorVoidsInheritance,
         Rule::CarryDeadline,
-        Rule::LifetimeBegan,
-        Rule::LifetimeEnded,
+        Rule::TtlRecordBegan,
+        Rule::TtlRecordEnded,
         Rule::ExpiryAsksMajority,
         Rule::EqualIsQuiet,
         Rule::StripResidual,

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | member | field of a hash, member of a set or sorted set | its bytes or its score |
 //! | run | member or string, and actor that increments it | the total of that actor's increments |
-//! | lifetime | key | the TTL of all the others |
+//! | TTL record | key | the TTL of all the others |
 //!
 //! A *cell* is one member, or the string itself, together with its runs.
 //!
@@ -17,11 +17,11 @@
 
 mod amount;
 mod cell;
-mod lifetime;
 mod order;
 mod run;
 mod score;
 mod subkey;
+mod ttl_record;
 
 use std::fmt;
 
@@ -30,11 +30,11 @@ use serde::{Deserialize, Serialize};
 
 pub use amount::{Amount, Decimal, parse_integer};
 pub use cell::{Cell, Contribution, Precedence, encode_member};
-pub use lifetime::{Lifetime, Lifetimes};
 pub use order::{Bound, Order, Range};
 pub use run::{Run, RunState};
 pub use score::Score;
 pub use subkey::{MEMBER_BYTES_MAX, Section, Subkey, member_hash};
+pub use ttl_record::{TtlRecord, TtlRecords};
 
 /// The type of a key. A counter is a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

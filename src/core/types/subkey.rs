@@ -1,12 +1,12 @@
-//! The names of the entries that hold a key's members, runs and lifetime.
+//! The names of the entries that hold a key's members, runs and TTL record.
 //!
 //! | field | form |
 //! |---|---|
 //! | 128 + the length of the bucket's name, then the name | u8, bytes |
 //! | the key | u16 big-endian length, bytes |
-//! | section | u8: 0 lifetime, 1 string, 2 hash, 3 set, 4 sorted set |
+//! | section | u8: 0 TTL record, 1 string, 2 hash, 3 set, 4 sorted set |
 //! | the member's hash | u64 big-endian: see [`member_hash`] |
-//! | the member | u16 big-endian length, bytes; empty for a lifetime and a string |
+//! | the member | u16 big-endian length, bytes; empty for a TTL record and a string |
 //! | only for a run: its first dot | actor and counter, u64 big-endian each |
 //!
 //! The first byte of a client's key is at most 64, so no subkey equals one. In the order of their
@@ -34,8 +34,8 @@ pub fn member_hash(member: &[u8]) -> u64 {
 /// A range of a key's subkeys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Section {
-    /// The key's lifetime.
-    Lifetime,
+    /// The key's TTL record.
+    TtlRecord,
     /// The members and runs of one type.
     Cells(DataType),
 }
@@ -43,7 +43,7 @@ pub enum Section {
 impl Section {
     fn number(self) -> u8 {
         match self {
-            Section::Lifetime => 0,
+            Section::TtlRecord => 0,
             Section::Cells(data_type) => 1 + data_type as u8,
         }
     }
@@ -63,9 +63,9 @@ pub struct Subkey<'a> {
 }
 
 impl<'a> Subkey<'a> {
-    /// The subkey of a key's lifetime.
-    pub fn lifetime() -> Self {
-        Subkey { section: Section::Lifetime, hash: 0, member: &[], run: None }
+    /// The subkey of a key's TTL record.
+    pub fn ttl_record() -> Self {
+        Subkey { section: Section::TtlRecord, hash: 0, member: &[], run: None }
     }
 
     /// The subkey of a member. A string has no such entry, because its plain entry serves as one.
@@ -99,11 +99,11 @@ impl<'a> Subkey<'a> {
             None => rest.is_empty().then_some(None)?,
         };
         let section = match section.checked_sub(1) {
-            None => Section::Lifetime,
+            None => Section::TtlRecord,
             Some(number) => Section::Cells(*DataType::ALL.get(usize::from(number))?),
         };
         let is_valid = match section {
-            Section::Lifetime => member.is_empty() && run.is_none(),
+            Section::TtlRecord => member.is_empty() && run.is_none(),
             Section::Cells(DataType::String) => member.is_empty() && run.is_some(),
             Section::Cells(DataType::Set) => run.is_none(),
             Section::Cells(DataType::Hash | DataType::SortedSet) => true,
@@ -153,7 +153,7 @@ impl<'a> Subkey<'a> {
     /// Whether a value with this dot makes the member exist. A run's values from other actors are
     /// the floors that resets have left.
     pub fn is_live(&self, dot: Dot) -> bool {
-        self.section != Section::Lifetime && self.run.is_none_or(|run| run.actor == dot.actor)
+        self.section != Section::TtlRecord && self.run.is_none_or(|run| run.actor == dot.actor)
     }
 }
 

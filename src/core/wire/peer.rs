@@ -152,7 +152,7 @@ pub struct Fetched {
     /// Whether the replica is catching up because it is new or has lost durable data. Its answer
     /// then counts for no read.
     pub recovering: bool,
-    /// Whether the key has members, increments or a lifetime there. Since protocol 7.
+    /// Whether the key has members, increments or a TTL record there. Since protocol 7.
     pub has_subkeys: bool,
     /// The slot's clock at the replica.
     pub clock: DotSet,

@@ -219,7 +219,7 @@ fn result() -> impl Strategy<Value = CommandResult> {
 fn stored_key(parent: Key) -> impl Strategy<Value = Key> {
     (collection(), bytes(20), dot(), 0..5_usize).prop_map(move |(data_type, member, run, form)| {
         let subkeys = [
-            Subkey::lifetime(),
+            Subkey::ttl_record(),
             Subkey::member(data_type, &member),
             Subkey::member(Hash, &member).with_run(run),
             Subkey::member(DataType::String, b"").with_run(run),

@@ -6,8 +6,8 @@ use ringdove::causality::{Actor, Dot, DotSet, Meta, RetiredActors, Value};
 use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::types::{
-    Amount, Cell, Content, DataType, Decimal, Lifetime, Lifetimes, Precedence, Run, RunState,
-    Score, Subkey, encode_member, parse_integer,
+    Amount, Cell, Content, DataType, Decimal, Precedence, Run, RunState, Score, Subkey, TtlRecord,
+    TtlRecords, encode_member, parse_integer,
 };
 
 use crate::memory;
@@ -18,10 +18,10 @@ pub(crate) fn check(bytes: &[u8]) {
     let value = value(Bytes::copy_from_slice(bytes));
     check_run(&value);
     check_member(&value);
-    // A lifetime that has no end passes its beginning on to the next.
-    let lifetime = Lifetime::of_value(&value);
-    let next = Lifetimes(vec![lifetime.clone()]).next(u64::MAX);
-    assert_eq!(Lifetime::of_value(&self::value(next)), lifetime);
+    // A TTL record that has no end passes its beginning on to the next.
+    let ttl_record = TtlRecord::of_value(&value);
+    let next = TtlRecords(vec![ttl_record.clone()]).next(u64::MAX);
+    assert_eq!(TtlRecord::of_value(&self::value(next)), ttl_record);
 }
 
 fn dot(member: u16) -> Dot {
@@ -88,7 +88,7 @@ fn check_member(stored: &Value) {
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let parent = Key::new("cart", b"ann").expect("a short key");
     let field = Subkey::member(DataType::Hash, b"tea");
-    let subkeys = [Subkey::lifetime(), field, field.with_run(dot(1))];
+    let subkeys = [Subkey::ttl_record(), field, field.with_run(dot(1))];
     let (five, score) = (Amount::Decimal(5.into()), Score::new(1.5).expect("a number"));
     let full = RunState {
         total: five,
@@ -103,7 +103,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         full.encode(),
         RunState { total: Amount::Score(score), ..RunState::NEW }.encode(),
         encode_member(&Content::Score(score), Precedence::Greatest),
-        Lifetimes::default().next(1_700_000_000_000),
+        TtlRecords::default().next(1_700_000_000_000),
     ];
     let texts = ["-9223372036854775808", "+.5e-3", "1e20", "-inf"].map(Bytes::from);
     let subkeys = subkeys.map(|subkey| subkey.key(&parent).to_bytes());

@@ -203,7 +203,7 @@ fn brief_peer_message(message: &PeerMessage) -> String {
 fn subkey(key: &Key) -> String {
     let Some(Subkey { section, member, run, .. }) = Subkey::of(key) else { return key.to_string() };
     let run = run.map_or(String::new(), |run| format!("/{run}"));
-    let member = if section == Section::Lifetime { b"lifetime" } else { member };
+    let member = if section == Section::TtlRecord { b"ttl" } else { member };
     format!("{key}/{}{run}", member.escape_ascii())
 }
 

@@ -164,7 +164,7 @@ pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) key: Key,
     /// Whether the replica was catching up, and so did not count, when the entry was taken.
     pub(in crate::shard) recovering: bool,
-    /// Whether the key had members, increments or a lifetime.
+    /// Whether the key had members, increments or a TTL record.
     pub(in crate::shard) has_subkeys: bool,
     /// Whether the answer is sent only once its contents are durable.
     pub(in crate::shard) synced: bool,

@@ -139,7 +139,7 @@ fn add_keys<D: Disk>(
     ControlFlow::Continue(())
 }
 
-/// Lists a counter or a collection under the subkey of its lifetime, unless it has expired. A
+/// Lists a counter or a collection under the subkey of its TTL record, unless it has expired. A
 /// small one comes with the dots of all its values, and a large one with none.
 fn add_collection<D: Disk>(
     core: &Core<D>,
@@ -147,7 +147,7 @@ fn add_collection<D: Disk>(
     collection: &Collection,
     of_slot: &mut ListedSlot,
 ) {
-    let marker = Subkey::lifetime().key(key);
+    let marker = Subkey::ttl_record().key(key);
     let mut dots = Vec::new();
     for (key, entry) in core.store.subkeys(*token, &marker).take(SAMPLE_DOTS * 4) {
         dots.extend(entry.dots().filter(|dot| Subkey::of(key).is_some_and(|it| it.is_live(*dot))));

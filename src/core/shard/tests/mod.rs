@@ -165,10 +165,10 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::InheritedIsHidden, "runs_that_two_nodes_inherit_count_once"),
     (Rule::InheritWaits, "a_run_inherits_only_when_all_replicas_have_it"),
     (Rule::FloorVoidsInheritance, "a_floor_voids_a_later_inheritance"),
-    (Rule::CarryDeadline, "a_member_expires_after_its_lifetime_is_deleted"),
-    (Rule::LifetimeBegan, "a_new_lifetime_does_not_revive_an_expired_member"),
-    (Rule::LifetimeEnded, "an_ended_lifetime_spares_a_later_member"),
-    (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_lifetime_deletes_no_member"),
+    (Rule::CarryDeadline, "a_member_expires_after_its_ttl_record_is_deleted"),
+    (Rule::TtlRecordBegan, "a_new_ttl_record_does_not_revive_an_expired_member"),
+    (Rule::TtlRecordEnded, "an_ended_ttl_record_spares_a_later_member"),
+    (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_ttl_record_deletes_no_member"),
 ];
 
 /// The scripts share two threads, because in unoptimised code one would take longer than all other

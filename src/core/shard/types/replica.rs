@@ -2,7 +2,7 @@
 //!
 //! A replica applies a batch at once, but acknowledges it only when it also has all that the
 //! coordinator had. Otherwise a quorum could have a command without the delete that came before it,
-//! and a new lifetime would revive the members of a hash that had expired.
+//! and a new TTL record would revive the members of a hash that had expired.
 //!
 //! Invariant: the deltas of a batch are applied in one step, and are in one batch of the log.
 

@@ -173,7 +173,7 @@ impl<D: Disk> Shard<D> {
             }
         };
         let writes = group.terms.write.is_some();
-        // A replica that has not answered may have a longer lifetime.
+        // A replica that has not answered may have a longer TTL record.
         let is_confirmed = group.survey.is_majority || !holds(Rule::ExpiryAsksMajority);
         if has_expired
             && writes

@@ -11,7 +11,7 @@ use crate::causality::{Dot, Entry, Value, as_shown, later};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{Disk, Store, StoreError, ValuePointer};
-use crate::types::{Cell, Content, DataType, Lifetime, Lifetimes, Run, Section, Subkey};
+use crate::types::{Cell, Content, DataType, Run, Section, Subkey, TtlRecord, TtlRecords};
 
 /// All that a key holds of one type.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub fn typed_values<D: Disk>(
 struct StoredKey {
     /// The plain values, with the deadlines that their renewals give them.
     plain: Vec<(Dot, Value)>,
-    lifetimes: Lifetimes,
+    ttl_records: TtlRecords,
     cells: Vec<(Bytes, Cell)>,
 }
 
@@ -66,14 +66,14 @@ impl StoredKey {
         let longest =
             |dot| entry.renewals().of(dot).max_by_key(|(_, it)| it.deadline.unwrap_or(u64::MAX));
         let renewals = entry.dots().filter_map(longest);
-        let mut lifetimes = Vec::from_iter(renewals.map(|(_, it)| Lifetime::of_renewal(it)));
-        let entries = store.subkeys(token, &Subkey::position(key, Section::Lifetime, 0));
+        let mut ttl_records = Vec::from_iter(renewals.map(|(_, it)| TtlRecord::of_renewal(it)));
+        let entries = store.subkeys(token, &Subkey::position(key, Section::TtlRecord, 0));
         let entries = Vec::from_iter(entries.map(|(key, entry)| (key.clone(), entry)));
         let mut cells: Vec<(Bytes, Cell)> = Vec::new();
         for (key, entry) in entries.iter().filter(|(_, entry)| !entry.values().is_empty()) {
             let (subkey, values) = (Subkey::of(key).expect("a subkey"), read_values(store, entry)?);
             let Section::Cells(data_type) = subkey.section else {
-                lifetimes.extend(values.iter().map(|(_, value)| Lifetime::of_value(value)));
+                ttl_records.extend(values.iter().map(|(_, value)| TtlRecord::of_value(value)));
                 continue;
             };
             // The entries of a cell are adjacent.
@@ -92,7 +92,7 @@ impl StoredKey {
                 })?),
             }
         }
-        Ok(StoredKey { plain, lifetimes: Lifetimes(lifetimes), cells })
+        Ok(StoredKey { plain, ttl_records: TtlRecords(ttl_records), cells })
     }
 
     fn values_at<D: Disk>(&self, store: &Store<D>, now_ms: u64) -> Vec<TypedValue> {
@@ -121,7 +121,7 @@ impl StoredKey {
             is_kept
         };
         let of = |dot, meta: &crate::causality::Meta| {
-            self.lifetimes.deadline_of(dot, meta.stamp, meta.expires_at())
+            self.ttl_records.deadline_of(dot, meta.stamp, meta.expires_at())
         };
         cell.values.retain(|(dot, value)| keep(of(*dot, &value.meta)));
         for run in &mut cell.runs {

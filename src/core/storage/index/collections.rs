@@ -35,10 +35,10 @@ pub struct Collection {
     values: u64,
     /// The deadlines that these values carry.
     deadlines: BTreeSet<(u64, Dot)>,
-    /// The number of concurrent lifetimes.
-    lifetimes: usize,
-    /// The deadlines of those lifetimes that have one.
-    lifetime_ends: Vec<u64>,
+    /// The number of concurrent TTL records.
+    ttl_records: usize,
+    /// The deadlines of those TTL records that have one.
+    ttl_record_ends: Vec<u64>,
 }
 
 impl Collection {
@@ -57,9 +57,9 @@ impl Collection {
         self.values > 0
     }
 
-    /// Whether the key has a lifetime.
-    pub fn has_lifetime(&self) -> bool {
-        self.lifetimes > 0
+    /// Whether the key has a TTL record.
+    pub fn has_ttl_record(&self) -> bool {
+        self.ttl_records > 0
     }
 
     /// The earliest deadline that a member or a run carries.
@@ -74,17 +74,20 @@ impl Collection {
 
     /// When the key expires, as far as the index can tell.
     pub fn expires_at(&self) -> Option<u64> {
-        match self.lifetimes {
+        match self.ttl_records {
             0 => self.latest_deadline(),
-            all => {
-                self.lifetime_ends.iter().copied().max().filter(|_| self.lifetime_ends.len() == all)
-            }
+            all => self
+                .ttl_record_ends
+                .iter()
+                .copied()
+                .max()
+                .filter(|_| self.ttl_record_ends.len() == all),
         }
     }
 
-    /// When something must be deleted: expired values, or at once a lifetime without values.
+    /// When something must be deleted: expired values, or at once a TTL record without values.
     pub(super) fn due(&self) -> Option<u64> {
-        match (self.has_lifetime(), self.is_live()) {
+        match (self.has_ttl_record(), self.is_live()) {
             (true, false) => Some(0),
             (true, true) => self.expires_at(),
             (false, _) => self.earliest_deadline(),
@@ -93,8 +96,8 @@ impl Collection {
 
     /// Records the deadline of a value that was just added.
     pub(super) fn add_deadline(&mut self, subkey: &Subkey<'_>, dot: Dot, at: u64) {
-        if subkey.section == Section::Lifetime {
-            self.lifetime_ends.push(at);
+        if subkey.section == Section::TtlRecord {
+            self.ttl_record_ends.push(at);
         } else if subkey.is_live(dot) {
             self.deadlines.insert((at, dot));
         }
@@ -207,8 +210,8 @@ impl Collections {
         summary.entries = summary.entries + u64::from(is_kept) - u64::from(before.is_some());
         summary.values = summary.values + live - live_before;
         match subkey.section {
-            Section::Lifetime => {
-                (summary.lifetimes, summary.lifetime_ends) = (dots.len(), Vec::new())
+            Section::TtlRecord => {
+                (summary.ttl_records, summary.ttl_record_ends) = (dots.len(), Vec::new())
             }
             Section::Cells(data_type) if cell_changed => {
                 let cells = &mut summary.cells[data_type as usize];

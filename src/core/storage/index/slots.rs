@@ -112,7 +112,7 @@ pub(in crate::storage) struct Index {
     /// Actors that are not retired yet, but whose dots are already refused.
     pub(super) refused: BTreeSet<Actor>,
     pub(super) expiries: Expiries,
-    /// The keys whose subkeys expire, or that have a lifetime without values.
+    /// The keys whose subkeys expire, or that have a TTL record without values.
     pub(super) due: BTreeSet<Due>,
     /// The subkeys of the runs that have only floors.
     pub(super) void_runs: BTreeSet<Position>,

@@ -103,7 +103,7 @@ impl Index {
     }
 
     /// Like [`Index::expire`], for a subkey. Its values are not listed one by one for removal,
-    /// because the key's lifetime may extend them.
+    /// because the key's TTL record may extend them.
     pub(super) fn expire_subkey(&mut self, token: Token, key: &[u8], dot: Dot, at: u64) {
         self.expiries.insert_unlisted(token, dot, at);
         let collections = self.slot_mut(token.slot()).collections.as_deref_mut();

@@ -23,12 +23,12 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a plain read or overwrite of the key with these [`Key::as_bytes`] would miss
-    /// something: a member, an increment or a lifetime. Void runs do not matter.
+    /// something: a member, an increment or a TTL record. Void runs do not matter.
     #[inline]
     pub fn is_typed(&self, token: Token, key: &[u8]) -> bool {
         let Some(collections) = self.index.collections(token.slot()) else { return false };
         let summary = collections.summary(token, crate::key::parts(key));
-        summary.is_some_and(|(_, it)| it.is_live() || it.has_lifetime())
+        summary.is_some_and(|(_, it)| it.is_live() || it.has_ttl_record())
     }
 
     /// The keys of a slot that have subkeys, in order, from a token on.

@@ -66,7 +66,8 @@ impl Mix {
             // The checkers of expiry know only one time.
             let weights = Fault::ALL.iter().zip(&mut mix.faults);
             weights.filter(|(fault, _)| **fault == Fault::Clock).for_each(|(_, it)| *it = 0.0);
-            // A lifetime whose writer had seen a dot that is lost stays until that actor is folded.
+            // A TTL record whose writer had seen a dot that is lost stays until that actor is
+            // folded.
             if !matches!(faults_of, Profile::Calm | Profile::Splits) {
                 mix.retirement.get_or_insert(Duration::from_secs(1));
             }

@@ -223,7 +223,7 @@ impl<D: Disk> Execution<'_, D> {
         context: DotSet,
     ) -> (Dot, Meta) {
         // The stamp is from after the read, or a slow command could date its write back into a
-        // lifetime that has ended. It is no later than the deadline, which a TTL of 0 would move.
+        // TTL record that has ended. It is no later than the deadline, which a TTL of 0 would move.
         let stamp = self.core.now.wall_ms.min(deadline.unwrap_or(u64::MAX));
         let (writer, ttl_ms) =
             (self.request.writer.clone(), deadline.map(|at| at.saturating_sub(stamp)));

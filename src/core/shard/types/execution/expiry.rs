@@ -1,7 +1,7 @@
 //! Deadlines, and what becomes of expired values before a request's commands run: they are deleted,
-//! or hidden if the request may not delete them. `types::lifetime` has the rules.
+//! or hidden if the request may not delete them. `types::TTL record` has the rules.
 //!
-//! Invariant: a lifetime is deleted only after the values that it has ended, and only by a copy
+//! Invariant: a TTL record is deleted only after the values that it has ended, and only by a copy
 //! that has all that its writer had seen.
 
 use super::{Execution, Hidden, Progress, Stop, Visible};
@@ -10,31 +10,31 @@ use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{Lifetime, Lifetimes, Section, Subkey};
+use crate::types::{Section, Subkey, TtlRecord, TtlRecords};
 
 impl<D: Disk> Execution<'_, D> {
-    /// The key of the lifetime's entry, and its values.
-    pub(super) fn stored_lifetimes(&mut self) -> Result<(Key, Vec<(Dot, Value)>), Stop> {
-        let key = Subkey::lifetime().key(self.key);
+    /// The key of the TTL record's entry, and its values.
+    pub(super) fn stored_ttl_records(&mut self) -> Result<(Key, Vec<(Dot, Value)>), Stop> {
+        let key = Subkey::ttl_record().key(self.key);
         let values = self.read(&key, &self.entry(&key), |_, _| true)?;
         Ok((key, values))
     }
 
-    /// The lifetimes of the key's members and runs.
-    pub(super) fn lifetimes(&mut self) -> Result<Lifetimes, Stop> {
-        let mut lifetimes = Vec::new();
-        if self.collection().is_some_and(|it| it.has_lifetime()) {
-            lifetimes.extend(
-                self.stored_lifetimes()?.1.iter().map(|(_, value)| Lifetime::of_value(value)),
+    /// The TTL records of the key's members and runs.
+    pub(super) fn ttl_records(&mut self) -> Result<TtlRecords, Stop> {
+        let mut ttl_records = Vec::new();
+        if self.collection().is_some_and(|it| it.has_ttl_record()) {
+            ttl_records.extend(
+                self.stored_ttl_records()?.1.iter().map(|(_, value)| TtlRecord::of_value(value)),
             );
         }
         let plain = self.entry(self.key);
         let longest =
             |dot| plain.renewals().of(dot).max_by_key(|(_, it)| it.deadline.unwrap_or(u64::MAX));
-        lifetimes.extend(
-            plain.dots().filter_map(longest).map(|(_, renewal)| Lifetime::of_renewal(renewal)),
+        ttl_records.extend(
+            plain.dots().filter_map(longest).map(|(_, renewal)| TtlRecord::of_renewal(renewal)),
         );
-        Ok(Lifetimes(lifetimes))
+        Ok(TtlRecords(ttl_records))
     }
 
     /// When the last of the key's values expires; `None` if the key does not exist.
@@ -43,9 +43,9 @@ impl<D: Disk> Execution<'_, D> {
         let of_subkeys = match (&self.hidden.rest, carried) {
             (Some(rest), _) => rest.deadline,
             (None, Some(carried)) => {
-                // An ended lifetime stays while this copy lacks what its writer had seen. It does
+                // An ended TTL record stays while this copy lacks what its writer had seen. It does
                 // not reach the values that are left, and must not be passed on to new ones.
-                let running = self.lifetimes()?.longest().filter(|at| !self.is_past(*at));
+                let running = self.ttl_records()?.longest().filter(|at| !self.is_past(*at));
                 Some(running.unwrap_or(carried))
             }
             (None, None) => None,
@@ -78,33 +78,36 @@ impl<D: Disk> Execution<'_, D> {
         self.entry(self.key).dots().filter(expired).collect()
     }
 
-    /// The key's lifetimes, if any member or increment may have expired.
-    fn lifetimes_if_due(&mut self) -> Result<Option<Lifetimes>, Stop> {
+    /// The key's TTL records, if any member or increment may have expired.
+    fn ttl_records_if_due(&mut self) -> Result<Option<TtlRecords>, Stop> {
         let live = self.collection().filter(|it| it.is_live());
         let Some(earliest) = live.map(|it| it.earliest_deadline()) else { return Ok(None) };
-        Ok(Some(self.lifetimes()?).filter(|it| it.may_have_expired(earliest, self.now_ms)))
+        Ok(Some(self.ttl_records()?).filter(|it| it.may_have_expired(earliest, self.now_ms)))
     }
 
     /// Whether the key may have something to delete before commands run.
     pub(in crate::shard::types) fn has_expired(&mut self) -> Result<bool, Stop> {
-        let has_only_lifetime =
-            self.collection().is_some_and(|it| it.has_lifetime() && !it.is_live());
-        Ok(has_only_lifetime
+        let has_only_ttl_record =
+            self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
+        Ok(has_only_ttl_record
             || !self.expired_plain_values().is_empty()
-            || self.lifetimes_if_due()?.is_some())
+            || self.ttl_records_if_due()?.is_some())
     }
 
     /// The deadline of each value of a subkey that makes its member exist.
     fn deadlines_in(
         &mut self,
         (key, entry): &(Key, Entry<ValuePointer>),
-        lifetimes: &Lifetimes,
+        ttl_records: &TtlRecords,
     ) -> Result<Vec<(Dot, Option<u64>)>, Stop> {
         let subkey = Subkey::of(key).expect("a subkey");
         // Only then does it matter when the value was written, which the index does not know.
         let needs_stamp = |it: &Self, dot| {
             subkey.is_live(dot)
-                && lifetimes.0.iter().any(|one| one.has_ended(it.now_ms) && !one.seen.contains(dot))
+                && ttl_records
+                    .0
+                    .iter()
+                    .any(|one| one.has_ended(it.now_ms) && !one.seen.contains(dot))
         };
         let read = self.read(key, entry, needs_stamp)?;
         let deadline = |dot: Dot| {
@@ -112,14 +115,14 @@ impl<D: Disk> Execution<'_, D> {
                 .iter()
                 .find(|(other, _)| *other == dot)
                 .map_or(0, |(_, value)| value.meta.stamp);
-            (dot, lifetimes.deadline_of(dot, stamp, self.core.store.expires(self.token, dot)))
+            (dot, ttl_records.deadline_of(dot, stamp, self.core.store.expires(self.token, dot)))
         };
         Ok(entry.dots().filter(|dot| subkey.is_live(*dot)).map(deadline).collect())
     }
 
     /// Up to `limit` entries of members and runs, from a subkey on.
     fn entries_from(&self, from: Option<&Key>, limit: usize) -> Vec<(Key, Entry<ValuePointer>)> {
-        let first = Subkey::position(self.key, Section::Lifetime, u64::MAX);
+        let first = Subkey::position(self.key, Section::TtlRecord, u64::MAX);
         let entries = self.core.store.subkeys(self.token, from.unwrap_or(&first));
         entries.take(limit).map(|(key, entry)| (key.clone(), entry)).collect()
     }
@@ -145,13 +148,13 @@ impl<D: Disk> Execution<'_, D> {
         &mut self,
         progress: &mut Progress,
     ) -> Result<(), Stop> {
-        if let Some(lifetimes) = self.lifetimes_if_due()? {
+        if let Some(ttl_records) = self.ttl_records_if_due()? {
             // One entry more than there are steps, so that the loop pauses unless it is the end.
             for stored in self.entries_from(progress.cursor.as_ref(), self.steps + 1) {
                 let (key, entry) = &stored;
                 progress.cursor = Some(key.clone());
                 self.step(0)?;
-                let deadlines = self.deadlines_in(&stored, &lifetimes)?.into_iter();
+                let deadlines = self.deadlines_in(&stored, &ttl_records)?.into_iter();
                 let expired = Vec::from_iter(
                     deadlines.filter(|(_, at)| self.is_past(*at)).map(|(dot, _)| dot),
                 );
@@ -167,19 +170,20 @@ impl<D: Disk> Execution<'_, D> {
         }
         *progress = Progress::default();
         self.delete_values(self.key, &self.entry(self.key), &self.expired_plain_values())?;
-        self.delete_unused_lifetimes(true)
+        self.delete_unused_ttl_records(true)
     }
 
-    /// Deletes the lifetimes if no member is left, so that the next write begins a key without a
+    /// Deletes the TTL records if no member is left, so that the next write begins a key without a
     /// TTL. With `ended`, those that have ended are deleted in any case.
-    pub(super) fn delete_unused_lifetimes(&mut self, ended: bool) -> Result<(), Stop> {
-        let summary = self.collection().filter(|it| it.has_lifetime() && (ended || !it.is_live()));
+    pub(super) fn delete_unused_ttl_records(&mut self, ended: bool) -> Result<(), Stop> {
+        let summary =
+            self.collection().filter(|it| it.has_ttl_record() && (ended || !it.is_live()));
         let Some(has_members) = summary.map(|it| it.is_live()) else { return Ok(()) };
-        let (key, values) = self.stored_lifetimes()?;
+        let (key, values) = self.stored_ttl_records()?;
         let is_unused = |(_, value): &&(Dot, Value)| {
-            let lifetime = Lifetime::of_value(value);
-            (!has_members || lifetime.has_ended(self.now_ms))
-                && lifetime.seen.is_within(self.clock())
+            let ttl_record = TtlRecord::of_value(value);
+            (!has_members || ttl_record.has_ended(self.now_ms))
+                && ttl_record.seen.is_within(self.clock())
         };
         let unused = Vec::from_iter(values.iter().filter(is_unused).map(|(dot, _)| *dot));
         self.delete_values(&key, &self.entry(&key), &unused)
@@ -190,11 +194,11 @@ impl<D: Disk> Execution<'_, D> {
     pub(in crate::shard::types) fn hide_expired(&mut self) -> Result<(), Stop> {
         let mut hidden =
             Hidden { dots: self.expired_plain_values().into_iter().collect(), rest: None };
-        if let Some(lifetimes) = self.lifetimes_if_due()? {
+        if let Some(ttl_records) = self.ttl_records_if_due()? {
             let (mut rest, limit) = (Visible::default(), self.core.config.members_per_step);
             let is_small = self.collection().is_some_and(|it| it.entries() <= limit as u64 + 1);
             for stored in self.entries_from(None, if is_small { usize::MAX } else { 0 }) {
-                for (dot, deadline) in self.deadlines_in(&stored, &lifetimes)? {
+                for (dot, deadline) in self.deadlines_in(&stored, &ttl_records)? {
                     match self.is_past(deadline) {
                         true => _ = hidden.dots.insert(dot),
                         false => {
@@ -205,7 +209,7 @@ impl<D: Disk> Execution<'_, D> {
                 }
             }
             self.hidden.dots.clone_from(&hidden.dots);
-            let first = Subkey::position(self.key, Section::Lifetime, 0);
+            let first = Subkey::position(self.key, Section::TtlRecord, 0);
             for cell in self.cells_from(&first).take_while(|_| is_small).filter(|cell| cell.is_live)
             {
                 rest.members[cell.data_type as usize] += 1;

@@ -33,7 +33,7 @@ impl<D: Disk> Execution<'_, D> {
         deadline.is_some_and(|at| at <= self.core.now.wall_ms)
     }
 
-    /// Removes the key's members, increments and lifetime.
+    /// Removes the key's members, increments and TTL record.
     fn delete_subkeys(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         if self.collection().is_none() {
             return Ok(());
@@ -41,7 +41,7 @@ impl<D: Disk> Execution<'_, D> {
         let from = progress
             .cursor
             .take()
-            .unwrap_or_else(|| Subkey::position(self.key, Section::Lifetime, 0));
+            .unwrap_or_else(|| Subkey::position(self.key, Section::TtlRecord, 0));
         // One cell more than there are steps, so that the loop pauses unless it is the end.
         for cell in Vec::from_iter(self.cells_from(&from).take(self.steps + 1)) {
             progress.cursor = Some(cell.first);
@@ -52,8 +52,8 @@ impl<D: Disk> Execution<'_, D> {
                 self.delete_entry(&stored.key, &stored.entry);
             }
         }
-        let lifetime = Subkey::lifetime().key(self.key);
-        self.delete_entry(&lifetime, &self.entry(&lifetime));
+        let ttl_record = Subkey::ttl_record().key(self.key);
+        self.delete_entry(&ttl_record, &self.entry(&ttl_record));
         Ok(())
     }
 
@@ -110,7 +110,7 @@ impl<D: Disk> Execution<'_, D> {
             self.reset_runs(&stored)?;
             self.delete_entry(&stored.key, &stored.entry);
         }
-        self.delete_unused_lifetimes(false)?;
+        self.delete_unused_ttl_records(false)?;
         Ok(CommandResult::Members { members: std::mem::take(&mut progress.members), next: None })
     }
 
@@ -123,7 +123,7 @@ impl<D: Disk> Execution<'_, D> {
         if progress.before.is_some() {
             return self.delete_all(progress);
         }
-        // A new lifetime would replace the one that has ended, and so revive what is only hidden.
+        // A new TTL record would replace the one that has ended, and so revive what is only hidden.
         let Some(current) = self.deadline()?.filter(|_| !self.hides_any()) else {
             return Ok(CommandResult::Count(0));
         };
@@ -148,7 +148,7 @@ impl<D: Disk> Execution<'_, D> {
         self.step(0)?;
         if self.collection().is_some_and(|it| it.is_live()) {
             let (key, began) =
-                (Subkey::lifetime().key(self.key), self.lifetimes()?.next(self.now_ms));
+                (Subkey::ttl_record().key(self.key), self.ttl_records()?.next(self.now_ms));
             // The context also tells which members the writer had seen, so it is never empty.
             let context = self.entry(&key).context(self.clock());
             self.write(key, began, deadline, context);

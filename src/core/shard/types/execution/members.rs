@@ -86,7 +86,7 @@ impl<D: Disk> Execution<'_, D> {
             progress.counts.0 += u64::from(self.remove_member(data_type, member)?);
             progress.done += 1;
         }
-        self.delete_unused_lifetimes(false)?;
+        self.delete_unused_ttl_records(false)?;
         Ok(CommandResult::Count(progress.counts.0))
     }
 

@@ -137,7 +137,7 @@ impl<D: Disk> Execution<'_, D> {
                 progress.done += 1;
             }
             if members.is_empty() || progress.span.is_some_and(|(_, len)| progress.done == len) {
-                self.delete_unused_lifetimes(false)?;
+                self.delete_unused_ttl_records(false)?;
                 return Ok(CommandResult::Count(progress.counts.0));
             }
         }

@@ -1,14 +1,14 @@
 //! The TTL of a counter or a collection.
 //!
-//! Changing a TTL must not rewrite a million members, so it writes one *lifetime*. Each member and
-//! run also carries the deadline that its key had when it was written. A write that races with the
-//! expiry of its key therefore still expires, although the lifetime is deleted with the rest.
+//! Changing a TTL must not rewrite a million members, so it writes one *TTL record*. Each member
+//! and run also carries the deadline that its key had when it was written. A write that races with
+//! the expiry of its key therefore still expires, although the TTL record is deleted with the rest.
 //!
-//! 1. A lifetime *reaches* a value if it began before the value's own deadline, and if the value
-//!    was written before the lifetime's end or was seen by its writer.
-//! 2. A value expires with the longest lifetime that reaches it, or else at its own deadline.
+//! 1. A TTL record *reaches* a value if it began before the value's own deadline, and if the value
+//!    was written before the TTL record's end or was seen by its writer.
+//! 2. A value expires with the longest TTL record that reaches it, or else at its own deadline.
 //!
-//! A lifetime is stored as a value with the key's TTL, whose bytes are [`Lifetime::began`] as a
+//! A TTL record is stored as a value with the key's TTL, whose bytes are [`TtlRecord::began`] as a
 //! little-endian u64.
 
 use bytes::Bytes;
@@ -18,8 +18,8 @@ use crate::rules::{Rule, holds};
 
 /// One change of a key's TTL. Times are milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lifetime {
-    /// When the first of an unbroken series of lifetimes was written.
+pub struct TtlRecord {
+    /// When the first of an unbroken series of TTL records was written.
     pub began: u64,
     /// When it ends; `None` for never.
     pub deadline: Option<u64>,
@@ -27,48 +27,52 @@ pub struct Lifetime {
     pub seen: DotSet,
 }
 
-impl Lifetime {
-    /// The lifetime in a stored value.
+impl TtlRecord {
+    /// The TTL record in a stored value.
     pub fn of_value(value: &Value) -> Self {
         let began =
             value.bytes.first_chunk().map_or(value.meta.stamp, |it| u64::from_le_bytes(*it));
-        Lifetime { began, deadline: value.meta.expires_at(), seen: value.meta.context.clone() }
+        TtlRecord { began, deadline: value.meta.expires_at(), seen: value.meta.context.clone() }
     }
 
-    /// The renewal of a plain value is a lifetime, too. Its writer may not have known of the first
-    /// increment yet.
+    /// The renewal of a plain value is a TTL record, too. Its writer may not have known of the
+    /// first increment yet.
     pub fn of_renewal(renewal: &Renewal) -> Self {
-        Lifetime { began: renewal.began, deadline: renewal.deadline, seen: renewal.context.clone() }
+        TtlRecord {
+            began: renewal.began,
+            deadline: renewal.deadline,
+            seen: renewal.context.clone(),
+        }
     }
 
-    /// Whether the lifetime has ended at this time.
+    /// Whether the TTL record has ended at this time.
     pub fn has_ended(&self, now_ms: u64) -> bool {
         self.deadline.is_some_and(|at| at <= now_ms)
     }
 
     fn reaches(&self, dot: Dot, stamp: u64, own: Option<u64>) -> bool {
-        // Otherwise a new lifetime would revive a value that had expired before it.
+        // Otherwise a new TTL record would revive a value that had expired before it.
         let began_in_time = own.is_none_or(|own| self.began < own);
-        // Otherwise an ended lifetime from one side of a split would remove what the other side
+        // Otherwise an ended TTL record from one side of a split would remove what the other side
         // wrote later. Clocks differ, so a value that the writer had seen is always included.
         let was_written_in_time = !self.has_ended(stamp) || self.seen.contains(dot);
-        (began_in_time || !holds(Rule::LifetimeBegan))
-            && (was_written_in_time || !holds(Rule::LifetimeEnded))
+        (began_in_time || !holds(Rule::TtlRecordBegan))
+            && (was_written_in_time || !holds(Rule::TtlRecordEnded))
     }
 }
 
-/// The concurrent lifetimes of a key.
+/// The concurrent TTL records of a key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Lifetimes(pub Vec<Lifetime>);
+pub struct TtlRecords(pub Vec<TtlRecord>);
 
-impl Lifetimes {
+impl TtlRecords {
     /// When a member or run expires that was written at `stamp` and carries the deadline `own`.
     pub fn deadline_of(&self, dot: Dot, stamp: u64, own: Option<u64>) -> Option<u64> {
         let reaching = self.0.iter().filter(|it| it.reaches(dot, stamp, own));
         reaching.map(|it| it.deadline).reduce(later).unwrap_or(own)
     }
 
-    /// The end of the longest lifetime, if there is any.
+    /// The end of the longest TTL record, if there is any.
     pub fn longest(&self) -> Option<Option<u64>> {
         self.0.iter().map(|it| it.deadline).reduce(later)
     }
@@ -81,7 +85,7 @@ impl Lifetimes {
             || earliest_own.is_some_and(|own| own <= unreached_until)
     }
 
-    /// The bytes of the value that replaces these lifetimes.
+    /// The bytes of the value that replaces these TTL records.
     pub fn next(&self, now_ms: u64) -> Bytes {
         let running = self.0.iter().filter(|it| !it.has_ended(now_ms));
         Bytes::copy_from_slice(&running.map(|it| it.began).fold(now_ms, u64::min).to_le_bytes())
