@@ -14,13 +14,14 @@ use super::Shard;
 use super::core::Core;
 use super::get::Purpose;
 use super::in_flight::continuations::{PendingRenewal, RenewRequest};
+use super::in_flight::typed::timeout_ms;
 use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet, Renewal, Seen};
 use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    Basis, FailureReason, Get, Outcome, Put, PutReply, Read, Renew, Response, Write,
+    Action, Basis, Get, Operation, Outcome, Put, PutReply, Read, Renew, Request, Response, Write,
 };
 
 impl<D: Disk> Shard<D> {
@@ -65,7 +66,10 @@ impl<D: Disk> Shard<D> {
         let slot = token.slot();
         // The ring may have changed during the read.
         if !core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
-            return core.refuse(reply_to, token, FailureReason::NotAReplicaAfterRead);
+            let operation = Operation::new(put.key, Action::Renew(renew))
+                .with_level(put.level, put.strict)
+                .with_options(options);
+            return self.pass_on(reply_to, Request::Operation(operation), deadline);
         }
         // Another renewal may have been minted here during the read. This one must replace it, so
         // that renewals through one node are ordered, and a value has at most one renewal of each
@@ -90,8 +94,7 @@ impl<D: Disk> Shard<D> {
         if !renew.conditions.hold_for(ends.into_iter(), new) {
             return core.reply(reply_to, token, unchanged(values.len(), shortfall));
         }
-        let left = deadline.saturating_sub(core.now.elapsed).as_millis();
-        let timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
+        let timeout_ms = timeout_ms(core.now.elapsed, deadline);
         // The put has no operation ID: a retry reads again, and is not matched with an earlier
         // attempt.
         let put = Put { timeout_ms, ..put };

@@ -241,8 +241,7 @@ impl<D: Disk> Shard<D> {
         self.update_transitions(&view);
         self.anti_entropy.on_view(&mut self.core, &self.outgoing);
         self.hints.redirect_to_replicas(&self.core, &view);
-        let zone = view.zone_of(view.me);
-        self.update_requests(&view, before.as_ref().is_some_and(|it| it.zone_of(it.me) != zone));
+        self.update_requests(&view, before.as_ref().unwrap_or(&view));
         self.run_ready();
         let Some(before) = before else {
             self.look_for_actors_to_retire();
@@ -257,15 +256,22 @@ impl<D: Disk> Shard<D> {
         self.hints.deliver_all(&mut self.core);
     }
 
-    /// Lets reads and writes in flight continue with the current replica sets. Other requests do
-    /// not depend on replica sets.
-    fn update_requests(&mut self, view: &View, has_new_zone: bool) {
+    /// Lets reads, writes and commands in flight continue with the current replica sets. Other
+    /// requests do not depend on replica sets.
+    fn update_requests(&mut self, view: &View, before: &View) {
+        let has_new_zone = view.zone_of(view.me) != before.zone_of(before.me);
+        let has_new_set = |slot| view.ring.partition(slot).since != before.ring.partition(slot).since;
         for id in self.waiting() {
             let core = &mut self.core;
             if let Some(put) = self.puts.waiting.take(id) {
                 self.puts.on_view(core, view, id, put, has_new_zone);
             } else if let Some(get) = self.gets.waiting.take(id) {
                 self.gets.on_view(core, view, id, get);
+            } else if let Some(group) = self.types.groups.take(id) {
+                match has_new_set(group.slot()) {
+                    true => self.on_group_view(id, group, view),
+                    false => self.types.groups.restore(id, group),
+                }
             }
         }
     }

@@ -64,7 +64,10 @@ impl GetRequest {
             Purpose::Show | Purpose::ShowPlain => {
                 let get = Get {
                     key: key.clone(),
-                    floor: Bytes::new(),
+                    floor: match self.floor.is_empty() {
+                        true => Bytes::new(),
+                        false => core.seal_context(&key, &self.floor),
+                    },
                     level: self.level,
                     timeout_ms: 0,
                     forwarded: false,

@@ -9,7 +9,13 @@ use super::reply_to::ReplyTo;
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::ring::MemberNumber;
-use crate::wire::{Command, Commands, Expiry, Level, Options, Put, Read, Renew, Write};
+use crate::wire::{Action, Command, Commands, Expiry, Level, Operation, Options, Put, Read, Renew, Request, Write};
+
+/// The time from `now` until `deadline` as the timeout of a request, for which 0 would mean the
+/// default.
+pub(in crate::shard) fn timeout_ms(now: Duration, deadline: Duration) -> u32 {
+    u32::try_from(deadline.saturating_sub(now).as_millis()).unwrap_or(u32::MAX).max(1)
+}
 
 /// The levels and options of a request. Requests with equal terms share a read and a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,10 +34,10 @@ pub(in crate::shard) enum ReplyForm {
     /// That of a plain read. The read and its floor are kept, because the key may turn out to be
     /// plain after all.
     Read(Box<(Read, DotSet)>),
-    /// That of an overwrite.
-    Overwrite,
-    /// That of a renewal.
-    Renewal,
+    /// That of this overwrite.
+    Overwrite(Box<Write>),
+    /// That of this renewal.
+    Renewal(Box<Renew>),
     /// None: the request deletes what has expired, and these void runs.
     Sweep(Vec<Key>),
 }
@@ -101,7 +107,8 @@ impl TypedRequest {
             get: false,
         });
         let commands = Commands::new(vec![command], *level, writer);
-        TypedRequest::writing((reply_to, ReplyForm::Overwrite), write, commands, deadline)
+        let form = ReplyForm::Overwrite(Box::new(write.clone()));
+        TypedRequest::writing((reply_to, form), write, commands, deadline)
     }
 
     /// A renewal, which also changes the TTL of the key's members and increments.
@@ -119,10 +126,24 @@ impl TypedRequest {
         let commands =
             vec![Command::Describe, Command::Expire { expiry, conditions: renew.conditions }];
         TypedRequest::writing(
-            (reply_to, ReplyForm::Renewal),
+            (reply_to, ReplyForm::Renewal(Box::new(renew.clone()))),
             write,
             Commands::new(commands, renew.read, ""),
             deadline,
         )
+    }
+
+    /// The request as its client has sent it, apart from the timeout. A sweep has no client.
+    pub(in crate::shard) fn into_request(self) -> Option<Request> {
+        let action = match self.form {
+            ReplyForm::Sweep(_) => return None,
+            ReplyForm::Read(plain) => return Some(Request::Get(plain.0)),
+            ReplyForm::Overwrite(write) => return Some(Request::Put(*write)),
+            ReplyForm::Renewal(renew) => Action::Renew(*renew),
+            ReplyForm::Results => Action::Commands(self.commands),
+        };
+        let (level, strict) = self.terms.write.unwrap_or_default();
+        let operation = Operation::new(self.key, action).with_level(level, strict);
+        Some(Request::Operation(operation.with_options(self.terms.options)))
     }
 }

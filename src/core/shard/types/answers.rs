@@ -3,17 +3,16 @@
 use bytes::Bytes;
 
 use super::group::{Group, Job};
-use super::survey::timeout_ms;
 use crate::causality::{DotSet, Meta, Value};
 use crate::ring::Token;
 use crate::shard::Shard;
 use crate::shard::get::Purpose;
-use crate::shard::in_flight::typed::ReplyForm;
+use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::types::DataType;
 use crate::wire::{
-    CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Response,
+    CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Request, Response,
     Results, Source,
 };
 
@@ -64,6 +63,22 @@ impl<D: Disk> Shard<D> {
         self.types.behind.remove(&(group.token.slot(), id));
         for job in group.jobs {
             self.fail_job(job, group.token, reason.clone());
+        }
+    }
+
+    /// Ends a group whose key this node no longer has. Its requests go on to the replicas, unless
+    /// they have written something.
+    pub(super) fn pass_on_group(&mut self, id: u64, group: Group) {
+        self.types.groups.remove(id);
+        self.types.behind.remove(&(group.token.slot(), id));
+        self.types.surveys.remove(&(group.token, id));
+        for job in group.jobs {
+            let (reply_to, deadline) = (job.request.reply_to, job.request.deadline);
+            if job.request.has_written || matches!(job.request.form, ReplyForm::Sweep(_)) {
+                self.fail_job(job, group.token, FailureReason::NotAReplicaAfterRead);
+            } else if let Some(request) = job.request.into_request() {
+                self.pass_on(reply_to, request, deadline);
+            }
         }
     }
 
@@ -132,7 +147,7 @@ impl<D: Disk> Shard<D> {
             ReplyForm::Results | ReplyForm::Sweep(_) => {
                 Response::Results(Results { results, wrote: request.has_written, is_short })
             }
-            ReplyForm::Overwrite => {
+            ReplyForm::Overwrite(_) => {
                 let slot = group.token.slot();
                 let context = last_dot.map(|_| self.core.seal_context(&group.key, &context));
                 let siblings =
@@ -145,7 +160,7 @@ impl<D: Disk> Shard<D> {
                     ..acknowledged()
                 })
             }
-            ReplyForm::Renewal => {
+            ReplyForm::Renewal(_) => {
                 let dot = last_dot.filter(|_| results.last() == Some(&CommandResult::Count(1)));
                 Response::PutReply(PutReply {
                     dot,
@@ -176,7 +191,7 @@ impl<D: Disk> Shard<D> {
     /// Repeats a plain read of a key that has turned out to have neither members nor increments.
     fn read_plain(&mut self, reply_to: ReplyTo, group: &Group, (mut read, floor): (Read, DotSet)) {
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(group.token.slot())) {
-            return self.core.refuse(reply_to, group.token, FailureReason::NotAReplicaAfterRead);
+            return self.pass_on(reply_to, Request::Get(read), group.deadline);
         }
         read.get.timeout_ms = timeout_ms(self.core.now.elapsed, group.deadline);
         self.gets.coordinate(

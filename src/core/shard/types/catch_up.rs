@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use super::group::{Group, Stage};
-use crate::ring::{MemberNumber, Slot};
+use crate::ring::{MemberNumber, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::storage::Disk;
@@ -24,6 +24,10 @@ impl<D: Disk> Shard<D> {
     /// Runs a group's commands if the local copy is up to date, and otherwise lets it wait.
     pub(super) fn catch_up(&mut self, id: u64, mut group: Group) {
         let (slot, now) = (group.token.slot(), self.core.now.elapsed);
+        // A node that has lost the slot takes no pages, and would wait in vain.
+        if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
+            return self.pass_on_group(id, group);
+        }
         let clock = self.core.store.clock(slot);
         group
             .survey
@@ -106,6 +110,20 @@ impl<D: Disk> Shard<D> {
             Stage::Surveying | Stage::Writing => {
                 self.types.groups.rearm(id, self.timer_after(&group));
                 self.types.groups.restore(id, group);
+            }
+        }
+    }
+
+    /// Adapts a group to a new replica set of its key.
+    pub(in crate::shard) fn on_group_view(&mut self, id: u64, group: Group, view: &View) {
+        match group.stage {
+            // The write goes on with the new replicas.
+            Stage::Writing => self.types.groups.restore(id, group),
+            _ if !view.is_replica(group.token.slot()) => self.pass_on_group(id, group),
+            // The replica that is ahead may have left the set, and may drop its copy.
+            Stage::CatchingUp(_) => self.begin_survey(id, group),
+            Stage::Gathering | Stage::Surveying | Stage::Paused => {
+                self.types.groups.restore(id, group)
             }
         }
     }

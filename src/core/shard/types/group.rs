@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::execution::Progress;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
-use crate::ring::Token;
+use crate::ring::{Slot, Token};
 use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
 use crate::wire::CommandResult;
 
@@ -99,6 +99,11 @@ impl Group {
             had: DotSet::EMPTY,
             stabilises: None,
         }
+    }
+
+    /// The slot of the group's key.
+    pub(in crate::shard) fn slot(&self) -> Slot {
+        self.token.slot()
     }
 
     /// Whether the survey goes on with the replicas that it can reach. A sloppy write needs no

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use super::execution::{Draft, Execution, Stop};
 use super::group::{Group, Job, Stage};
-use super::survey::timeout_ms;
 use crate::causality::DotSet;
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
-use crate::shard::in_flight::typed::{ReplyForm, Survey};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
@@ -50,7 +49,7 @@ impl<D: Disk> Shard<D> {
         let (token, slot) = (group.token, group.token.slot());
         // The ring may have changed during the survey.
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
-            return self.fail_group(id, group, &FailureReason::NotAReplicaAfterRead);
+            return self.pass_on_group(id, group);
         }
         if !std::mem::take(&mut group.had).is_within(self.core.store.clock(slot)) {
             return self.fail_group(id, group, &FailureReason::ReplicaReset);
@@ -239,7 +238,7 @@ impl<D: Disk> Shard<D> {
             (job.last_dot, job.request.has_written) = (delta.dots().next(), writes);
         }
         // By the time of the answer the clock may cover writes that the client has never seen.
-        if matches!(job.request.form, ReplyForm::Overwrite) {
+        if matches!(job.request.form, ReplyForm::Overwrite(_)) {
             let slot = group.token.slot();
             job.context =
                 self.core.local_entry(slot, &group.key).context(self.core.store.clock(slot));

@@ -9,7 +9,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::shard::Shard;
 use crate::shard::get::Purpose;
-use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
+use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{Get, Level, Options, Read};
@@ -21,12 +21,6 @@ const GROUP_MAX: usize = 256;
 /// How long after its deadline a group's timer fires while its read or write has a timer of its
 /// own.
 pub(super) const TIMER_GRACE: Duration = Duration::from_secs(1);
-
-/// The time from `now` until `deadline` as the timeout of a request, for which 0 would mean the
-/// default.
-pub(super) fn timeout_ms(now: Duration, deadline: Duration) -> u32 {
-    u32::try_from(deadline.saturating_sub(now).as_millis()).unwrap_or(u32::MAX).max(1)
-}
 
 impl<D: Disk> Shard<D> {
     /// Takes on a request for a key of which this node is a replica. A plain read or a renewal has
@@ -77,7 +71,7 @@ impl<D: Disk> Shard<D> {
     pub(super) fn begin_survey(&mut self, id: u64, mut group: Group) {
         let (token, now) = (group.token, self.core.now.elapsed);
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot())) {
-            return self.fail_group(id, group, &crate::wire::FailureReason::NotAReplicaAfterRead);
+            return self.pass_on_group(id, group);
         }
         self.types.behind.remove(&(token.slot(), id));
         let (level, options) = match group.asks_majority {

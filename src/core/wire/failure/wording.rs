@@ -320,8 +320,8 @@ impl FailureReason {
                 "try again",
             ),
             Self::NotAReplicaAfterRead => undivided(
-                "this node has no replica of the key any more, because data is rebalancing; the \
-                 TTL is unchanged; try again",
+                "this node has no replica of the key any more, because data is rebalancing; \
+                 nothing was done; try again",
             ),
             Self::ReplicaReset => full(
                 "this node's copy is out of date and is catching up",
