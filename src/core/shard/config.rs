@@ -118,6 +118,8 @@ pub struct ShardConfig {
     /// The most members of a collection that one step visits, and so that one batch or one page
     /// has. It is at least 2, because a command that goes on after a pause repeats its last step.
     pub members_per_step: usize,
+    /// The most members that a transaction may write or remove. It is one step, however long.
+    pub members_per_transaction: usize,
 }
 
 impl Default for ShardConfig {
@@ -164,6 +166,7 @@ impl Default for ShardConfig {
             list_steps: 20_000,
             inspect_bytes_max: 64 << 20,
             members_per_step: 512,
+            members_per_transaction: crate::wire::TRANSACTION_MEMBERS_MAX,
         }
     }
 }

@@ -260,7 +260,8 @@ impl<D: Disk> Shard<D> {
     /// requests do not depend on replica sets.
     fn update_requests(&mut self, view: &View, before: &View) {
         let has_new_zone = view.zone_of(view.me) != before.zone_of(before.me);
-        let has_new_set = |slot| view.ring.partition(slot).since != before.ring.partition(slot).since;
+        let has_new_set =
+            |slot| view.ring.partition(slot).since != before.ring.partition(slot).since;
         for id in self.waiting() {
             let core = &mut self.core;
             if let Some(put) = self.puts.waiting.take(id) {

@@ -15,6 +15,8 @@ use crate::types::{Content, Contribution, DataType, Decimal, MEMBER_BYTES_MAX, R
 
 /// The most bytes of one request's commands, as [`Command::size`] counts them.
 pub const COMMANDS_BYTES_MAX: usize = VALUE_BYTES_MAX + (64 << 10);
+/// The most members that a transaction may write or remove, which it does without a pause.
+pub const TRANSACTION_MEMBERS_MAX: usize = 16_384;
 /// Upper bounds of what a command, and each of its members, adds to a frame.
 const COMMAND_OVERHEAD: usize = 256;
 pub(crate) const MEMBER_OVERHEAD: usize = 32;
@@ -33,6 +35,10 @@ pub struct Commands {
     /// none, the bucket's policy sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_ttl_ms: Option<u64>,
+    /// Whether all that the commands write must be in one batch. If that is impossible they are
+    /// refused, unless only one of them writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_transaction: bool,
 }
 
 /// When a key expires after a command.
@@ -245,7 +251,13 @@ impl Results {
 impl Commands {
     /// Commands that see the writes of `read` replicas.
     pub fn new(commands: Vec<Command>, read: Level, writer: impl Into<String>) -> Self {
-        Commands { commands, read, writer: writer.into(), default_ttl_ms: None }
+        Commands {
+            commands,
+            read,
+            writer: writer.into(),
+            default_ttl_ms: None,
+            is_transaction: false,
+        }
     }
 
     /// Whether any command may change the key.
@@ -327,7 +339,7 @@ impl Command {
     }
 
     /// The members that the command names.
-    fn names(&self) -> impl Iterator<Item = &Bytes> {
+    pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         let (one, many, written): (Option<&Bytes>, &[Bytes], &[Member]) = match self {
             Command::Increment { member, .. }
             | Command::Rank { member, .. }
@@ -363,8 +375,13 @@ impl Command {
 
     /// An upper bound of the command's bytes in a frame.
     pub fn size(&self) -> usize {
+        COMMAND_OVERHEAD + self.data_size()
+    }
+
+    /// An upper bound of the bytes of the command's members and values.
+    pub fn data_size(&self) -> usize {
         let names = self.names().map(|name| MEMBER_OVERHEAD + name.len());
-        COMMAND_OVERHEAD + names.sum::<usize>() + self.value_sizes().sum::<usize>()
+        names.sum::<usize>() + self.value_sizes().sum::<usize>()
     }
 
     fn fits_its_type(&self) -> bool {

@@ -58,7 +58,7 @@ pub use codec::{Content, decode, encode, encode_for, split};
 pub(crate) use commands::MEMBER_OVERHEAD;
 pub use commands::{
     COMMANDS_BYTES_MAX, Command, CommandError, CommandResult, Commands, Description, Expiry,
-    Increment, Member, Results, ScoreConditions,
+    Increment, Member, Results, ScoreConditions, TRANSACTION_MEMBERS_MAX,
 };
 pub use error::WireError;
 pub use explanation::*;

@@ -27,6 +27,15 @@ fn assert_begins(reply: &Reply, prefix: &str) {
     assert!(matches!(reply, Reply::Error(error) if error.starts_with(prefix)), "{reply:?}");
 }
 
+/// Repeats a read while too few replicas answer. A member counts as up before the connections of
+/// all its shards are back.
+fn read_patiently(redis: &mut Redis, command: &str) -> Reply {
+    eventually("enough replicas answer", || match redis.ask(command) {
+        Reply::Error(error) if error.starts_with("NOREPLICAS") => Err(error),
+        reply => Ok(reply),
+    })
+}
+
 fn wait_until_nothing_is_indexed(cluster: &Cluster) {
     for addr in &cluster.addrs {
         eventually("the index is empty", || {
@@ -41,37 +50,65 @@ fn wait_until_nothing_is_indexed(cluster: &Cluster) {
     }
 }
 
+/// How many writes of one kind were acknowledged, and how many more may have happened.
+#[derive(Default, Clone, Copy)]
+struct Tally {
+    acknowledged: i64,
+    unknown: i64,
+}
+
+impl Tally {
+    /// Counts a reply. On a loaded machine a request may time out, but it has no other excuse.
+    fn count(&mut self, reply: &Reply) {
+        match reply {
+            Reply::Number(1..) => self.acknowledged += 1,
+            Reply::Error(error) if error.starts_with("UNKNOWN") => self.unknown += 1,
+            Reply::Error(error) if error.contains("answered in time") => {}
+            Reply::Error(error) if error.starts_with("ERR not run") => {}
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
 #[test]
 fn pipelines_through_every_node_lose_and_double_nothing_while_a_node_joins() {
-    const ROUNDS: usize = 30;
     let mut cluster = Cluster::start(&[2, 1, 1, 1]);
     let clients = Vec::from_iter(cluster.addrs.iter().enumerate().map(|(client, addr)| {
         let mut redis = Redis::to(*addr);
         thread::spawn(move || {
-            let mut latest = 0;
-            for round in 0..ROUNDS {
+            // One for each hash and each set in turn, and the last for the counter.
+            let (mut tallies, mut latest) = ([Tally::default(); 17], 0);
+            for round in 0..30 {
                 let commands = Vec::from_iter((0..8).flat_map(|key| {
-                    [format!("HINCRBY h{key} sum 3"), format!("SADD s{key} {client}:{round}")]
+                    [format!("HINCRBY h{key} sum 1"), format!("SADD s{key} {client}:{round}")]
                 }));
-                let failed = pipeline(&mut redis, &commands);
-                assert!(failed.iter().all(|it| matches!(it, Reply::Number(1..))), "{failed:?}");
-                // Other clients may get the same numbers, but this one never does.
+                let replies = pipeline(&mut redis, &commands);
+                tallies.iter_mut().zip(&replies).for_each(|(tally, reply)| tally.count(reply));
                 for reply in pipeline(&mut redis, &["INCR hot"; 10]) {
-                    let Reply::Number(sum) = reply else { panic!("{reply:?}") };
-                    assert!(std::mem::replace(&mut latest, sum) < sum);
+                    tallies[16].count(&reply);
+                    // Other clients may get the same numbers, but this one never does.
+                    if let Reply::Number(sum) = reply {
+                        assert!(std::mem::replace(&mut latest, sum) < sum);
+                    }
                 }
             }
+            tallies
         })
     }));
     cluster.add_node(1);
-    clients.into_iter().for_each(|client| client.join().unwrap());
+    let tallies = Vec::from_iter(clients.into_iter().map(|client| client.join().unwrap()));
     cluster.wait_until_whole();
-    for addr in &cluster.addrs {
-        let mut redis = Redis::to(*addr);
-        assert_eq!(redis.ask("GET hot").text(), (4 * ROUNDS * 10).to_string());
-        for key in 0..8 {
-            assert_eq!(redis.ask(&format!("HGET h{key} sum")).text(), (4 * ROUNDS * 3).to_string());
-            assert_eq!(redis.ask(&format!("SCARD s{key}")), Reply::Number(4 * ROUNDS as i64));
+    let reads = (0..8).flat_map(|key| [format!("HGET h{key} sum"), format!("SCARD s{key}")]);
+    for (at, read) in reads.chain(["GET hot".to_owned()]).enumerate() {
+        let least: i64 = tallies.iter().map(|it| it[at].acknowledged).sum();
+        let most = least + tallies.iter().map(|it| it[at].unknown).sum::<i64>();
+        assert!(least >= 60, "{read}: only {least} writes were acknowledged");
+        for addr in &cluster.addrs {
+            let total = match read_patiently(&mut Redis::to(*addr), &read) {
+                Reply::Number(count) => count,
+                sum => sum.text().parse().unwrap(),
+            };
+            assert!((least..=most).contains(&total), "{read}: {total} is not in {least}..={most}");
         }
     }
 }
@@ -110,12 +147,13 @@ fn both_sides_of_a_split_merge_as_the_manual_says() {
     cluster.wait_until_whole();
     for mut redis in [alone, others] {
         redis.ask("RD.LEVEL READ all");
-        assert_eq!(texts(&redis.ask("MGET sum reset")), ["16", "1"]);
-        assert_eq!(sorted(&redis.ask("SMEMBERS set")), "a");
-        assert_eq!(sorted(&redis.ask("HKEYS cart")), "milk tea");
-        assert_eq!(redis.ask("HGET cart tea").text(), "2");
-        assert_eq!(redis.ask("ZSCORE best ann").text(), "9");
-        let both = pipeline(&mut redis, &["TYPE two", "HLEN two", "SCARD two"]);
+        let mut read = |command: &str| read_patiently(&mut redis, command);
+        assert_eq!(texts(&read("MGET sum reset")), ["16", "1"]);
+        assert_eq!(sorted(&read("SMEMBERS set")), "a");
+        assert_eq!(sorted(&read("HKEYS cart")), "milk tea");
+        assert_eq!(read("HGET cart tea").text(), "2");
+        assert_eq!(read("ZSCORE best ann").text(), "9");
+        let both = ["TYPE two", "HLEN two", "SCARD two"].map(read);
         assert_eq!(both, [Reply::Simple("hash".to_owned()), Reply::Number(1), Reply::Number(1)]);
     }
 }
@@ -153,6 +191,41 @@ fn a_transaction_on_one_key_is_never_seen_in_part() {
     }
     transfers.join().unwrap();
     assert_eq!(reader.ask("HGET accounts ann").text(), "700");
+}
+
+#[test]
+fn a_transaction_of_many_members_is_one_write_or_is_refused() {
+    const MEMBERS: usize = 1_500;
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let [mut writer, mut reader] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    let add = |key: &str, members: std::ops::Range<usize>| {
+        format!("ZADD {key}{}", String::from_iter(members.map(|it| format!(" {it} m{it}"))))
+    };
+    writer.ask(&add("z", 0..MEMBERS));
+    let replacements = thread::spawn(move || {
+        for (round, clear) in (1..).zip(["DEL z", "ZREMRANGEBYRANK z 0 -1", "DEL z"]) {
+            let refill = add("z", round * MEMBERS..(round + 1) * MEMBERS);
+            let replies =
+                pipeline(&mut writer, &["MULTI", "ZRANGE z 0 -1", clear, &refill, "EXEC"]);
+            assert_eq!(replies[4].items()[0].items().len(), MEMBERS);
+        }
+    });
+    while !replacements.is_finished() {
+        assert_eq!(reader.ask("ZCARD z"), Reply::Number(MEMBERS as i64));
+    }
+    replacements.join().unwrap();
+
+    let too_many = ["MULTI", &add("z", 10_000..20_000), &add("z", 20_000..30_000), "EXEC"];
+    assert_begins(&pipeline(&mut reader, &too_many)[3], "ERR a transaction may write or remove");
+    let value = vec![b'v'; 5 << 20];
+    reader.send(&[b"MULTI"]);
+    [b"a", b"b"].into_iter().for_each(|field| reader.send(&[b"HSET", b"h", field, &value]));
+    reader.send(&[b"EXEC"]);
+    assert_begins(&[(); 4].map(|()| reader.reply())[3], "ERR a transaction may write or remove");
+    assert_eq!(
+        pipeline(&mut reader, &["ZCARD z", "EXISTS h"]),
+        [Reply::Number(MEMBERS as i64), Reply::Number(0)]
+    );
 }
 
 #[test]

@@ -76,7 +76,8 @@ impl Batch {
     pub fn advance(mut self, settings: &mut Settings) -> StepResult {
         while self.failure.is_none() {
             if let Some(Part { calls, places }) = self.parts.pop_front() {
-                return Run::of(calls).then(settings, move |run, settings| {
+                let run = if self.is_transaction { Run::of_transaction } else { Run::of };
+                return run(calls).then(settings, move |run, settings| {
                     self.end_part(run, &places, settings);
                     self.advance(settings)
                 });

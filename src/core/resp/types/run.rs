@@ -9,7 +9,7 @@ use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, read, refusal};
 use crate::wire::{
     Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
-    Response, Results,
+    Response, Results, TRANSACTION_MEMBERS_MAX,
 };
 
 /// How long the node may take to remove many members, which it does in steps.
@@ -25,11 +25,27 @@ pub(super) struct Run {
     pub failure: Option<(Reply, usize)>,
     /// Whether anything may have been written.
     pub wrote: bool,
+    /// Whether all that the calls write must be replicated as one write.
+    is_transaction: bool,
 }
 
 impl Run {
     pub fn of(calls: Vec<Call>) -> Self {
         Run { done: Vec::with_capacity(calls.len()), pending: calls.into(), ..Run::default() }
+    }
+
+    /// The calls of a transaction. They are refused if several write and they need several
+    /// requests.
+    pub fn of_transaction(calls: Vec<Call>) -> Self {
+        let commands = || calls.iter().map(|call| &call.command);
+        let is_too_large = commands().filter(|it| it.writes()).count() > 1
+            && commands().map(Command::size).sum::<usize>() > COMMANDS_BYTES_MAX;
+        let reason = FailureReason::TransactionTooLarge {
+            limit_members: TRANSACTION_MEMBERS_MAX,
+            limit_bytes: COMMANDS_BYTES_MAX,
+        };
+        let failure = is_too_large.then(|| (refusal(Response::Failure(reason)), calls.len()));
+        Run { failure, is_transaction: true, ..Run::of(calls) }
     }
 
     /// Runs the calls in order, and goes on with `then`.
@@ -50,7 +66,7 @@ impl Run {
             Vec::from_iter([first].into_iter().chain(others).map(|it| it.command.clone()));
         let sent = commands.len();
         Ok(Step::Ask(
-            request(settings, first.key.clone(), commands),
+            request_of(settings, first.key.clone(), commands, self.is_transaction),
             Box::new(move |answer, settings| {
                 self.wrote |= answer.spec().wrote;
                 match results(answer) {
@@ -73,10 +89,20 @@ impl Run {
 
 /// A request with commands for one key, at the connection's levels.
 pub fn request(settings: &Settings, key: Key, commands: Vec<Command>) -> Request {
+    request_of(settings, key, commands, false)
+}
+
+fn request_of(
+    settings: &Settings,
+    key: Key,
+    commands: Vec<Command>,
+    is_transaction: bool,
+) -> Request {
     let removes = commands.iter().any(|it| {
         matches!(it, Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. })
     });
     let commands = Commands::new(commands, settings.read.unwrap_or_default(), settings.writer());
+    let commands = Commands { is_transaction, ..commands };
     let operation = settings.operation(key, Action::Commands(commands));
     Request::Operation(if removes {
         operation.with_timeout_ms(REMOVAL_TIMEOUT_MS)

@@ -9,7 +9,9 @@ use super::reply_to::ReplyTo;
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::ring::MemberNumber;
-use crate::wire::{Action, Command, Commands, Expiry, Level, Operation, Options, Put, Read, Renew, Request, Write};
+use crate::wire::{
+    Action, Command, Commands, Expiry, Level, Operation, Options, Put, Read, Renew, Request, Write,
+};
 
 /// The time from `now` until `deadline` as the timeout of a request, for which 0 would mean the
 /// default.

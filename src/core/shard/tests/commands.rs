@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::types::{Content, DataType};
 use crate::wire::{Command, CommandResult, Conditions, Expiry, Increment};
 
-/// Parses `get`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M` or `smembers`.
+/// Parses `get`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M`, `smembers` or `scard`.
 pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
     let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
     let member = Bytes::from(argument.to_owned());
@@ -25,6 +25,7 @@ pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
         "sadd" => Command::put(DataType::Set, vec![(member, Content::EMPTY)]),
         "srem" => Command::Remove { data_type: DataType::Set, members: vec![member] },
         "smembers" => Command::all(DataType::Set, false),
+        "scard" => Command::Count { data_type: DataType::Set },
         other => return Err(format!("no such command for a key: {other}").into()),
     })
 }

@@ -3,14 +3,15 @@
 //! ```text
 //! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
-//!         [zones=a,a,b,…] [unswitched]
+//!         [zones=a,a,b,…] [unswitched] [step=N] [transaction=N]
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
 //! delete n1 k …                    takes the options of put
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
 //!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
-//! do n1 k "incr 5" "get" … [level=L] [strict]
+//! do n1 k "incr 5" "get" … [level=L] [strict] [multi] [begin]
 //!                                  sends commands, waits a moment, and shows only the answer
+//!                                  with `begin`, no time passes
 //!                                  all of these take [local] [available]
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
@@ -157,6 +158,12 @@ impl ScriptRunner {
             args.number("frame")?.unwrap_or(plan.config.frame_values_max);
         plan.config.delete_log_max = args.number("log")?.unwrap_or(plan.config.delete_log_max);
         plan.config.hint_bytes_max = args.number("hints")?.unwrap_or(plan.config.hint_bytes_max);
+        if let Some(members) = args.number("step")? {
+            plan.config.members_per_step = members as usize;
+        }
+        if let Some(members) = args.number("transaction")? {
+            plan.config.members_per_transaction = members as usize;
+        }
         self.cluster = Some(Cluster::new(plan));
         Ok(())
     }
@@ -185,18 +192,22 @@ impl ScriptRunner {
     }
 
     fn send_commands(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {
-        let is_command =
-            |word: &&String| !["strict", "local", "available"].contains(&word.as_str());
+        let is_command = |word: &&String| {
+            !["strict", "local", "available", "multi", "begin"].contains(&word.as_str())
+        };
         let parsed = args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it));
         let Put { key, level, strict, writer, timeout_ms, .. } = self.put_of(args, None)?;
-        let commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
+        let mut commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
+        commands.is_transaction = args.has("multi");
         let operation = Operation::new(key, Action::Commands(commands))
             .with_level(level, strict)
             .with_timeout_ms(timeout_ms);
         self.request(args, Token::of(&operation.key), Request::Operation(operation))?;
         self.cluster().settle();
         // A node that is behind waits for writes in flight before it pulls the slot.
-        self.cluster().wait(Duration::from_millis(30));
+        if !args.has("begin") {
+            self.cluster().wait(Duration::from_millis(30));
+        }
         self.cluster().trace.retain(|line| line.contains("=> client"));
         Ok(())
     }

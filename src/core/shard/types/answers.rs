@@ -12,8 +12,8 @@ use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::types::DataType;
 use crate::wire::{
-    CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Request, Response,
-    Results, Source,
+    CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Request,
+    Response, Results, Source,
 };
 
 /// The answer of a write that is done, or of one whose outcome is unknown.

@@ -1,7 +1,7 @@
 //! Runs the requests of a group on the local copy, and replicates what they write.
 //!
 //! Invariant: every check that can refuse a write comes before its first dot is minted. A request
-//! is split over several batches only if it alone is too large for one.
+//! is split over several batches only if it alone is too large for a step, and is no transaction.
 
 use std::time::Duration;
 
@@ -142,7 +142,12 @@ impl<D: Disk> Shard<D> {
         };
         let removed = if commands.commands.iter().any(clears) { entries } else { 0 };
         let named = commands.commands.iter().map(Command::weight).sum::<usize>() as u64;
-        let records = (named + removed).min(self.core.config.members_per_step as u64);
+        let config = &self.core.config;
+        let most = match commands.is_transaction {
+            true => config.members_per_transaction,
+            false => config.members_per_step,
+        };
+        let records = (named + removed).min(most as u64);
         let bytes =
             commands.size() as u64 + records * (RECORD_BYTES + group.key.as_bytes().len() as u64);
         // A delete may use the disk's reserve, which is too small for the generous estimate.
@@ -168,7 +173,7 @@ impl<D: Disk> Shard<D> {
                 .has_expired()
             {
                 Ok(has_expired) => has_expired,
-                Err(stop) => return turn_after(stop),
+                Err(stop) => return self.turn_after(stop),
             }
         };
         let writes = group.terms.write.is_some();
@@ -237,13 +242,27 @@ impl<D: Disk> Shard<D> {
         if let Some((_, delta)) = round.draft.deltas[written_before..].last() {
             (job.last_dot, job.request.has_written) = (delta.dots().next(), writes);
         }
+        // So far the request has only deleted what had expired.
+        job.request.has_written &= ended != Err(Stop::TooLarge);
         // By the time of the answer the clock may cover writes that the client has never seen.
         if matches!(job.request.form, ReplyForm::Overwrite(_)) {
             let slot = group.token.slot();
             job.context =
                 self.core.local_entry(slot, &group.key).context(self.core.store.clock(slot));
         }
-        ended.map_or_else(turn_after, |()| Turn::Finished)
+        ended.map_or_else(|stop| self.turn_after(stop), |()| Turn::Finished)
+    }
+
+    fn turn_after(&self, stop: Stop) -> Turn {
+        match stop {
+            Stop::Pause => Turn::Paused,
+            Stop::Unreadable(dot) => Turn::Failed(FailureReason::CorruptValue { dot }),
+            Stop::TooLarge => Turn::Failed(FailureReason::TransactionTooLarge {
+                limit_members: self.core.config.members_per_transaction,
+                limit_bytes: self.core.config.frame_values_max as usize,
+            }),
+            Stop::Error(_) => unreachable!("the error of a command is its result"),
+        }
     }
 
     fn reaches_majority(&self, group: &Group) -> bool {
@@ -297,13 +316,5 @@ impl<D: Disk> Shard<D> {
             }
             (stage, _) => unreachable!("a group gets no such answer while {stage:?}"),
         }
-    }
-}
-
-fn turn_after(stop: Stop) -> Turn {
-    match stop {
-        Stop::Pause => Turn::Paused,
-        Stop::Unreadable(dot) => Turn::Failed(FailureReason::CorruptValue { dot }),
-        Stop::Error(_) => unreachable!("the error of a command is its result"),
     }
 }

@@ -53,6 +53,14 @@ pub enum FailureReason {
         /// The length of the longest member allowed.
         limit_bytes: usize,
     },
+    /// The writes of a transaction on one key would not fit into one batch.
+    #[non_exhaustive]
+    TransactionTooLarge {
+        /// The most members that a transaction may write or remove.
+        limit_members: usize,
+        /// The most bytes of its batch.
+        limit_bytes: usize,
+    },
     /// A plain read has found a collection.
     #[non_exhaustive]
     WrongType {
@@ -265,7 +273,7 @@ pub enum FailureReason {
     LeftCluster,
     /// The request was forwarded to a node that is no longer a replica of the key.
     NotAReplica,
-    /// The node ceased to be a replica of the key between reading it and writing its new TTL.
+    /// The node ceased to be a replica of the key between reading it and writing to it.
     NotAReplicaAfterRead,
     /// The node discarded its stale copy of the key's slot during the read.
     ReplicaReset,
@@ -318,6 +326,7 @@ impl FailureReason {
             | Self::InvalidCursor
             | Self::ValueTooLarge { .. }
             | Self::MemberTooLong { .. }
+            | Self::TransactionTooLarge { .. }
             | Self::WrongType { .. }
             | Self::LevelTooHigh { .. }
             | Self::StrictLocalWrite

@@ -105,6 +105,7 @@ fn examples() -> Vec<FailureReason> {
         TooFewReplicasInZone { zone: text(""), level: Level::Quorum, needed: 1, replicas: 0 },
         MemberTooLong { bytes: 5_000, limit_bytes: 4_096 },
         WrongType { data_type: crate::types::DataType::SortedSet },
+        TransactionTooLarge { limit_members: 16_384, limit_bytes: 8 << 20 },
     ]
 }
 

@@ -90,6 +90,15 @@ impl FailureReason {
                 NOT_DONE,
                 format!("use at most {limit_bytes}"),
             ),
+            Self::TransactionTooLarge { limit_members, limit_bytes } => full(
+                format!(
+                    "a transaction may write or remove at most {limit_members} members of one key, \
+                     with {} MiB",
+                    limit_bytes >> 20
+                ),
+                NOT_DONE,
+                "send its commands in several transactions, or in a pipeline without MULTI",
+            ),
             Self::WrongType { data_type } => full(
                 format!("the key is a {data_type}, which has no single value"),
                 NOT_DONE,
@@ -319,9 +328,10 @@ impl FailureReason {
                 NOT_DONE,
                 "try again",
             ),
-            Self::NotAReplicaAfterRead => undivided(
-                "this node has no replica of the key any more, because data is rebalancing; \
-                 nothing was done; try again",
+            Self::NotAReplicaAfterRead => full(
+                "this node has no replica of the key any more, because data is rebalancing",
+                NOT_DONE,
+                "try again",
             ),
             Self::ReplicaReset => full(
                 "this node's copy is out of date and is catching up",

@@ -1,5 +1,5 @@
 //! Deadlines, and what becomes of expired values before a request's commands run: they are deleted,
-//! or hidden if the request may not delete them. `types::TTL record` has the rules.
+//! or hidden if the request may not delete them. `types::ttl_record` has the rules.
 //!
 //! Invariant: a TTL record is deleted only after the values that it has ended, and only by a copy
 //! that has all that its writer had seen.
@@ -128,7 +128,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Deletes these values of an entry, and leaves their siblings.
-    fn delete_values(
+    pub(super) fn delete_values(
         &mut self,
         key: &Key,
         entry: &Entry<ValuePointer>,

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Execution, Progress, Stop};
 use crate::causality::{Delta, Entry};
 use crate::key::Key;
-use crate::storage::Disk;
+use crate::storage::{Disk, ValuePointer};
 use crate::types::{Content, DataType, Section, Subkey};
 use crate::wire::{CommandError, CommandResult, Conditions, Description, Expiry};
 
@@ -33,7 +33,7 @@ impl<D: Disk> Execution<'_, D> {
         deadline.is_some_and(|at| at <= self.core.now.wall_ms)
     }
 
-    /// Removes the key's members, increments and TTL record.
+    /// Removes the members, increments and TTL record that the key had when the command began.
     fn delete_subkeys(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         if self.collection().is_none() {
             return Ok(());
@@ -46,21 +46,44 @@ impl<D: Disk> Execution<'_, D> {
         for cell in Vec::from_iter(self.cells_from(&from).take(self.steps + 1)) {
             progress.cursor = Some(cell.first);
             self.step(0)?;
-            let stored = self.stored_cell(cell.data_type, &cell.member);
+            let mut stored = self.stored_cell(cell.data_type, &cell.member);
+            // A run has only its latest total, so one that has grown meanwhile stays whole.
+            if let Some(seen) = &progress.seen {
+                let is_old = |key: &Key, dot| seen.contains(dot) || !self.shows(key, dot);
+                stored.runs.retain(|(key, entry)| entry.dots().all(|dot| is_old(key, dot)));
+            }
             self.reset_runs(&stored)?;
             if cell.data_type != DataType::String {
-                self.delete_entry(&stored.key, &stored.entry);
+                self.delete_older(&stored.key, &stored.entry, progress)?;
             }
         }
         let ttl_record = Subkey::ttl_record().key(self.key);
-        self.delete_entry(&ttl_record, &self.entry(&ttl_record));
-        Ok(())
+        self.delete_older(&ttl_record, &self.entry(&ttl_record), progress)
+    }
+
+    /// Deletes those values of an entry that were there when the command began.
+    fn delete_older(
+        &mut self,
+        key: &Key,
+        entry: &Entry<ValuePointer>,
+        progress: &Progress,
+    ) -> Result<(), Stop> {
+        match &progress.seen {
+            Some(seen) => {
+                let older = Vec::from_iter(entry.dots().filter(|dot| seen.contains(*dot)));
+                self.delete_values(key, entry, &older)
+            }
+            None => {
+                self.delete_entry(key, entry);
+                Ok(())
+            }
+        }
     }
 
     /// Deletes the key. The result is the one that `progress` has from before.
     fn delete_all(&mut self, progress: &mut Progress) -> Result<CommandResult, Stop> {
         self.delete_subkeys(progress)?;
-        self.delete_entry(self.key, &self.entry(self.key));
+        self.delete_older(self.key, &self.entry(self.key), progress)?;
         Ok(progress.before.take().expect("the command has noted its result").0)
     }
 

@@ -13,6 +13,7 @@ mod expiry;
 mod keys;
 mod members;
 mod sorted;
+mod transaction;
 
 use std::collections::BTreeSet;
 
@@ -33,6 +34,8 @@ pub(super) enum Stop {
     Error(CommandError),
     /// The value with this dot cannot be read from the disk.
     Unreadable(Dot),
+    /// The commands are a transaction that would not fit into one batch. None has run.
+    TooLarge,
 }
 
 impl From<CommandError> for Stop {
@@ -56,6 +59,8 @@ pub(super) struct Progress {
     span: Option<(usize, usize)>,
     /// The members of the result so far.
     members: Vec<Member>,
+    /// The clock at the command's first pause. A delete spares what has been written since.
+    seen: Option<DotSet>,
 }
 
 /// The deltas that commands have made, which are replicated together.
@@ -100,6 +105,8 @@ pub(super) struct Execution<'a, D: Disk> {
     draft: &'a mut Draft,
     /// How many more members may be visited before a pause.
     steps: usize,
+    /// How many steps there were at first.
+    steps_given: usize,
     /// The bytes of the results in the answer so far.
     answer_bytes: usize,
     hidden: Hidden,
@@ -127,6 +134,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             now_ms,
             draft,
             steps,
+            steps_given: steps,
             answer_bytes,
             hidden,
             stable,
@@ -136,7 +144,7 @@ impl<'a, D: Disk> Execution<'a, D> {
 
     /// How many steps were taken.
     pub(super) fn steps_taken(&self) -> usize {
-        self.core.config.members_per_step - self.steps
+        self.steps_given - self.steps
     }
 
     /// Whether a counter could be made smaller if a newer clock were known to be on all replicas.
@@ -152,14 +160,22 @@ impl<'a, D: Disk> Execution<'a, D> {
         progress: &mut Progress,
     ) -> Result<(), Stop> {
         self.answer_bytes = results.iter().map(CommandResult::size).sum();
+        let has_begun = !results.is_empty() || progress.seen.is_some();
+        let is_atomic = self.request.is_transaction && !has_begun && self.prepare_transaction()?;
         for command in &self.request.commands[results.len()..] {
+            if is_atomic {
+                self.give_steps_for(command);
+            }
             if !results.is_empty() && !self.has_room_for_answer_of(command) {
                 break;
             }
             let result = match self.run_one(command, progress) {
                 Ok(result) => result,
                 Err(Stop::Error(error)) => CommandResult::Error(error),
-                Err(stop) => return Err(stop),
+                Err(stop) => {
+                    progress.seen.get_or_insert_with(|| self.clock().clone());
+                    return Err(stop);
+                }
             };
             *progress = Progress::default();
             // A later command must not change what the rest of this result is read from.

@@ -75,7 +75,8 @@ impl<D: Disk> Execution<'_, D> {
         skip: u64,
         limit: Option<u64>,
     ) -> Result<CommandResult, Stop> {
-        let page = self.core.config.members_per_step;
+        // A transaction has more steps, so that its next command need not wait for another page.
+        let page = self.core.config.members_per_step.max(self.steps / 4);
         let (found, wanted) = self.with_order(|order| {
             let mut span = order.span(range, reverse);
             if let Some((score, name)) = after {

@@ -1,0 +1,131 @@
+//! Lets the commands of a transaction run without a pause, so that their writes are in one batch.
+//!
+//! Nothing can be rolled back. So an upper bound of what the commands will write is worked out
+//! before the first one runs.
+
+use super::{Execution, Stop};
+use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
+use crate::storage::Disk;
+use crate::types::{DataType, Section, Subkey};
+use crate::wire::{Command, Expiry};
+
+/// An upper bound of what a subkey adds to its key and member, and of a run's value.
+const SUBKEY_OVERHEAD: u64 = 128;
+
+/// An upper bound of what commands write.
+#[derive(Default)]
+struct Cost {
+    /// The entries that are written or deleted.
+    entries: u64,
+    /// The bytes of their members and values.
+    bytes: u64,
+}
+
+impl<D: Disk> Execution<'_, D> {
+    /// Returns whether the commands can run at once. If they cannot, a single write runs in steps,
+    /// as it does outside a transaction, and several are refused.
+    pub(super) fn prepare_transaction(&mut self) -> Result<bool, Stop> {
+        let commands = &self.request.commands;
+        let writes = commands.iter().filter(|it| it.writes()).count();
+        if writes == 0 {
+            return Ok(false);
+        }
+        // Building the order of a large sorted set takes many steps, so it comes first.
+        if self.member_count(DataType::SortedSet) > 0 && commands.iter().any(needs_order) {
+            self.with_order(|_| ())?;
+        }
+        let Cost { entries, bytes } = self.cost()?;
+        let names = (self.key.as_bytes().len() + self.request.writer.len()) as u64;
+        let contexts = 2 * set_bytes(self.clock()) + 4 * DOT_BYTES;
+        let bytes = bytes + entries * (names + SUBKEY_OVERHEAD + contexts);
+        let config = &self.core.config;
+        if entries > config.members_per_transaction as u64 || bytes > config.frame_values_max {
+            return if writes == 1 { Ok(false) } else { Err(Stop::TooLarge) };
+        }
+        if self.draft.bytes + bytes > config.frame_values_max {
+            return Err(Stop::Pause);
+        }
+        Ok(true)
+    }
+
+    /// Gives a command of a prepared transaction more steps than it can use for writing. They still
+    /// limit how much it reads.
+    pub(super) fn give_steps_for(&mut self, command: &Command) {
+        // Each member that is written may cost another step for the order of its sorted set.
+        let factor = if command.writes() || needs_order(command) { 4 } else { 1 };
+        let steps = factor * self.core.config.members_per_transaction + 1;
+        self.steps_given = self.steps_taken() + steps;
+        self.steps = steps;
+    }
+
+    fn cost(&mut self) -> Result<Cost, Stop> {
+        let most = self.core.config.members_per_transaction;
+        let stored = self.collection().map_or(0, |it| it.entries());
+        // What the commands so far have added, and a later one may remove again.
+        let (mut cost, mut added) = (Cost::default(), Cost::default());
+        let mut is_cleared = false;
+        for command in self.request.commands.iter().filter(|it| it.writes()) {
+            if cost.entries > most as u64 {
+                break;
+            }
+            if self.may_clear(command) || matches!(command, Command::RemoveRange { .. }) {
+                cost.entries += added.entries;
+                cost.bytes += added.bytes;
+            }
+            if self.may_clear(command) {
+                added = Cost::default();
+                if !std::mem::replace(&mut is_cleared, true) {
+                    let first = Subkey::position(self.key, Section::TtlRecord, 0);
+                    let cells = self.cells_from(&first).take(most);
+                    cost.entries += stored;
+                    cost.bytes += cells.map(|cell| cell.member.len() as u64).sum::<u64>();
+                }
+            } else if let Command::RemoveRange { range } = command
+                && !is_cleared
+                && self.member_count(DataType::SortedSet) > 0
+            {
+                let members = self.with_order(|order| {
+                    let span = order.span(range, false);
+                    order.members(span.start..span.end.min(span.start + most + 1))
+                })?;
+                cost.entries += members.len() as u64;
+                cost.bytes += members.iter().map(|(_, name)| name.len() as u64).sum::<u64>();
+            }
+            cost.entries += command.weight() as u64;
+            cost.bytes += command.data_size() as u64;
+            if command.adds() {
+                added.entries += command.weight() as u64;
+                added.bytes += command.names().map(|name| name.len() as u64).sum::<u64>();
+            }
+        }
+        // A member that has been incremented has a run for each of a few nodes.
+        let members: u64 = DataType::ALL.into_iter().map(|it| self.member_count(it)).sum();
+        if !is_cleared {
+            cost.entries += stored.saturating_sub(members).min(4 * cost.entries);
+        }
+        Ok(cost)
+    }
+
+    /// Whether a command may remove all members of the key.
+    fn may_clear(&self, command: &Command) -> bool {
+        match command {
+            Command::Delete | Command::DeleteSeen { .. } | Command::Set { .. } => true,
+            Command::Expire { expiry, .. } | Command::Get { expiry } => match *expiry {
+                Expiry::In(ms) => ms == 0,
+                Expiry::At(at) => at <= self.core.now.wall_ms,
+                Expiry::Kept | Expiry::Never => false,
+            },
+            _ => false,
+        }
+    }
+}
+
+fn needs_order(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Rank { .. }
+            | Command::Range { .. }
+            | Command::CountRange { .. }
+            | Command::RemoveRange { .. }
+    )
+}
