@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::collections::known_to;
 use super::entry::{IndexEntry, account_replacement};
 use super::ordered::Lookup;
 use super::packed::PackedKey;
@@ -160,12 +161,10 @@ impl Index {
         let slot = self.slot_mut(number);
         slot.mark.union(mark);
         let SlotIndex { deletes, mark: marked, .. } = slot;
-        let mut dropped = Vec::new();
-        deletes.retain(|dot, logged| {
-            let marked = marked.contains(*dot);
-            dropped.extend(marked.then(|| (logged.recorded, logged.bytes())));
-            !marked
-        });
+        // The log of a large collection is trimmed in parts, and each must not visit all of it.
+        let covered = Vec::from_iter(known_to(deletes, marked));
+        let removed = covered.iter().filter_map(|dot| deletes.remove(dot));
+        let dropped = Vec::from_iter(removed.map(|logged| (logged.recorded, logged.bytes())));
         if deletes.is_empty() {
             // An emptied `BTreeMap` keeps its last node, so replace it to free the memory.
             *deletes = BTreeMap::new();

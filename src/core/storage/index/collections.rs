@@ -231,19 +231,36 @@ impl Collections {
     }
 }
 
+/// The actors of a map's dots.
+fn actors_in<V>(map: &BTreeMap<Dot, V>) -> impl Iterator<Item = Actor> {
+    let first_after = |actor: &Actor| {
+        let last = Dot::new(*actor, u64::MAX);
+        map.range((Excluded(last), Unbounded)).next().map(|(dot, _)| dot.actor)
+    };
+    std::iter::successors(map.keys().next().map(|dot| dot.actor), first_after)
+}
+
+/// The dots of a map that `set` has. It skips those above each actor's highest counter without
+/// visiting them.
+pub(super) fn known_to<'a, V>(
+    map: &'a BTreeMap<Dot, V>,
+    set: &'a DotSet,
+) -> impl Iterator<Item = Dot> {
+    let up_to_highest = move |actor| {
+        let highest = if set.covers_all_of(actor) { u64::MAX } else { set.highest(actor) };
+        map.range(Dot::new(actor, 0)..=Dot::new(actor, highest)).map(|(dot, _)| *dot)
+    };
+    actors_in(map).flat_map(up_to_highest).filter(|dot| set.contains(*dot))
+}
+
 /// The items of a map whose dots `clock` lacks. It skips the dots up to each actor's base without
 /// visiting them.
 pub(super) fn unknown_to<'a, V>(
     map: &'a BTreeMap<Dot, V>,
     clock: &'a DotSet,
 ) -> impl Iterator<Item = (&'a Dot, &'a V)> {
-    let first_after = |actor: &Actor| {
-        let last = Dot::new(*actor, u64::MAX);
-        map.range((Excluded(last), Unbounded)).next().map(|(dot, _)| dot.actor)
-    };
-    let actors = std::iter::successors(map.keys().next().map(|dot| dot.actor), first_after);
     let above_base =
         move |actor| map.range(Dot::new(actor, clock.base(actor))..=Dot::new(actor, u64::MAX));
-    let open = actors.filter(|actor| !clock.covers_all_of(*actor));
+    let open = actors_in(map).filter(|actor| !clock.covers_all_of(*actor));
     open.flat_map(above_base).filter(|(dot, _)| !clock.names(**dot))
 }
