@@ -15,6 +15,7 @@
 //! Invariant: nothing here waits, and nothing here decides about data: every command becomes the
 //! same requests that other clients send. Not here: sockets (`server`).
 
+mod chunks;
 mod connection;
 mod databases;
 mod discovery;
@@ -39,6 +40,7 @@ mod times;
 mod types;
 mod unsupported;
 
+pub use chunks::Chunks;
 pub use discovery::{Switches, Topology};
 pub use login::{Change, Login};
 pub use node_stats::NodeStats;

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::chunks::Chunks;
 use crate::fields::WriteFields;
 use crate::types::{Content, Score};
 
@@ -42,7 +43,7 @@ pub enum Reply {
     /// Any number of messages for a subscriber. RESP2 has no type for them, and gets arrays.
     Pushes(Vec<Vec<Reply>>),
     /// An aggregate's first byte, its length, and its parts, which are encoded already.
-    Encoded(u8, usize, Vec<u8>),
+    Encoded(u8, usize, Box<Chunks>),
     /// The replies to several commands.
     Several(Vec<Reply>),
 }
@@ -85,6 +86,22 @@ impl Reply {
         Reply::Map(fields.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
     }
 
+    /// Appends the encoded reply to `out`, without copying a long list that is encoded already.
+    #[inline]
+    pub fn move_to(self, version: Version, out: &mut Chunks) {
+        match self {
+            Reply::Encoded(kind, len, mut parts) => {
+                length(out.last(), kind, len);
+                out.append(&mut parts);
+            }
+            Reply::Array(replies) => {
+                length(out.last(), b'*', replies.len());
+                replies.into_iter().for_each(|reply| reply.move_to(version, out));
+            }
+            other => other.encode(version, out.last()),
+        }
+    }
+
     /// Appends the encoded reply to `out`.
     pub fn encode(&self, version: Version, out: &mut Vec<u8>) {
         match self {
@@ -108,7 +125,7 @@ impl Reply {
             Reply::NullArray => line(out, b'*', b"-1"),
             Reply::Encoded(kind, len, parts) => {
                 length(out, *kind, *len);
-                out.extend_from_slice(parts);
+                parts.buffers().for_each(|buffer| out.extend_from_slice(buffer));
             }
             Reply::Several(replies) => replies.iter().for_each(|reply| reply.encode(version, out)),
             Reply::Array(replies) => {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::chunks::Chunks;
 use super::discovery::Topology;
 use super::keys::supersedes;
 use super::locks::Locks;
@@ -83,7 +84,7 @@ enum Stage {
     QueuedTogether(Vec<Arguments>, usize),
     Running(Running),
     /// The command's encoded reply waits for the earlier replies.
-    Done(Vec<u8>),
+    Done(Chunks),
 }
 
 /// The resources that commands use, which count towards the connection's limits.
@@ -165,11 +166,12 @@ impl Session {
 
     /// Appends `+switch-master` events to `out`, which always ends with a whole reply. Returns
     /// `false` instead if the client has lost the right to get them.
-    pub fn publish_switches(&self, messages: &[String], now_ms: u64, out: &mut Vec<u8>) -> bool {
+    pub fn publish_switches(&self, messages: &[String], now_ms: u64, out: &mut Chunks) -> bool {
         let Settings { login, discovery, version, .. } = &self.settings;
         if !login.is_in() || discovery.is_expired(now_ms) {
             return false;
         }
+        let out = out.last();
         messages.iter().for_each(|it| discovery.subscriptions.switch(it).encode(*version, out));
         true
     }
@@ -255,7 +257,7 @@ impl Session {
         arguments: Arguments,
         now_ms: u64,
         ask: &mut Vec<Request>,
-        out: &mut Vec<u8>,
+        out: &mut Chunks,
     ) {
         // Redis ignores an empty line.
         if arguments.is_empty() {
@@ -323,7 +325,7 @@ impl Session {
 
     /// Replies to a protocol error after the earlier commands have their replies, and then closes
     /// the connection.
-    pub fn end(&mut self, error: &ProtocolError, out: &mut Vec<u8>) {
+    pub fn end(&mut self, error: &ProtocolError, out: &mut Chunks) {
         let reply = Reply::error(format!("Protocol error: {}", error.0));
         self.reply_at_once(Finished { reply, closes: true }, out);
     }
@@ -335,7 +337,7 @@ impl Session {
         answer: Response,
         now_ms: u64,
         ask: &mut Vec<Request>,
-        out: &mut Vec<u8>,
+        out: &mut Chunks,
     ) {
         let (number, place) =
             (request >> REQUEST_INDEX_BITS, (request % (1 << REQUEST_INDEX_BITS)) as usize);
@@ -357,12 +359,12 @@ impl Session {
         self.commands.push_back(command);
     }
 
-    fn reply_at_once(&mut self, finished: Finished, out: &mut Vec<u8>) {
-        self.push(Stage::Done(Vec::new()), Vec::new(), Load::default());
-        self.complete(self.commands.len() - 1, &finished, out);
+    fn reply_at_once(&mut self, finished: Finished, out: &mut Chunks) {
+        self.push(Stage::Done(Chunks::default()), Vec::new(), Load::default());
+        self.complete(self.commands.len() - 1, finished, out);
     }
 
-    fn begin_ready(&mut self, ask: &mut Vec<Request>, out: &mut Vec<u8>) {
+    fn begin_ready(&mut self, ask: &mut Vec<Request>, out: &mut Chunks) {
         while let Some(number) = self.ready.pop_front() {
             self.advance(number, None, ask, out);
         }
@@ -374,7 +376,7 @@ impl Session {
         number: u64,
         answer: Option<(usize, Response)>,
         ask: &mut Vec<Request>,
-        out: &mut Vec<u8>,
+        out: &mut Chunks,
     ) {
         let at = (number - self.first) as usize;
         let (command, settings) = (&mut self.commands[at], &mut self.settings);
@@ -406,13 +408,13 @@ impl Session {
         };
         self.load.change(&mut command.load, load);
         if let Some(finished) = finished {
-            self.complete(at, &finished, out);
+            self.complete(at, finished, out);
         }
     }
 
     /// Releases the locks of a finished command, and sends all replies that no longer wait for an
     /// earlier one.
-    fn complete(&mut self, at: usize, finished: &Finished, out: &mut Vec<u8>) {
+    fn complete(&mut self, at: usize, finished: Finished, out: &mut Chunks) {
         self.closing |= finished.closes;
         self.alone = false;
         let keys = std::mem::take(&mut self.commands[at].keys);
@@ -425,16 +427,18 @@ impl Session {
                 self.ready.extend((*missing == 0).then_some(number));
             }
         });
-        let (command, mut bytes) = (&mut self.commands[at], Vec::new());
+        let (command, mut bytes) = (&mut self.commands[at], Chunks::default());
         // The oldest command's reply goes straight to the output, which saves a copy.
         let target = if at == 0 { &mut *out } else { &mut bytes };
         // The version cannot have changed since the command came, because `HELLO` runs alone.
-        (0..command.replies).for_each(|_| finished.reply.encode(self.settings.version, target));
-        self.load.change(&mut command.load, Load { held: bytes.len(), ..Load::default() });
+        let version = self.settings.version;
+        (1..command.replies).for_each(|_| finished.reply.encode(version, target.last()));
+        finished.reply.move_to(version, target);
+        self.load.change(&mut command.load, Load { held: bytes.size(), ..Load::default() });
         command.stage = Stage::Done(bytes);
         while let Some(Command { stage: Stage::Done(bytes), load, .. }) = self.commands.front_mut()
         {
-            out.extend_from_slice(bytes);
+            out.append(bytes);
             self.load.change(load, Load::default());
             self.commands.pop_front();
             self.first += 1;

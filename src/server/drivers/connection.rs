@@ -10,7 +10,7 @@ use mio::net::TcpStream;
 
 use super::in_flight::{InFlightRequests, Pressure};
 use super::redis_client::RedisClient;
-use crate::resp::{Session, Settings};
+use crate::resp::{Chunks, Session, Settings};
 use crate::ring::MemberNumber;
 use crate::security::{DetachedStream, Received, SecretId, Tls, receive, send};
 use crate::server::auth::access::Access;
@@ -35,6 +35,9 @@ const LANE_KEEP_BYTES: usize = 1 << 20;
 /// The capacity that an empty buffer of a client keeps. It is smaller than a lane's, because there
 /// are many clients.
 const CLIENT_KEEP_BYTES: usize = 8 << 10;
+/// The most buffers of a long reply that are written in one round. A client that reads fast never
+/// fills its socket, and would otherwise hold up the others until it has the whole reply.
+const BUFFERS_PER_WRITE: usize = 4;
 
 /// The other end of a connection.
 #[derive(Debug)]
@@ -112,8 +115,9 @@ pub(in crate::server) struct Connection {
     pub(in crate::server) access: Access,
     /// Bytes read and not yet parsed.
     unparsed: Vec<u8>,
-    /// The bytes to write. Those before `sent` have been written.
-    out: Vec<u8>,
+    /// The bytes to write. Those of the first buffer before `sent` have been written. Only long
+    /// Redis replies take several buffers.
+    out: Chunks,
     sent: usize,
     /// Whether the connection is closing: no more frames are read, and it closes once all output is
     /// written.
@@ -168,7 +172,7 @@ impl Connection {
             protocol,
             access,
             unparsed: link.read_ahead,
-            out: Vec::new(),
+            out: Chunks::default(),
             sent: 0,
             closing: false,
             lingers: false,
@@ -369,9 +373,9 @@ impl Connection {
         &mut self,
         frame: &Frame<M>,
     ) -> Result<u64, WireError> {
-        let before = self.out.len();
-        wire::encode_for(self.protocol, frame, &mut self.out)?;
-        Ok((self.out.len() - before) as u64)
+        let before = self.out.size();
+        wire::encode_for(self.protocol, frame, self.out.last())?;
+        Ok((self.out.size() - before) as u64)
     }
 
     /// Whether frames can be copied to the connection as the shard encodes them. Members of an
@@ -386,7 +390,7 @@ impl Connection {
 
     /// Queues a frame that is already encoded.
     pub(in crate::server) fn push(&mut self, frame: &[u8]) {
-        self.out.extend_from_slice(frame);
+        self.out.last().extend_from_slice(frame);
     }
 
     /// Queues a failure that the shard has encoded for the newest protocol.
@@ -395,17 +399,17 @@ impl Connection {
         if self.protocol >= wire::PROTOCOL_FAILURE_REASONS {
             self.push(frame);
         } else {
-            wire::strip_failure_reason(frame, &mut self.out);
+            wire::strip_failure_reason(frame, self.out.last());
         }
     }
 
     /// The send buffer, to which the caller appends whole frames.
     pub(in crate::server) fn send_buffer(&mut self) -> &mut Vec<u8> {
-        &mut self.out
+        self.out.last()
     }
 
     /// The Redis client and its output buffer, if this is a Redis connection.
-    pub(in crate::server) fn as_redis(&mut self) -> Option<(&mut RedisClient, &mut Vec<u8>)> {
+    pub(in crate::server) fn as_redis(&mut self) -> Option<(&mut RedisClient, &mut Chunks)> {
         match &mut self.role {
             Role::Redis(redis) => Some((redis, &mut self.out)),
             Role::Client(_) | Role::Lane(_) => None,
@@ -443,7 +447,7 @@ impl Connection {
     /// The number of bytes that wait to be written. Output that is buffered inside TLS counts as
     /// one byte.
     pub(in crate::server) fn unsent(&self) -> usize {
-        self.out.len() - self.sent + usize::from(self.is_encrypting())
+        self.out.size() - self.sent + usize::from(self.is_encrypting())
     }
 
     /// Whether encrypted bytes wait for the socket.
@@ -451,32 +455,45 @@ impl Connection {
         self.tls.as_ref().is_some_and(|tls| tls.is_writing())
     }
 
-    /// Writes waiting bytes until all are written or the socket is full.
-    pub(in crate::server) fn write(&mut self, counters: &Counters) -> io::Result<()> {
+    /// Writes waiting bytes until all are written or the socket is full. Returns whether it
+    /// has stopped before that, and must go on in the next round.
+    pub(in crate::server) fn write(&mut self, counters: &Counters) -> io::Result<bool> {
+        let mut buffers = 0;
         while self.unsent() > 0 {
+            if buffers == BUFFERS_PER_WRITE {
+                return Ok(true);
+            }
             counters.writes.increment();
-            let bytes = &self.out[self.sent..];
+            let bytes = &self.out.first()[self.sent..];
             match send(&mut self.socket, &mut self.tls, bytes) {
                 Ok(written) => {
                     counters.bytes_out.add(written as u64);
                     self.sent += written;
+                    if self.out.is_split() && self.sent == self.out.first().len() {
+                        self.out.remove_first();
+                        (self.sent, buffers) = (0, buffers + 1);
+                    }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        if self.sent == self.out.len() {
+        if self.out.is_split() {
+            return Ok(false);
+        }
+        let (keep_bytes, out) = (self.keep_bytes(), self.out.last());
+        if self.sent == out.len() {
             self.sent = 0;
-            self.out.clear();
-            self.out.shrink_to(self.keep_bytes());
-        } else if self.sent > self.out.len() / 2 {
+            out.clear();
+            out.shrink_to(keep_bytes);
+        } else if self.sent > out.len() / 2 {
             // Compacting only after more than half is written keeps the cost of copying linear.
-            self.out.drain(..self.sent);
-            self.out.shrink_to(2 * self.out.len());
+            out.drain(..self.sent);
+            out.shrink_to(2 * out.len());
             self.sent = 0;
         }
-        Ok(())
+        Ok(false)
     }
 }
 

@@ -232,12 +232,16 @@ impl Sockets {
         for at in std::mem::take(&mut self.dirty) {
             let Some(connection) = self.connections.get_mut(at) else { continue };
             connection.dirty = false;
-            if let Err(error) = connection.write(&self.counters) {
-                // Closing may step the shard. This round's append is done, so that must wait for
-                // the next round.
-                log::debug!("a connection cannot be written to: {error}");
-                self.schedule_close(at, "it could not be written to");
-                continue;
+            match connection.write(&self.counters) {
+                Ok(true) => self.mark_dirty(at),
+                Ok(false) => {}
+                Err(error) => {
+                    // Closing may step the shard. This round's append is done, so that must wait
+                    // for the next round.
+                    log::debug!("a connection cannot be written to: {error}");
+                    self.schedule_close(at, "it could not be written to");
+                    continue;
+                }
             }
             self.account_memory(at);
             let Some(connection) = self.connections.get_mut(at) else { continue };

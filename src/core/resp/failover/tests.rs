@@ -58,9 +58,9 @@ fn ask(session: &mut Session, line: &str) -> String {
     else {
         panic!("{line} is a command")
     };
-    let mut out = Vec::new();
+    let mut out = Chunks::default();
     session.command(arguments, 1_000, &mut Vec::new(), &mut out);
-    spaced(&out)
+    spaced(out.first())
 }
 
 fn spaced(bytes: &[u8]) -> String {
@@ -218,9 +218,9 @@ fn hash_slots_are_those_of_redis() {
 #[test]
 fn subscribers_get_events_in_both_versions() {
     let event = |session: &Session| {
-        let mut out = Vec::new();
+        let mut out = Chunks::default();
         assert!(session.publish_switches(&["x".to_owned()], 1_000, &mut out));
-        spaced(&out)
+        spaced(out.first())
     };
     let mut session = session(None);
     let both = "*3 $9 subscribe $14 +switch-master :1 *3 $9 subscribe $6 +sdown :2";

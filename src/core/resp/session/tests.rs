@@ -16,7 +16,7 @@ struct Model {
     session: Session,
     in_flight: Vec<Request>,
     values: BTreeMap<Key, Bytes>,
-    out: Vec<u8>,
+    out: Chunks,
     now_ms: u64,
 }
 
@@ -34,7 +34,7 @@ impl Model {
             session,
             in_flight: Vec::new(),
             values: BTreeMap::new(),
-            out: Vec::new(),
+            out: Chunks::default(),
             now_ms: 0,
         }
     }
@@ -135,7 +135,7 @@ proptest! {
         while !pipelined.in_flight.is_empty() {
             pipelined.serve(choice());
         }
-        prop_assert_eq!(pipelined.out.escape_ascii().to_string(), serial.out.escape_ascii().to_string());
+        prop_assert_eq!(pipelined.out.first().escape_ascii().to_string(), serial.out.first().escape_ascii().to_string());
         prop_assert_eq!(pipelined.values, serial.values);
         prop_assert_eq!(pipelined.session.load, Load::default());
     }
@@ -160,7 +160,7 @@ fn a_run_of_writes_of_one_key_takes_two_requests() {
     let mut model = Model::new();
     (0..16).for_each(|value| model.send(&format!("SET k {value}")));
     (0..2).for_each(|_| model.serve(0));
-    assert_eq!(model.out, b"+OK\r\n".repeat(16));
+    assert_eq!(model.out.first(), b"+OK\r\n".repeat(16));
     assert_eq!(model.values.into_values().collect::<Vec<_>>(), ["15"]);
 }
 

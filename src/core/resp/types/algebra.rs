@@ -1,8 +1,9 @@
 //! `SINTER`, `SDIFF` and `SUNION`. The sets have different replicas, so the connection's node reads
 //! them page by page and combines them. The result is not a snapshot.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use foldhash::HashSet;
 
 use super::list::{Layout, List};
 use super::run::{fetch, request, results};
@@ -10,8 +11,8 @@ use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, wrong_type};
-use crate::types::Content;
 use crate::types::DataType::Set;
+use crate::types::{Content, member_hash};
 use crate::wire::{Command, CommandResult};
 
 /// The number of members that are read at a time.
@@ -27,12 +28,13 @@ enum Operation {
 /// A command in progress.
 struct Combination {
     operation: Operation,
-    /// The sets that are still to be listed, the current one last.
-    sources: Vec<Key>,
+    /// The sets that are still to be listed, each after its cursor.
+    sources: BTreeSet<(u64, Key)>,
     /// The sets in which the members of each page are looked up.
     filters: Vec<Key>,
-    /// The members of a union so far.
-    listed: HashSet<Bytes>,
+    /// The members that another source may still bring, each after its hash. Sets are read in the
+    /// order of these hashes, so a union needs to remember only a page of each.
+    pending: BTreeSet<(u64, Bytes)>,
     list: List,
 }
 
@@ -63,35 +65,44 @@ pub fn combine(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             let filters =
                 sets.split_off(if operation == Operation::Union { sets.len() } else { 1 });
             let filled = |sets: Vec<(u64, Key)>| {
-                sets.into_iter().filter(|(count, _)| *count > 0).map(|(_, key)| key).collect()
+                sets.into_iter().filter(|(count, _)| *count > 0).map(|(_, key)| key)
             };
             let list = List::new(Layout::Set, settings.version);
-            let (sources, filters, listed) = (filled(sets), filled(filters), HashSet::default());
-            Combination { operation, sources, filters, listed, list }.read_page(0, settings)
+            let sources = filled(sets).map(|key| (0, key)).collect();
+            let (filters, pending) = (filled(filters).collect(), BTreeSet::new());
+            Combination { operation, sources, filters, pending, list }.read_page(settings)
         }),
     ))
 }
 
 impl Combination {
-    fn read_page(self, cursor: u64, settings: &mut Settings) -> StepResult {
-        let Some(source) = self.sources.last().cloned() else {
+    /// Reads the next page of the source that is furthest behind.
+    fn read_page(mut self, settings: &mut Settings) -> StepResult {
+        let next = self.sources.pop_first();
+        let is_settled = |hash: u64| next.as_ref().is_none_or(|(cursor, _)| hash < *cursor);
+        while self.pending.first().is_some_and(|(hash, _)| is_settled(*hash))
+            && let Some((_, member)) = self.pending.pop_first()
+        {
+            self.list.push(member, Content::EMPTY);
+        }
+        let Some((cursor, source)) = next else {
             return Ok(Step::Done(self.list.finish()));
         };
         let scan = Command::Scan { data_type: Set, cursor, limit: Some(PAGE), contents: false };
-        fetch(settings, &source, vec![scan], move |mut results, settings| {
+        fetch(settings, &source.clone(), vec![scan], move |mut results, settings| {
             let Some(CommandResult::Members { members, next }) = results.pop() else {
                 return Err(Reply::misfit());
             };
-            self.filter(0, members.into_iter().map(|(name, _)| name).collect(), next, settings)
+            self.sources.extend(next.map(|cursor| (cursor, source)));
+            self.filter(0, members.into_iter().map(|(name, _)| name).collect(), settings)
         })
     }
 
-    /// Passes the members of a page through the filters from this index on, and lists the rest.
+    /// Passes the members of a page through the filters from this index on, and keeps the rest.
     fn filter(
         mut self,
         at: usize,
         mut members: Vec<Bytes>,
-        next: Option<u64>,
         settings: &mut Settings,
     ) -> StepResult {
         if let Some(key) = self.filters.get(at).filter(|_| !members.is_empty()).cloned() {
@@ -104,17 +115,10 @@ impl Combination {
                 let mut is_found = found.iter().map(Option::is_some);
                 members
                     .retain(|_| is_found.next() == Some(self.operation == Operation::Intersection));
-                self.filter(at + 1, members, next, settings)
+                self.filter(at + 1, members, settings)
             });
         }
-        for member in members {
-            if self.operation != Operation::Union || self.listed.insert(member.clone()) {
-                self.list.push(member, Content::EMPTY);
-            }
-        }
-        if next.is_none() {
-            self.sources.pop();
-        }
-        self.read_page(next.unwrap_or(0), settings)
+        self.pending.extend(members.into_iter().map(|member| (member_hash(&member), member)));
+        self.read_page(settings)
     }
 }

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use crate::resp::chunks::Chunks;
 use crate::resp::reply::{Reply, Version, length};
 use crate::types::Content;
 
@@ -29,16 +30,17 @@ pub struct List {
     layout: Layout,
     version: Version,
     members: usize,
-    bytes: Vec<u8>,
+    bytes: Chunks,
 }
 
 impl List {
     pub fn new(layout: Layout, version: Version) -> Self {
-        List { layout, version, members: 0, bytes: Vec::new() }
+        List { layout, version, members: 0, bytes: Chunks::default() }
     }
 
     pub fn push(&mut self, name: Bytes, content: Content) {
-        let (out, version) = (&mut self.bytes, self.version);
+        self.bytes.split_if_full();
+        let (out, version) = (self.bytes.last(), self.version);
         self.members += 1;
         if self.layout == Layout::Pairs && version == Version::Three {
             length(out, b'*', 2);
@@ -64,6 +66,6 @@ impl List {
             }
             (Layout::Map | Layout::Pairs | Layout::Flat, _) => (b'*', 2),
         };
-        Reply::Encoded(kind, self.members * per_member, self.bytes)
+        Reply::Encoded(kind, self.members * per_member, Box::new(self.bytes))
     }
 }
