@@ -14,8 +14,12 @@ use super::exit::Exit;
 use super::output::Output;
 use super::words::list;
 use crate::cli::connection::Client;
+use crate::client::{InvalidRequest, RequestError};
 use crate::rt;
-use crate::wire::{Answer, KeyInfo, KeyPage, PROTOCOL_KEYS, Question};
+use crate::wire::{
+    Answer, ClusterAnswer, ClusterRequest, KeyPage, KeyQuery, PROTOCOL_KEYS, Request, Response,
+    TypedKey, TypedKeyPage,
+};
 
 /// The most keys in a page.
 pub(super) const PAGE_KEYS: u32 = 2_000;
@@ -59,20 +63,30 @@ impl KeyPages {
 
     /// The next page, of at most `limit` keys; `None` at the end. A page may be empty although more
     /// keys follow.
-    pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<KeyInfo>>, CliError> {
+    pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<TypedKey>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
         let (bucket, prefix) = (self.bucket.clone(), self.prefix.clone());
-        let page = self.ask(Question::Keys { bucket, prefix, after, limit }).await?;
+        let page = self.ask(KeyQuery { bucket, prefix, after, limit }).await?;
         self.next = (!page.next.is_empty()).then_some(page.next);
         self.missing.extend(page.missing);
         Ok(Some(page.keys))
     }
 
-    async fn ask(&self, question: Question) -> Result<KeyPage, CliError> {
+    async fn ask(&self, query: KeyQuery) -> Result<TypedKeyPage, CliError> {
         let mut pause = FIRST_BACKOFF;
         for attempt in 1.. {
-            match self.client.ask(question.clone()).await {
-                Ok(Answer::Keys(page)) => return Ok(page),
+            let typed = Request::Cluster(ClusterRequest::Keys(query.clone()));
+            let answer = match self.client.execute(typed).await {
+                Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
+                    self.client.execute(Request::Question(query.clone().into())).await
+                }
+                answer => answer,
+            };
+            match answer {
+                Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => return Ok(page),
+                Ok(Response::Answer(Answer::Keys(page))) => {
+                    return Ok(TypedKeyPage::of_plain(page));
+                }
                 Ok(_) => return Err(wrong_answer()),
                 Err(error) if error.retryable() && attempt < ATTEMPTS_MAX => rt::sleep(pause).await,
                 Err(error) => return Err(error.into()),

@@ -15,7 +15,7 @@ use super::{FullResponse, json, respond};
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::render::{self, json_line, words};
-use crate::wire::{Get, GetReply, KeyPage, Question, Read, SiblingList, Source};
+use crate::wire::{Get, GetReply, KeyQuery, Read, SiblingList, Source, TypedKeyPage};
 
 /// The media type of a value.
 const OCTET_STREAM: &str = "application/octet-stream";
@@ -131,8 +131,8 @@ pub(crate) fn siblings(list: &SiblingList) -> FullResponse {
 }
 
 /// Builds the question that lists a bucket's keys.
-pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem> {
-    let question = Question::Keys {
+pub(crate) fn keys(bucket: String, mut query: Query) -> Result<KeyQuery, Problem> {
+    let question = KeyQuery {
         bucket: Some(bucket),
         prefix: query.take("prefix").unwrap_or_default().into_bytes(),
         after: query.take("after").unwrap_or_default(),
@@ -144,27 +144,14 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<Question, Problem
 
 /// The question for the next page of a list that has fewer keys than its client asked for. `None`
 /// if the list is complete or long enough.
-pub(crate) fn next_page(asked: &Question, list: &KeyPage) -> Option<Question> {
-    let (bucket, prefix, limit) = match asked {
-        Question::Keys { bucket, prefix, limit, .. } => (bucket, prefix, limit),
-        Question::Explain { .. }
-        | Question::Siblings { .. }
-        | Question::Status
-        | Question::Members
-        | Question::Ring
-        | Question::Plan { .. }
-        | Question::Change { .. }
-        | Question::Force { .. }
-        | Question::Doctor => return None,
-    };
+pub(crate) fn next_page(asked: &KeyQuery, list: &TypedKeyPage) -> Option<KeyQuery> {
     let count = u32::try_from(list.keys.len()).unwrap_or(u32::MAX);
-    let limit = (*limit).min(MAX_KEYS_PER_RESPONSE).saturating_sub(count);
-    let bytes: usize = list.keys.iter().map(|line| line.key.len()).sum();
+    let limit = asked.limit.min(MAX_KEYS_PER_RESPONSE).saturating_sub(count);
+    let bytes: usize = list.keys.iter().map(|line| line.info.key.len()).sum();
     if limit == 0 || bytes >= MAX_KEY_BYTES_PER_RESPONSE || list.next.is_empty() {
         return None;
     }
-    let (bucket, prefix, after) = (bucket.clone(), prefix.clone(), list.next.clone());
-    Some(Question::Keys { bucket, prefix, after, limit })
+    Some(KeyQuery { after: list.next.clone(), limit, ..asked.clone() })
 }
 
 /// An error with the values that caused it.
@@ -225,14 +212,15 @@ mod tests {
     use hyper::header::HeaderValue;
 
     use super::*;
-    use crate::wire::KeyInfo;
+    use crate::wire::{KeyInfo, KeyPage};
 
     #[test]
     fn a_list_goes_on_until_it_is_full() {
         let asked = |text| keys("b".to_owned(), Query::of(Some(text)).unwrap()).unwrap();
         let page = |count: usize, key: &[u8], next: &str| {
             let line = KeyInfo { bucket: "b".to_owned(), key: key.to_vec(), siblings: 1 };
-            KeyPage { keys: vec![line; count], next: next.to_owned(), missing: vec![] }
+            let (keys, next) = (vec![line; count], next.to_owned());
+            TypedKeyPage::of_plain(KeyPage { keys, next, missing: vec![] })
         };
         let next_page = |text, page| next_page(&asked(text), &page);
         assert_eq!(next_page("limit=5", page(3, b"k", "77")), Some(asked("limit=2&after=77")));

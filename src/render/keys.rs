@@ -3,9 +3,10 @@
 use serde::Serialize;
 
 use super::{JsonBytes, json_line};
-use crate::wire::{KeyInfo, KeyPage};
+use crate::wire::{KeyTypes, TypedKey, TypedKeyPage};
 
 /// A listed key as `{bucket, key, siblings}`. A key that is not UTF-8 is in `key_base64`.
+/// Unless it has only plain values, `data_types` says what it holds.
 #[derive(Serialize)]
 pub(super) struct KeyJson<'a> {
     bucket: &'a str,
@@ -14,6 +15,8 @@ pub(super) struct KeyJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
     siblings: u16,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    data_types: Vec<&'static str>,
 }
 
 impl<'a> KeyJson<'a> {
@@ -22,13 +25,18 @@ impl<'a> KeyJson<'a> {
             JsonBytes::Text(text) => (Some(text), None),
             JsonBytes::Base64(text) => (None, Some(text)),
         };
-        KeyJson { bucket, key, key_base64, siblings }
+        KeyJson { bucket, key, key_base64, siblings, data_types: Vec::new() }
+    }
+
+    fn typed(TypedKey { info, types }: &'a TypedKey) -> Self {
+        let data_types = types.names().filter(|_| *types != KeyTypes::PLAIN).collect();
+        KeyJson { data_types, ..KeyJson::new(&info.bucket, &info.key, info.siblings) }
     }
 }
 
 /// A key as a line of JSON.
-pub(crate) fn key_json(line: &KeyInfo) -> String {
-    json_line(&KeyJson::new(&line.bucket, &line.key, line.siblings))
+pub(crate) fn key_json(line: &TypedKey) -> String {
+    json_line(&KeyJson::typed(line))
 }
 
 /// A key as text on one line. Control characters and bytes that are not UTF-8 are escaped.
@@ -41,13 +49,13 @@ pub(crate) fn key_text(key: &[u8]) -> String {
 
 /// A page of keys as `{keys: [{bucket, key, siblings}], next, missing}`. `next` is empty on the
 /// last page.
-pub(crate) fn key_page_json(page: &KeyPage) -> String {
+pub(crate) fn key_page_json(page: &TypedKeyPage) -> String {
     #[derive(Serialize)]
     struct Page<'a> {
         keys: Vec<KeyJson<'a>>,
         next: &'a str,
         missing: &'a [String],
     }
-    let keys = page.keys.iter().map(|line| KeyJson::new(&line.bucket, &line.key, line.siblings));
+    let keys = page.keys.iter().map(KeyJson::typed);
     json_line(&Page { keys: keys.collect(), next: &page.next, missing: &page.missing })
 }

@@ -128,14 +128,15 @@ fn an_export_has_each_listed_value_that_a_replica_has() {
     let port = Port::open();
     let addr = port.addr();
     let command = std::thread::spawn(move || run(&["export", "--endpoint", &addr]));
-    let mut lister = port.accept();
+    // A node of an earlier release is not asked for types.
+    let mut lister = port.accept_speaking(6);
     let question = lister.request();
     assert!(matches!(question.message, Message::Question(Question::Keys { .. })));
     let keys = vec![KeyInfo { bucket: "default".into(), key: b"k".into(), siblings: 2 }];
     let page = KeyPage { keys, ..KeyPage::default() };
     lister.reply(&question, Message::Answer(Answer::Keys(page)));
-    // A node of an earlier release is not asked for the key's collections.
-    let mut reader = port.accept_speaking(6);
+    // A plain key takes no request for collections, which this node would not answer.
+    let mut reader = port.accept();
     for (level, answered, values) in
         [(Level::Quorum, 2, &["tea"][..]), (Level::Count(3), 3, &["tea", "milk"])]
     {

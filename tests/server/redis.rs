@@ -4,6 +4,8 @@ mod differential;
 mod discovery;
 mod pipelines;
 mod renewals;
+mod several_keys;
+mod stepped;
 mod types;
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -109,6 +111,13 @@ impl Redis {
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         self.send(&words);
         self.reply()
+    }
+
+    /// Sends the commands at once, and returns their replies.
+    pub fn pipeline(&mut self, commands: &[&str]) -> Vec<Reply> {
+        let words = |command: &&str| encoded(&Vec::from_iter(command.split(' ')));
+        self.send_raw(&Vec::from_iter(commands.iter().flat_map(words)));
+        commands.iter().map(|_| self.reply()).collect()
     }
 
     pub fn is_closed(&mut self) -> bool {

@@ -24,7 +24,7 @@ const PLACES: [&str; 7] = [
     "src/core/resp",
     "src/docs/formats.md",
     "src/http",
-    "tests/core/wire/samples.rs",
+    "tests/core/wire/samples",
     "tests/core/wire/operations.rs",
     "tools/sim/src/clients",
 ];

@@ -19,6 +19,8 @@ Examples:
 Keys are sorted byte by byte. The command reads all of them first, and needs little memory for that.
 With --unsorted it prints them at once, in the order of the ring, which every node can continue.
 
+In JSON, `data_types` says what a key holds, unless it has only plain values.
+
 A key is listed if a quorum of its replicas knows it. If there is no quorum, the command names the
 members that do not answer, and exits with 5.";
 

@@ -1,14 +1,20 @@
-//! What an import remembers between the lines of a large collection.
+//! What an import remembers between the lines of one key.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::key::Key;
+use crate::types::DataType;
 
-/// How far `--skip-existing` has got with each collection of several lines. The members of its
-/// earlier lines are not "other contents", so they must not make the later lines be skipped.
+/// The keys of several lines that an import has begun.
 #[derive(Debug, Default)]
-pub(super) struct Begun(Mutex<HashMap<Key, Progress>>);
+pub(super) struct Begun {
+    /// How far `--skip-existing` has got with each collection of several lines. The members of its
+    /// earlier lines are not "other contents", so they must not make the later lines be skipped.
+    collections: Mutex<HashMap<(Key, DataType), Progress>>,
+    /// The keys with several types of which a line is in the cluster.
+    mixed: Mutex<HashSet<Key>>,
+}
 
 /// What became of the earlier lines of one collection.
 #[derive(Debug, Clone, Copy, Default)]
@@ -19,9 +25,23 @@ pub(super) struct Progress {
     pub has_written: bool,
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Begun {
-    /// The progress of each key, locked.
-    pub(super) fn keys(&self) -> MutexGuard<'_, HashMap<Key, Progress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The progress of each collection, locked.
+    pub(super) fn collections(&self) -> MutexGuard<'_, HashMap<(Key, DataType), Progress>> {
+        lock(&self.collections)
+    }
+
+    /// Records that a line of a key with several types is in the cluster.
+    pub(super) fn add_imported(&self, key: &Key) {
+        lock(&self.mixed).insert(key.clone());
+    }
+
+    /// Whether an earlier line of a key with several types is in the cluster.
+    pub(super) fn is_imported(&self, key: &Key) -> bool {
+        lock(&self.mixed).contains(key)
     }
 }

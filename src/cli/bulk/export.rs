@@ -3,19 +3,20 @@
 //! A list of keys counts every value that any replica has, but a quorum read may miss one of them.
 //! So more replicas are asked if a read returns fewer values than were listed.
 //!
-//! A plain value hides a collection that was written concurrently, so every key is also asked for
-//! its collections.
+//! A plain value hides a collection that was written concurrently, so the list says which keys
+//! are also asked for their collections.
 
 use async_channel::Sender;
 
 use super::exported::Exported;
 use super::report::{Summary, add_one};
 use super::request::{LineOutcome, Worker, WorkerEvent};
+use crate::cli::input::Entry;
 use crate::cli::output::Output;
 use crate::cli::reads::is_counter;
 use crate::cli::render;
-use crate::cli::typed::lines::export_lines;
-use crate::cli::typed::{is_unsupported, read_collections, reading};
+use crate::cli::typed::lines::key_lines;
+use crate::cli::typed::{read_collections, reading};
 use crate::cli::words::count;
 use crate::key::Key;
 use crate::storage::TypedValue;
@@ -28,28 +29,24 @@ impl Worker {
         &self,
         key: &Key,
         chosen: Consistency,
-        listed: u16,
+        listed: &Entry,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
-        let mut plain = match self.read_listed(key, chosen, listed, done).await {
+        let mut plain = match self.read_listed(key, chosen, listed.siblings, done).await {
             LineOutcome::Read(read) => Some(read.1),
             LineOutcome::Collection(_) => None,
             failed => return failed,
         };
         // Without a replica there is no node that could run a command.
         let has_replica = plain.as_ref().is_none_or(|got| got.source == Source::Owners);
+        let has_collection = plain.is_none() || listed.types.has_collection();
         let mut typed = Vec::from_iter(plain.take_if(|got| is_counter(got)).map(|mut got| {
             let (_, sum) = got.values.remove(0);
             let members = vec![(Default::default(), Content::Bytes(sum.bytes))];
             TypedValue { data_type: DataType::String, members, expires_at: sum.meta.expires_at() }
         }));
-        let read = |_| async {
-            match read_collections(&self.client, key, reading(chosen)).await {
-                Err(error) if is_unsupported(&error) => Ok((Vec::new(), false)),
-                read => read,
-            }
-        };
-        if has_replica {
+        let read = |_| read_collections(&self.client, key, reading(chosen));
+        if has_replica && has_collection {
             match self.retried(key, done, read).await {
                 Ok((collections, is_short)) => {
                     // A short plain read has been counted already.
@@ -100,10 +97,7 @@ impl Summary {
             self.lines -= 1;
             return None;
         }
-        let lines = plain.iter().map(|got| render::get_json(key, got));
-        for line in lines.chain(typed.iter().flat_map(|value| export_lines(key, value))) {
-            output.print(line);
-        }
+        key_lines(key, plain.as_ref(), typed).for_each(|line| output.print(line));
         add_one(&mut self.exported);
         let got = plain.as_ref().filter(|got| got.omitted > 0)?;
         self.failed += 1;

@@ -9,7 +9,7 @@
 
 use async_channel::Sender;
 
-use super::request::{LineOutcome, Worker, WorkerEvent};
+use super::request::{ImportTerms, LineOutcome, Worker, WorkerEvent};
 use super::typed::CONTRADICTED;
 use crate::causality::Value;
 use crate::cli::expiry::{Expiry, is_same_deadline};
@@ -26,8 +26,7 @@ impl Worker {
         &self,
         key: &Key,
         entry: Entry,
-        chosen: Consistency,
-        skip_existing: bool,
+        ImportTerms { chosen, skip_existing, beside }: ImportTerms,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
         if entry.values.is_empty() {
@@ -52,24 +51,26 @@ impl Worker {
             ))
         };
         let got = match self.send(key, read.into_request(), done).await {
+            LineOutcome::Collection(_) if beside => None,
             LineOutcome::Collection(data_type) => return other_type(data_type),
-            LineOutcome::Read(read) => read.1,
+            LineOutcome::Read(read) => Some(read.1),
             failed => {
                 self.values.failed.add(live.len());
                 return failed;
             }
         };
-        let there: Vec<&Value> = got.values.iter().map(|(_, value)| value).collect();
+        let there: Vec<&Value> =
+            got.iter().flat_map(|got| &got.values).map(|(_, value)| value).collect();
         let (twins, others) = compared(
             live.iter().map(|index| entry.values[*index].as_slice()),
             there.iter().map(|value| value.bytes.as_ref()),
         );
-        if is_counter(&got) && twins.contains(&None) {
+        if got.as_ref().is_some_and(is_counter) && twins.contains(&None) {
             return other_type(DataType::String);
         }
         // A key that has only values of this line is not skipped, so an interrupted import can be
         // completed.
-        if skip_existing && (others || got.omitted > 0) {
+        if skip_existing && (others || got.as_ref().is_some_and(|got| got.omitted > 0)) {
             return LineOutcome::Skipped;
         }
         let (mut how, mut expired) = (LineOutcome::Unchanged, entry.values.len() - live.len());

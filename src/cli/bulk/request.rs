@@ -112,6 +112,16 @@ pub(super) struct ImportCounts {
     pub expired: Counter,
 }
 
+/// How one line is imported.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ImportTerms {
+    pub chosen: Consistency,
+    pub skip_existing: bool,
+    /// Whether the line is written although its key has another type, because that type is from
+    /// the same export.
+    pub beside: bool,
+}
+
 /// What a bulk command does with each line.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum BulkAction {
@@ -170,15 +180,24 @@ impl Worker {
                 self.send(&key, self.client.get(&key).consistency(chosen).into_request(), done)
                     .await
             }
-            BulkAction::Export { chosen } => self.export(&key, chosen, entry.siblings, done).await,
+            BulkAction::Export { chosen } => self.export(&key, chosen, &entry, done).await,
             BulkAction::Delete { chosen } => {
                 let delete = self.client.delete(&key).consistency(chosen);
                 self.send(&key, Request::Put(delete.into_write()), done).await
             }
-            BulkAction::Import { chosen, skip_existing } => match &entry.typed {
-                Some(line) => self.import_typed(&key, line, chosen, skip_existing, done).await,
-                None => self.import(&key, entry, chosen, skip_existing, done).await,
-            },
+            BulkAction::Import { chosen, skip_existing } => {
+                let is_mixed = entry.types.is_mixed();
+                let beside = is_mixed && self.begun.is_imported(&key);
+                let terms = ImportTerms { chosen, skip_existing, beside };
+                let outcome = match &entry.typed {
+                    Some(line) => self.import_typed(&key, line, terms, done).await,
+                    None => self.import(&key, entry, terms, done).await,
+                };
+                if is_mixed && matches!(outcome, LineOutcome::Written | LineOutcome::Unchanged) {
+                    self.begun.add_imported(&key);
+                }
+                outcome
+            }
             BulkAction::Put { chosen, blind, ttl } => {
                 self.put(&key, entry, chosen, blind, ttl, done).await
             }

@@ -2,11 +2,10 @@
 
 use async_channel::Sender;
 
-use super::request::{LineOutcome, Worker, WorkerEvent};
+use super::request::{ImportTerms, LineOutcome, Worker, WorkerEvent};
 use crate::cli::input::TypedLine;
 use crate::cli::typed::import::{Import, Outcome};
 use crate::key::Key;
-use crate::wire::Consistency;
 
 /// How an import goes on when a key has contents that it would have to replace.
 pub(super) const CONTRADICTED: &str = "delete the key first, or leave it with --skip-existing";
@@ -17,19 +16,20 @@ impl Worker {
         &self,
         key: &Key,
         line: &TypedLine,
-        chosen: Consistency,
-        skip_existing: bool,
+        ImportTerms { chosen, skip_existing, beside }: ImportTerms,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
         if line.value.members.is_empty() {
             return LineOutcome::NoValue;
         }
         let is_tracked = skip_existing && line.is_part;
-        let progress = self.begun.keys().get(key).copied().filter(|_| is_tracked);
+        let collection = (key.clone(), line.value.data_type);
+        let progress = self.begun.collections().get(&collection).copied().filter(|_| is_tracked);
         let mut progress = progress.unwrap_or_default();
         let (value, earlier) = (&line.value, progress.found);
         let skip_existing = skip_existing && !progress.has_written;
-        let import = Import { client: &self.client, key, value, chosen, skip_existing, earlier };
+        let import =
+            Import { client: &self.client, key, value, chosen, skip_existing, earlier, beside };
         let report = match self.retried(key, done, |_| import.run()).await {
             Ok(report) => report,
             Err(failed) => {
@@ -55,7 +55,7 @@ impl Worker {
             }
         };
         if is_tracked {
-            self.begun.keys().insert(key.clone(), progress);
+            self.begun.collections().insert(collection, progress);
         }
         counter.add(1);
         outcome

@@ -6,6 +6,7 @@
 use crate::cli::expiry::Expiry;
 use crate::storage::TypedValue;
 use crate::text::NotText;
+use crate::wire::KeyTypes;
 
 /// The parts that are needed of each record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub(crate) struct Entry {
     pub expiries: Vec<Option<Expiry>>,
     /// The number of values according to a list of keys; 0 if the record does not say.
     pub siblings: u16,
+    /// All types of the key, if the record says so.
+    pub types: KeyTypes,
     /// The counter or the members that the record holds. The sum of a counter is in `values`, too.
     pub typed: Option<TypedLine>,
 }

@@ -15,6 +15,7 @@ use crate::cli::type_names::family;
 use crate::storage::TypedValue;
 use crate::text::NotText;
 use crate::types::{Content, DataType};
+use crate::wire::KeyTypes;
 
 #[derive(Deserialize)]
 struct Line<'a> {
@@ -42,6 +43,8 @@ struct Line<'a> {
     /// programs may use these names beside a value.
     #[serde(borrow)]
     data_type: Option<&'a RawValue>,
+    #[serde(borrow)]
+    data_types: Option<&'a RawValue>,
     #[serde(borrow)]
     members: Option<&'a RawValue>,
     #[serde(borrow)]
@@ -151,8 +154,10 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
         value: TypedValue { data_type, members, expires_at: expiry.map(Expiry::deadline) },
         is_part: said.parts.is_some(),
     });
+    let names = said.data_types.and_then(|it| serde_json::from_str::<Vec<&str>>(it.get()).ok());
+    let types = names.into_iter().flatten().filter_map(KeyTypes::named).collect();
     let (bucket, siblings) = (said.bucket, said.siblings);
-    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings, typed }))
+    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings, types, typed }))
 }
 
 /// The text of a field; empty if the field is missing or null.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::lines::parts;
 use super::{run, unfitting};
+use crate::causality::later;
 use crate::cli::connection::Client;
 use crate::cli::expiry::{self, is_same_deadline};
 use crate::cli::type_names::{actual_type, noun};
@@ -15,7 +16,9 @@ use crate::client::{RequestError, Terms};
 use crate::key::Key;
 use crate::storage::TypedValue;
 use crate::types::DataType;
-use crate::wire::{Command, CommandResult, Conditions, Consistency, Expiry, Increment, Member};
+use crate::wire::{
+    Command, CommandResult, Conditions, Consistency, Description, Expiry, Increment, Member,
+};
 
 /// What an import did with a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +55,8 @@ pub(crate) struct Import<'a> {
     pub skip_existing: bool,
     /// How many members of the key came from earlier parts of the same collection.
     pub earlier: u64,
+    /// Whether a collection is written although the key has other types.
+    pub beside: bool,
 }
 
 impl Import<'_> {
@@ -80,12 +85,15 @@ impl Import<'_> {
             return Err(unfitting());
         };
         let Some(about) = about else {
-            self.create(report).await?;
+            self.create(false, report).await?;
             return Ok(Outcome::Written);
+        };
+        let Some(members) = self.count(&about, report).await? else {
+            return self.add_type(&about, report).await.map(|()| Outcome::Written);
         };
         let (missing, differing) = self.compare(report).await?;
         let equal = self.value.members.len() - missing.len() - differing;
-        let has_others = !self.value.is_counter() && about.members > self.earlier + equal as u64;
+        let has_others = !self.value.is_counter() && members > self.earlier + equal as u64;
         let is_complete = missing.is_empty() && differing == 0;
         if self.skip_existing && !is_complete && (has_others || differing > 0) {
             return Ok(Outcome::Skipped);
@@ -93,7 +101,7 @@ impl Import<'_> {
         report.has_other_deadline = !is_same_deadline(self.value.expires_at, about.expires_at);
         if self.value.is_counter() && !missing.is_empty() {
             // It has been deleted since it was described.
-            self.create(report).await?;
+            self.create(false, report).await?;
         } else {
             self.put(parts(&missing).collect(), report).await?;
         }
@@ -108,6 +116,39 @@ impl Import<'_> {
                 count(differing as u64, "member has", "members have")
             )),
         })
+    }
+
+    /// The number of the key's members that are of our type. `None` if it has only other types, and
+    /// ours may be written beside them.
+    async fn count(
+        &self,
+        about: &Description,
+        report: &mut Report,
+    ) -> Result<Option<u64>, RequestError> {
+        let data_type = self.value.data_type;
+        if about.data_type == data_type || self.value.is_counter() {
+            return Ok(Some(about.members));
+        }
+        match self.send([Command::Count { data_type }], report).await {
+            Ok([CommandResult::Count(members)]) => Ok(Some(members)),
+            Ok(_) => Err(unfitting()),
+            Err(error) if self.beside && actual_type(&error).is_some() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes a collection beside the key's other types. They share one TTL, and the longest wins.
+    async fn add_type(&self, about: &Description, report: &mut Report) -> Result<(), RequestError> {
+        if !is_same_deadline(later(self.value.expires_at, about.expires_at), about.expires_at) {
+            return self.create(true, report).await;
+        }
+        report.has_other_deadline = !is_same_deadline(self.value.expires_at, about.expires_at);
+        self.put(parts(&self.value.members).collect(), report).await
+    }
+
+    fn put_command(&self, part: &[Member]) -> Command {
+        let put = if self.beside { Command::put_beside } else { Command::put };
+        put(self.value.data_type, part.to_vec())
     }
 
     /// The members that the key lacks, and the number of those that it has with other contents.
@@ -134,9 +175,9 @@ impl Import<'_> {
         Ok((missing, differing))
     }
 
-    /// Writes a key that does not exist. The deadline goes with the first members, so that an
-    /// interrupted import leaves no key without it.
-    async fn create(&self, report: &mut Report) -> Result<(), RequestError> {
+    /// Writes a value of which the key has nothing. The deadline goes with the first members, so
+    /// that an interrupted import leaves no key without it.
+    async fn create(&self, replaces_ttl: bool, report: &mut Report) -> Result<(), RequestError> {
         let expiry = self.value.expires_at.map_or(Expiry::Never, Expiry::At);
         let mut parts = parts(&self.value.members);
         let Some(first) = parts.next() else { return Ok(()) };
@@ -150,10 +191,10 @@ impl Import<'_> {
                 self.client.run(self.key, vec![set, add], self.terms()).await?.is_short;
             return Ok(());
         }
-        if expiry == Expiry::Never {
+        if expiry == Expiry::Never && !replaces_ttl {
             self.put(vec![first], report).await?;
         } else {
-            let put = Command::put(self.value.data_type, first.to_vec());
+            let put = self.put_command(first);
             let expire = Command::Expire { expiry, conditions: Conditions::default() };
             self.send([put, expire], report).await?;
         }
@@ -162,7 +203,7 @@ impl Import<'_> {
 
     async fn put(&self, parts: Vec<&[Member]>, report: &mut Report) -> Result<(), RequestError> {
         for part in parts {
-            let put = Command::put(self.value.data_type, part.to_vec());
+            let put = self.put_command(part);
             match self.value.expires_at {
                 // If the key expires between two parts, the later one begins it anew. The
                 // condition keeps the deadline of a key that is still there.

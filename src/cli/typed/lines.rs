@@ -10,17 +10,21 @@
 //! A large collection takes several lines, each with their number in `parts`. JSON has no
 //! infinities, so those scores are the strings `inf` and `-inf`.
 //!
+//! The lines of a key with several types name all of them in `data_types`. Its plain values come
+//! last, because a collection that is imported beside them would get their deadline.
+//!
 //! Not here: parsing them (`input::members`).
 
 use serde::Serialize;
 
-use crate::cli::render::{JsonBytes, json_line};
+use crate::cli::render::{JsonBytes, get_form, json_line};
 use crate::cli::type_names::family;
 use crate::cli::words;
+use crate::client::GetResponse;
 use crate::key::Key;
 use crate::storage::TypedValue;
 use crate::types::{Content, DataType, Score};
-use crate::wire::Member;
+use crate::wire::{KeyTypes, Member};
 
 /// The most members of a part, and the most bytes of one with several members.
 const PART_MEMBERS_MAX: usize = 1000;
@@ -99,18 +103,45 @@ pub(crate) fn parts(members: &[Member]) -> impl Iterator<Item = &[Member]> {
     })
 }
 
-/// The lines of a counter or a collection.
-pub(crate) fn export_lines(key: &Key, value: &TypedValue) -> impl Iterator<Item = String> {
-    let count = parts(&value.members).count();
-    parts(&value.members).map(move |part| line(key, value, part, (count > 1).then_some(count)))
+/// The lines of everything that a key holds.
+pub(crate) fn key_lines<'a>(
+    key: &'a Key,
+    plain: Option<&'a GetResponse>,
+    typed: &'a [TypedValue],
+) -> impl Iterator<Item = String> + 'a {
+    let types = typed.iter().map(|value| KeyTypes::of(value.data_type));
+    let types: KeyTypes = types.chain(plain.map(|_| KeyTypes::PLAIN)).collect();
+    let typed = typed.iter().flat_map(move |value| {
+        let count = Some(parts(&value.members).count()).filter(|count| *count > 1);
+        parts(&value.members).map(move |part| with_types(line(key, value, part, count), types))
+    });
+    typed.chain(plain.into_iter().map(move |got| with_types(get_form(key, got), types)))
+}
+
+fn with_types(line: impl Serialize, types: KeyTypes) -> String {
+    #[derive(Serialize)]
+    struct Mixed<T> {
+        #[serde(flatten)]
+        line: T,
+        data_types: Vec<&'static str>,
+    }
+    match types.is_mixed() {
+        true => json_line(&Mixed { line, data_types: types.names().collect() }),
+        false => json_line(&line),
+    }
 }
 
 /// A counter or a collection as one document.
 pub(crate) fn whole_line(key: &Key, value: &TypedValue) -> String {
-    line(key, value, &value.members, None)
+    json_line(&line(key, value, &value.members, None))
 }
 
-fn line(key: &Key, value: &TypedValue, members: &[Member], parts: Option<usize>) -> String {
+fn line<'a>(
+    key: &'a Key,
+    value: &TypedValue,
+    members: &[Member],
+    parts: Option<usize>,
+) -> impl Serialize + use<'a> {
     #[derive(Serialize)]
     struct Line<'a> {
         #[serde(flatten)]
@@ -129,7 +160,7 @@ fn line(key: &Key, value: &TypedValue, members: &[Member], parts: Option<usize>)
     let (counter, members) =
         if value.is_counter() { (all.next(), None) } else { (None, Some(all.collect())) };
     let (key, expires_at) = (KeyJson::new(key, data_type), value.expires_at.map(words::time));
-    json_line(&Line { key, counter, members, expires_at, parts })
+    Line { key, counter, members, expires_at, parts }
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::step::{self, Settings, Step, StepResult, newest, read, value, written
 use super::times::{Expiry, Unit, set_options};
 use super::types::{self, is_typed, read_first, strings};
 use crate::key::Key;
+use crate::types::DataType;
 use crate::wire::{
     Basis, Command, CommandResult, FailureReason, GetReply, Request, Response, Write,
 };
@@ -178,19 +179,53 @@ pub fn delete_keys(settings: &Settings, names: &[Bytes]) -> StepResult {
     Ok(Step::Inspect(
         gets(settings, names)?,
         Box::new(move |answers, settings| {
-            let mut deletes = Vec::new();
+            let (mut found, mut deletes) = (Vec::new(), Vec::new());
             for (key, answer) in keys.into_iter().zip(answers) {
                 if is_typed(&answer) {
-                    deletes.push(types::request(settings, key, vec![Command::Delete]));
+                    deletes.push(types::request(settings, key.clone(), vec![Command::Delete]));
                 } else if let Some(got) = Some(read(answer)?).filter(|got| !got.values.is_empty()) {
-                    deletes.push(Request::Put(delete(settings, key, &got)));
+                    deletes.push(Request::Put(delete(settings, key.clone(), &got)));
+                } else {
+                    continue;
                 }
+                found.push(key);
             }
-            let count =
-                |answers: Vec<Response>| answers.into_iter().map(deleted).sum::<Result<_, _>>();
             Ok(Step::AskAll(
                 deletes,
-                Box::new(move |answers, _| Ok(Step::Done(Reply::Number(count(answers)?)))),
+                Box::new(move |answers, settings| {
+                    let mut answered = answers.iter();
+                    found.retain(
+                        |_| matches!(answered.next(), Some(Response::PutReply(it)) if it.siblings > 0),
+                    );
+                    let count = answers.into_iter().map(deleted).sum::<Result<_, _>>()?;
+                    delete_uncovered(settings, found, Reply::Number(count))
+                }),
+            ))
+        }),
+    ))
+}
+
+/// Deletes the collections that the deleted values of these keys have hidden, and then replies.
+/// What else is left of the keys was written concurrently, and stays.
+fn delete_uncovered(settings: &Settings, keys: Vec<Key>, reply: Reply) -> StepResult {
+    if keys.is_empty() {
+        return Ok(Step::Done(reply));
+    }
+    Ok(Step::Inspect(
+        keys.iter().map(|key| settings.get_at(key.clone(), settings.reading())).collect(),
+        Box::new(move |answers, settings| {
+            let mut deletes = Vec::new();
+            for (key, answer) in keys.into_iter().zip(answers) {
+                if step::type_of(answer)?.is_some_and(|it| it != DataType::String) {
+                    deletes.push(types::request(settings, key, vec![Command::Delete]));
+                }
+            }
+            Ok(Step::AskAll(
+                deletes,
+                Box::new(|answers, _| {
+                    answers.into_iter().try_for_each(|answer| deleted(answer).map(drop))?;
+                    Ok(Step::Done(reply))
+                }),
             ))
         }),
     ))

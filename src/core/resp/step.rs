@@ -65,6 +65,34 @@ pub fn and_then(
     }
 }
 
+/// Turns the error of a command into `UNKNOWN` if one of its requests has written something.
+/// `running` does that for whole replies, but not for the commands within a transaction.
+pub fn unknown_if_partly_done(step: StepResult, has_written: bool) -> StepResult {
+    let many = |next: Continuation<Vec<Response>>| -> Continuation<Vec<Response>> {
+        Box::new(move |answers, settings| {
+            let has_written = has_written || answers.iter().any(|it| it.spec().wrote);
+            unknown_if_partly_done(next(answers, settings), has_written)
+        })
+    };
+    Ok(match step.unwrap_or_else(Step::Done) {
+        Step::Done(ref reply @ Reply::Error(ref why))
+            if has_written && reply.error_code() != Some("UNKNOWN") =>
+        {
+            Step::Done(Reply::Error(format!("UNKNOWN the command was done only in part: {why}")))
+        }
+        ended @ (Step::Done(_) | Step::Close(_)) => ended,
+        Step::Ask(request, next) => Step::Ask(
+            request,
+            Box::new(move |answer, settings| {
+                let has_written = has_written || answer.spec().wrote;
+                unknown_if_partly_done(next(answer, settings), has_written)
+            }),
+        ),
+        Step::AskAll(requests, next) => Step::AskAll(requests, many(next)),
+        Step::Inspect(requests, next) => Step::Inspect(requests, many(next)),
+    })
+}
+
 /// A connection's settings, which commands read and change.
 #[derive(Debug)]
 pub struct Settings {

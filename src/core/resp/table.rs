@@ -258,7 +258,7 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// How batches use this table. Their commands have been checked.
 const HANDLERS: Handlers = Handlers {
     plan: |settings, arguments| Some(find(&arguments[0])?.plan?(settings, arguments)),
-    begin,
+    begin: |settings, arguments| step::unknown_if_partly_done(begin(settings, arguments), false),
     writes: |arguments| Footprint::of(arguments).writes,
 };
 

@@ -5,11 +5,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChangePlan, ChangeSet, PlacementInfo};
+use super::{ChangePlan, ChangeSet, KeyQuery, PlacementInfo, TypedKeyPage};
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
 
-/// A request about the cluster's settings. Since protocol 7.
+/// A request about the cluster's settings or keys. Since protocol 7.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterRequest {
     /// Lists the bucket policies. The response is a [`PolicyList`].
@@ -27,6 +27,8 @@ pub enum ClusterRequest {
     Plan(ChangeSet),
     /// Shows the copies and the zones. The response is a [`ClusterAnswer::Placement`].
     Placement,
+    /// Lists keys with their types. The response is a [`ClusterAnswer::Keys`].
+    Keys(KeyQuery),
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -36,6 +38,8 @@ pub enum ClusterAnswer {
     Plan(Box<ChangePlan>),
     /// The answer to [`ClusterRequest::Placement`]; `None` from a node that is in no cluster.
     Placement(Option<PlacementInfo>),
+    /// The answer to [`ClusterRequest::Keys`].
+    Keys(TypedKeyPage),
 }
 
 /// The bucket policies in the ring of the node that answers.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{Conditions, FailureReason, Level, NAME_BYTES_MAX};
+use super::{Conditions, FailureReason, Level, NAME_BYTES_MAX, Receipt};
 use crate::fields::Malformed;
 use crate::key::VALUE_BYTES_MAX;
 use crate::types::{Content, Contribution, DataType, Decimal, MEMBER_BYTES_MAX, Range, Score};
@@ -119,12 +119,15 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "ScoreConditions::is_none")]
         conditions: ScoreConditions,
     },
-    /// Writes members: `Written`.
+    /// Writes members: `Written`. With `beside`, a key of another type is not refused, and then has
+    /// both. That is for copying a key which concurrent writes have given several types.
     Put {
         data_type: DataType,
         members: Vec<Member>,
         #[serde(default, skip_serializing_if = "ScoreConditions::is_none")]
         conditions: ScoreConditions,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        beside: bool,
     },
     /// Removes members: `Count` of those that existed.
     Remove { data_type: DataType, members: Vec<Bytes> },
@@ -154,11 +157,12 @@ pub enum Command {
     RemoveRange { range: Range },
     /// Tells which writes a member or a counter comes from: `Contributions`.
     Explain { data_type: DataType, member: Bytes },
-    /// Gives a context that covers all writes of the key so far: `Content`.
-    Context,
-    /// Deletes the string, or those members, whose writes are all covered by the result of an
-    /// earlier [`Command::Context`]: `Members` that stay only because they were incremented since.
-    DeleteSeen { data_type: DataType, context: Bytes },
+    /// Reads the string, or a page of members from `cursor` on: `Snapshot`. It is empty if the key
+    /// has only other types.
+    Snapshot { data_type: DataType, cursor: u64 },
+    /// Deletes the writes that a `Snapshot` has read, and no later ones: `Count` of the members
+    /// that it has removed whole.
+    DeleteSeen { receipt: Box<Receipt> },
 }
 
 /// A key's type, size and deadline.
@@ -223,6 +227,8 @@ pub enum CommandResult {
     Rank(Option<(u64, Score)>),
     /// The writes that a member or a counter comes from.
     Contributions(Vec<Contribution>),
+    /// Some `members`, of which a string is one without a name, and the `receipt` for them.
+    Snapshot { members: Vec<Member>, receipt: Box<Receipt> },
     /// The command was not done.
     Error(CommandError),
 }
@@ -307,7 +313,12 @@ impl Command {
 
     /// Writes members without a condition.
     pub fn put(data_type: DataType, members: Vec<Member>) -> Self {
-        Command::Put { data_type, members, conditions: ScoreConditions::default() }
+        Command::Put { data_type, members, conditions: ScoreConditions::default(), beside: false }
+    }
+
+    /// Writes members, also if the key has other types.
+    pub fn put_beside(data_type: DataType, members: Vec<Member>) -> Self {
+        Command::Put { data_type, members, conditions: ScoreConditions::default(), beside: true }
     }
 
     /// Adds to a string, a field or a score without a condition.
@@ -355,9 +366,8 @@ impl Command {
 
     fn value_sizes(&self) -> impl Iterator<Item = usize> {
         let (own, written): (usize, &[Member]) = match self {
-            Command::Set { value, .. } | Command::DeleteSeen { context: value, .. } => {
-                (value.len(), &[])
-            }
+            Command::Set { value, .. } => (value.len(), &[]),
+            Command::DeleteSeen { receipt } => (receipt.size(), &[]),
             Command::Put { members, .. } => (0, members),
             Command::Range { range, after, .. } => {
                 (range.size() + after.as_ref().map_or(0, |(_, name)| name.len()), &[])
@@ -394,7 +404,7 @@ impl Command {
                     conditions.is_none() && (*data_type == Hash || member.is_empty())
                 }
             },
-            Command::Put { data_type, members, conditions } => {
+            Command::Put { data_type, members, conditions, .. } => {
                 let fits = |(_, content): &Member| match data_type {
                     String => false,
                     Hash => content.score().is_none(),
@@ -446,12 +456,14 @@ impl CommandResult {
     /// An upper bound of the result's bytes in a frame.
     pub fn size(&self) -> usize {
         let content = |it: &Option<Content>| MEMBER_OVERHEAD + it.as_ref().map_or(0, Content::size);
+        let member = |(name, it): &Member| MEMBER_OVERHEAD + name.len() + it.size();
         COMMAND_OVERHEAD
             + match self {
                 CommandResult::Content(it) => content(it),
                 CommandResult::Contents(all) => all.iter().map(content).sum(),
-                CommandResult::Members { members, .. } => {
-                    members.iter().map(|(name, it)| MEMBER_OVERHEAD + name.len() + it.size()).sum()
+                CommandResult::Members { members, .. } => members.iter().map(member).sum(),
+                CommandResult::Snapshot { members, receipt } => {
+                    members.iter().map(member).sum::<usize>() + receipt.size()
                 }
                 CommandResult::Contributions(all) => all.len() * 1024,
                 _ => 0,

@@ -45,10 +45,12 @@ mod plan;
 mod policy;
 mod question;
 mod read;
+mod receipt;
 mod relay;
 mod renew;
 mod resolve;
 mod table;
+mod typed_keys;
 mod write;
 
 pub use batch::WriteBatch;
@@ -82,9 +84,11 @@ pub use plan::*;
 pub use policy::Consistency;
 pub use question::*;
 pub use read::Read;
+pub use receipt::{Receipt, SeenRun};
 pub use relay::{RECIPIENTS_MAX, Recipient, Relay, RelayRef, Relayed};
 pub use renew::{Conditions, Renew};
 pub use table::*;
+pub use typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
 pub use write::{BadWriter, Ttl, Write};
 
 pub use crate::ring::Level;

@@ -23,7 +23,7 @@ pub enum Request {
     Question(Question),
     /// Does anything else with one key.
     Operation(Operation),
-    /// Lists or changes settings of the cluster.
+    /// Lists or changes settings of the cluster, or lists keys with their types.
     Cluster(ClusterRequest),
 }
 
@@ -39,7 +39,7 @@ pub enum Response {
     Answer(Answer),
     /// The bucket policies.
     Policies(PolicyList),
-    /// A plan, or the copies and zones.
+    /// A plan, the copies and zones, or keys with their types.
     ClusterAnswer(ClusterAnswer),
     /// The results of commands.
     Results(Results),

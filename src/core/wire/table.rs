@@ -15,9 +15,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, Answer, Basis, ChangeSet, ClusterRequest, Get, Kind, Level, Operation, Options,
-    Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read, Relay,
-    Relayed, Request, Response, StoreReason, Write,
+    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, Get, Kind, Level, Operation,
+    Options, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read,
+    Relay, Relayed, Request, Response, StoreReason, Write,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
@@ -199,6 +199,9 @@ impl Request {
             Request::Cluster(ClusterRequest::Plan(_)) => {
                 Some(protocol(Feature::Copies.protocol(), "plan a change of copies"))
             }
+            Request::Cluster(ClusterRequest::Keys(_)) => {
+                Some(protocol(Feature::Types.protocol(), "list keys with their types"))
+            }
             Request::Cluster(ClusterRequest::Placement) => {
                 Some(protocol(Feature::Copies.protocol(), "show the copies by zone"))
             }
@@ -331,6 +334,10 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
         }
         ClusterRequest::Plan(_) | ClusterRequest::Placement => {
             (RequiredRole::Read, Scope::Cluster, SideEffect::None)
+        }
+        ClusterRequest::Keys(query) => {
+            let scope = query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);
+            (RequiredRole::Read, scope, SideEffect::None)
         }
         ClusterRequest::Change(_) | ClusterRequest::Apply { .. } => {
             (RequiredRole::Admin, Scope::AllBuckets, SideEffect::Ring)
@@ -488,7 +495,8 @@ impl Response {
                 is_short: results.is_short,
                 ..if results.wrote { write(RequestOutcome::Ok) } else { read(true) }
             },
-            Response::Policies(_) | Response::ClusterAnswer(_) => read(false),
+            Response::Policies(_) => read(false),
+            Response::ClusterAnswer(answer) => read(matches!(answer, ClusterAnswer::Keys(_))),
             Response::Failure(_) => {
                 ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
             }

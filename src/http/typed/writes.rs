@@ -197,7 +197,7 @@ impl Body<'_> {
             (Op::Put, Shape::Map | Shape::Set | Shape::Sorted) => {
                 let items = self.members.take().ok_or_else(|| lacks("members"))?.into_iter();
                 let members = items.map(|it| it.member(shape, shape)).collect::<Result<_, _>>()?;
-                Command::Put { data_type, members, conditions }
+                Command::Put { data_type, members, conditions, beside: false }
             }
             (Op::Remove, Shape::Map | Shape::Set | Shape::Sorted) => {
                 let items = self.members.take().ok_or_else(|| lacks("members"))?.into_iter();

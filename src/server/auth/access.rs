@@ -145,7 +145,10 @@ pub(in crate::server) fn audit(
         | Request::Get(_)
         | Request::Operation(_)
         | Request::Cluster(
-            ClusterRequest::Policies | ClusterRequest::Plan(_) | ClusterRequest::Placement,
+            ClusterRequest::Policies
+            | ClusterRequest::Plan(_)
+            | ClusterRequest::Placement
+            | ClusterRequest::Keys(_),
         ) => return,
     };
     let who = match access.token() {

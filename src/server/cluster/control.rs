@@ -464,6 +464,10 @@ impl ControlLoop {
                 let answer = ClusterAnswer::Placement(self.control.placement());
                 self.reply(origin, Response::ClusterAnswer(answer));
             }
+            ClusterRequest::Keys(_) => {
+                log::error!("a request for the shards has reached the control machine");
+                self.reply(origin, self.no_ring());
+            }
             ClusterRequest::Policies => {
                 let list = self
                     .context

@@ -89,9 +89,7 @@ impl<D: Disk> Driver<D> {
             }
         };
         match answered {
-            Ok(answer) => {
-                self.reply(reply_to, frame_of(reply_to.request, Response::Answer(answer)))
-            }
+            Ok(answer) => self.reply(reply_to, frame_of(reply_to.request, answer)),
             Err(failure) => self.fail(reply_to, failure),
         }
     }

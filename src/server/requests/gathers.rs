@@ -9,8 +9,8 @@ use crate::ring::{MemberNumber, Ring};
 use crate::shard::event::{Gathered, Origin};
 use crate::shard::merge_pages;
 use crate::wire::{
-    Answer, FailureReason, Finding, HintStats, KeyPage, LogStats, Question, RecoveryState,
-    Response, SiblingInfo, SiblingList, Status,
+    Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
+    Response, SiblingInfo, SiblingList, Status, TypedKeyPage,
 };
 
 /// The connection ID that marks partial answers. No real connection has it.
@@ -136,8 +136,8 @@ impl Gather {
 pub(in crate::server) enum Parts {
     /// Keys with siblings.
     Siblings { limit: u32, list: SiblingList, lines: BTreeSet<SiblingInfo> },
-    /// Pages of keys.
-    Keys { limit: u32, pages: Vec<KeyPage> },
+    /// Pages of keys, and whether the client has asked for their types.
+    Keys { limit: u32, is_typed: bool, pages: Vec<TypedKeyPage> },
     /// The status from the control machine, and the sums over the shards.
     Status { status: Option<Box<Status>>, sum: Gathered },
     /// Problems that the control thread finds, and members that are catching up.
@@ -151,8 +151,8 @@ impl Parts {
     }
 
     /// No pages of keys yet.
-    pub(in crate::server) fn keys(limit: u32) -> Self {
-        Parts::Keys { limit, pages: Vec::new() }
+    pub(in crate::server) fn keys(limit: u32, is_typed: bool) -> Self {
+        Parts::Keys { limit, is_typed, pages: Vec::new() }
     }
 
     /// An empty status.
@@ -177,7 +177,7 @@ impl Parts {
                 list.missing.extend(part.missing);
                 None
             }
-            (Response::Answer(Answer::Keys(part)), Parts::Keys { pages, .. }) => {
+            (Response::ClusterAnswer(ClusterAnswer::Keys(part)), Parts::Keys { pages, .. }) => {
                 pages.push(part);
                 None
             }
@@ -224,25 +224,32 @@ impl Parts {
     }
 
     /// Merges the parts into the final answer.
-    pub(in crate::server) fn finish(self, node: NodeSums<'_>) -> Result<Answer, FailureReason> {
-        match self {
+    pub(in crate::server) fn finish(self, node: NodeSums<'_>) -> Result<Response, FailureReason> {
+        let answer = match self {
             Parts::Siblings { limit, mut list, lines } => {
                 list.more |= lines.len() > limit as usize;
                 list.keys = lines.into_iter().take(limit as usize).collect();
                 list.missing.sort();
                 list.missing.dedup();
-                Ok(Answer::Siblings(list))
+                Answer::Siblings(list)
             }
-            Parts::Keys { limit, pages } => Ok(Answer::Keys(merge_pages(pages, limit))),
+            Parts::Keys { limit, is_typed, pages } => {
+                let page = merge_pages(pages, limit);
+                if is_typed {
+                    return Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page)));
+                }
+                Answer::Keys(page.into())
+            }
             Parts::Status { status: Some(mut status), sum } => {
                 apply_counts(&mut status, sum, node);
-                Ok(Answer::Status(*status))
+                Answer::Status(*status)
             }
-            Parts::Doctor { findings: Some(findings), .. } => Ok(Answer::Doctor(findings)),
+            Parts::Doctor { findings: Some(findings), .. } => Answer::Doctor(findings),
             Parts::Status { status: None, .. } | Parts::Doctor { findings: None, .. } => {
-                Err(FailureReason::ControlTimedOut)
+                return Err(FailureReason::ControlTimedOut);
             }
-        }
+        };
+        Ok(Response::Answer(answer))
     }
 }
 

@@ -51,6 +51,10 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
             return Ok(to_key(Token::of(key), request));
         }
         Request::Question(question) => question,
+        Request::Cluster(ClusterRequest::Keys(query)) => {
+            let parts = Parts::keys(query.limit, true);
+            return Ok(Destination::Shards(query.into(), parts));
+        }
         Request::Cluster(request) => {
             return Ok(Destination::Control(ControlRequest::Cluster(request)));
         }
@@ -60,7 +64,7 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
             to_key(Token::of(&Key::new(bucket, key)?), Request::Question(question))
         }
         Question::Siblings { limit, .. } => Destination::Shards(question, Parts::siblings(limit)),
-        Question::Keys { limit, .. } => Destination::Shards(question, Parts::keys(limit)),
+        Question::Keys { limit, .. } => Destination::Shards(question, Parts::keys(limit, false)),
         Question::Status => Destination::Shards(question, Parts::status()),
         Question::Doctor => Destination::Shards(question, Parts::doctor()),
         Question::Members

@@ -133,6 +133,90 @@ fn an_import_replaces_nothing() {
     assert_eq!(ok(&peer, "set list s"), "a\nb\nc\n");
 }
 
+/// Keys with several types, as concurrent writes leave them, in the lines of an export.
+fn mixed_lines() -> Vec<Value> {
+    let map = json!({"data_type": "map", "members": [{"member": "f", "value": "v"}]});
+    let set = json!({"data_type": "set", "members": [{"member": "a"}, {"member": "b"}]});
+    let sorted = json!({"data_type": "sorted", "members": [{"member": "z", "score": 1.5}]});
+    let counter = json!({"data_type": "counter", "value": "5"});
+    let plain = json!({"values": [{"value": "tea", "expires_at": DEADLINE}]});
+    let keys = [
+        ("collections", json!(["map", "set", "sorted"]), vec![&map, &set, &sorted]),
+        ("counted", json!(["counter", "set"]), vec![&counter, &set]),
+        ("hidden", json!(["plain", "map", "set"]), vec![&map, &set, &plain]),
+    ];
+    let mut lines = Vec::new();
+    for (key, types, contents) in keys {
+        for mut line in contents.into_iter().cloned() {
+            (line["bucket"], line["key"], line["data_types"]) =
+                ("default".into(), key.into(), types.clone());
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+/// Checks that a node exports [`mixed_lines`], apart from what is new in each write of a value.
+fn assert_mixed(peer: &Peer) {
+    let parse = |line| serde_json::from_str::<Value>(line).expect("JSON");
+    let printed = ok(peer, "export");
+    let mut lines = Vec::from_iter(printed.lines().map(parse));
+    lines.sort_by_key(|line| line["key"].to_string());
+    let (plain, expected) = (lines.pop().expect("lines"), mixed_lines());
+    assert_eq!(lines, expected[..expected.len() - 1]);
+    let [value] = &plain["values"].as_array().expect("values")[..] else { panic!("{plain}") };
+    assert!(value["expires_at"].as_str().is_some_and(|at| at.starts_with("2040-01-31")), "{plain}");
+    assert_eq!(
+        (&value["value"], &plain["data_types"]),
+        (&"tea".into(), &json!(["plain", "map", "set"]))
+    );
+}
+
+#[test]
+fn a_key_with_several_types_is_listed_and_copied_with_all_of_them() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let (data, backup, file) = (path("data"), path("backup"), path("lines"));
+    let peer = Peer::start(data.as_ref());
+    let lines = Vec::from_iter(mixed_lines().iter().map(|line| format!("{line}\n")));
+    // An interrupted import is completed, and a repeated one changes nothing.
+    for (lines, flags) in [(&lines[..4], &[][..]), (&lines, &["--skip-existing"]), (&lines, &[])] {
+        let (code, told) = import(&peer, &lines.concat(), flags);
+        assert_eq!((code, &told["imported"]), (0, &lines.len().into()), "{told}");
+    }
+    assert_mixed(&peer);
+    let listed = |key: &str, types: &str| {
+        format!(r#"{{"bucket":"default","key":"{key}","siblings":1,"data_types":{types}}}"#) + "\n"
+    };
+    let expected = [
+        listed("collections", r#"["map","set","sorted"]"#),
+        listed("counted", r#"["counter","set"]"#),
+        listed("hidden", r#"["plain","map","set"]"#),
+    ];
+    assert_eq!(ok(&peer, "keys -o json"), expected.concat());
+
+    fs::write(&file, ok(&peer, "export")).expect("written");
+    run(&["backup", &backup, "--data", &data]).with(0);
+    assert_eq!(peer.stop(), 0);
+    for source in [&file, &backup, &data] {
+        let target = Peer::start(format!("{source} imported").as_ref());
+        target.run(&["import", source]).with(0);
+        assert_mixed(&target);
+    }
+}
+
+#[test]
+fn a_key_with_several_types_is_not_added_to_other_contents() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    ok(&peer, "put collections mine");
+    let before = exported(&peer);
+    let lines = String::from_iter(mixed_lines()[..3].iter().map(|line| format!("{line}\n")));
+    assert_eq!(import(&peer, &lines, &["--skip-existing"]).1["skipped"], 3);
+    assert_eq!(import(&peer, &lines, &[]).1["failed"], 3);
+    assert_eq!(exported(&peer), before);
+}
+
 #[test]
 fn skip_existing_completes_a_collection_of_several_lines_or_leaves_it_alone() {
     let dir = directory();

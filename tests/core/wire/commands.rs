@@ -14,8 +14,8 @@ use ringdove::types::DataType::{self, Hash, Set, SortedSet};
 use ringdove::types::{Amount, Bound, Content, Decimal, MEMBER_BYTES_MAX, Range, Score, Subkey};
 use ringdove::wire::{
     Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
-    FailureReason, Get, Increment, Level, Member, Message, Operation, Payload, Request, Response,
-    Results, ScoreConditions, WriteBatch,
+    FailureReason, Get, Increment, Level, Member, Message, Operation, Payload, Receipt, Request,
+    Response, Results, ScoreConditions, SeenRun, WriteBatch,
 };
 
 use super::random::{bytes, delta, dot, key, level, set, value};
@@ -40,6 +40,19 @@ fn content() -> impl Strategy<Value = Content> {
 
 fn members(content: impl Strategy<Value = Content>) -> impl Strategy<Value = Vec<Member>> {
     vec((bytes(20), content), 0..5)
+}
+
+fn receipt() -> impl Strategy<Value = Box<Receipt>> {
+    let total = prop_oneof![decimal().prop_map(Amount::Decimal), score().prop_map(Amount::Score)];
+    let run = (dot(), any::<u64>(), total).prop_map(|(id, counter, total)| SeenRun {
+        id,
+        counter,
+        total,
+    });
+    (select(DataType::ALL.to_vec()), any::<(u64, Option<u64>)>(), bytes(400), vec(run, 0..20))
+        .prop_map(|(data_type, (cursor, next), context, runs)| {
+            Box::new(Receipt { data_type, cursor, next, context, runs })
+        })
 }
 
 fn expiry() -> impl Strategy<Value = Expiry> {
@@ -109,22 +122,29 @@ fn write() -> impl Strategy<Value = Command> {
         members(bytes(40).prop_map(Content::Bytes)).prop_map(|it| Command::put(Hash, it)).boxed(),
         members(Just(Content::EMPTY)).prop_map(|it| Command::put(Set, it)).boxed(),
         (members(score().prop_map(Content::Score)), score_conditions())
-            .prop_map(move |(members, conditions)| Command::Put { data_type, members, conditions })
+            .prop_map(move |(members, conditions)| Command::Put {
+                data_type,
+                members,
+                conditions,
+                beside: false,
+            })
             .boxed(),
         (collection(), vec(bytes(20), 0..5))
             .prop_map(|(data_type, members)| Command::Remove { data_type, members })
             .boxed(),
         range().prop_map(|range| Command::RemoveRange { range }).boxed(),
-        (select(DataType::ALL.to_vec()), bytes(400))
-            .prop_map(|(data_type, context)| Command::DeleteSeen { data_type, context })
-            .boxed(),
+        receipt().prop_map(|receipt| Command::DeleteSeen { receipt }).boxed(),
+        members(Just(Content::EMPTY)).prop_map(|it| Command::put_beside(Set, it)).boxed(),
     ])
 }
 
 fn query() -> impl Strategy<Value = Command> {
     let after = option::of((score(), bytes(20)));
     Union::new([
-        select(vec![Command::Describe, Command::Context]).boxed(),
+        Just(Command::Describe).boxed(),
+        (select(DataType::ALL.to_vec()), any::<u64>())
+            .prop_map(|(data_type, cursor)| Command::Snapshot { data_type, cursor })
+            .boxed(),
         expiry().prop_map(|expiry| Command::Get { expiry }).boxed(),
         (collection(), vec(bytes(20), 0..5), any::<bool>())
             .prop_map(|(data_type, members, contents)| Command::Lookup {
@@ -210,6 +230,8 @@ fn result() -> impl Strategy<Value = CommandResult> {
         (members(content()), any::<Option<u64>>())
             .prop_map(|(members, next)| CommandResult::Members { members, next }),
         option::of((any::<u64>(), score())).prop_map(CommandResult::Rank),
+        (members(content()), receipt())
+            .prop_map(|(members, receipt)| CommandResult::Snapshot { members, receipt }),
         vec(contribution, 0..4).prop_map(CommandResult::Contributions),
         select(COMMAND_ERRORS.to_vec()).prop_map(CommandResult::Error),
     ]
@@ -286,7 +308,7 @@ fn a_command_that_its_type_does_not_have_is_refused() {
         Command::put(Hash, vec![(tea(), Content::Score(Score::MAX))]),
         Command::put(Set, vec![(tea(), Content::Bytes(tea()))]),
         Command::put(SortedSet, vec![(tea(), Content::EMPTY)]),
-        Command::Put { data_type: Hash, members: Vec::new(), conditions: absent },
+        Command::Put { data_type: Hash, members: Vec::new(), conditions: absent, beside: false },
         Command::all(DataType::String, true),
         Command::Explain { data_type: DataType::String, member: tea() },
     ] {

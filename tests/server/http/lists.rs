@@ -31,6 +31,37 @@ fn a_page_has_the_only_key_of_a_bucket_although_many_others_come_first() {
 }
 
 #[test]
+fn a_list_names_the_types_of_all_keys_but_plain_ones() {
+    let cluster = Cluster::start(&[2, 1, 1, 1]);
+    let mut redis = crate::redis::Redis::to(cluster.addrs[0]);
+    let many = String::from_iter((0..100).map(|number| format!(" m{number}")));
+    redis.pipeline(&[
+        "SET plain 1",
+        "SET counter 1",
+        "INCR counter",
+        "HSET map f v",
+        "ZADD sorted 1 a",
+    ]);
+    redis.pipeline(&[
+        &format!("SADD both{many}"),
+        "RD.SET both v BLIND",
+        "SADD was a",
+        "SET was 1",
+    ]);
+    let expected = json!({
+        "both": ["plain", "set"], "counter": ["counter"], "map": ["map"], "plain": null,
+        "sorted": ["sorted"], "was": null,
+    });
+    for addr in &cluster.addrs {
+        let page = Http::to(*addr).ask("GET /v1/kv/default", &[], b"").json();
+        let keys = page["keys"].as_array().unwrap().iter();
+        let types =
+            keys.map(|it| (it["key"].as_str().unwrap().to_owned(), it["data_types"].clone()));
+        assert_eq!(serde_json::Value::from_iter(types), expected);
+    }
+}
+
+#[test]
 fn buckets_are_counted_across_pages_and_without_deleted_keys() {
     let cluster = Cluster::start(&[1, 2]);
     let mut http = Http::to(cluster.addrs[0]);

@@ -22,7 +22,7 @@ use crate::cli::exit::Exit;
 use crate::cli::expiry::now_ms;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::cli::typed::lines::export_lines;
+use crate::cli::typed::lines::key_lines;
 use crate::client::GetResponse;
 use crate::rt;
 use crate::server::verify_backup;
@@ -67,18 +67,9 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
         Ok(()) => ControlFlow::Continue(()),
         Err(_) => ControlFlow::Break(()),
     };
-    read_entries(backup, shards, now_ms(), |key, entry| {
-        let entry = match entry {
-            BackupEntry::Plain(entry) => entry,
-            BackupEntry::Typed(value) => {
-                return export_lines(&key, &value).try_for_each(&mut write);
-            }
-        };
+    read_entries(backup, shards, now_ms(), |key, BackupEntry { plain, typed }| {
         // Expired values are included, so that the import counts them.
-        let values = as_shown(entry.values().to_vec(), entry.renewals());
-        if values.is_empty() {
-            return ControlFlow::Continue(());
-        }
+        let values = as_shown(plain.values().to_vec(), plain.renewals());
         // Contexts are valid only in the cluster that made them, and an import ignores them.
         let (context, source) = (bytes::Bytes::new(), Source::Owners);
         let got = GetResponse::from(GetReply {
@@ -89,6 +80,7 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
             needed: 1,
             source,
         });
-        write(render::get_json(&key, &got))
+        let plain = (!got.values.is_empty()).then_some(&got);
+        key_lines(&key, plain, &typed).try_for_each(&mut write)
     })
 }

@@ -11,7 +11,7 @@
 
 mod backup;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ pub(crate) async fn import(
 }
 
 /// Reads all values of the directory, until the channel closes. Blocks.
-fn read(directory: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> {
+fn read(directory: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliError> {
     let shard = |number: u32| directory.join(format!("shard-{number}"));
     if !shard(0).is_dir() {
         return Err(CliError::usage(
@@ -154,7 +154,7 @@ fn read(directory: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> 
     Ok(())
 }
 
-fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> {
+fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliError> {
     let disk = RealDisk::open(dir).map_err(|why| refused(dir, &why))?;
     let (mut store, _) = Store::open(disk, Options::default()).map_err(|why| refused(dir, &why))?;
     let slots: Vec<_> = store.occupied().collect();
@@ -163,7 +163,7 @@ fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> 
             (Key::clone(&key), entry.values().to_vec(), entry.renewals().clone())
         };
         // The plain value of a counter is part of its sum, and would be wrong without the rest.
-        let mut counters = BTreeSet::new();
+        let (mut counters, mut typed_keys) = (BTreeSet::new(), BTreeMap::new());
         for (key, typed) in typed_values(&mut store, slot, expiry::now_ms()) {
             if typed.as_ref().map_or(true, |typed| typed.iter().any(TypedValue::is_counter)) {
                 counters.insert(key.clone());
@@ -174,9 +174,7 @@ fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> 
                 }
                 Err(why) => vec![Err(format!("{key}: {why}"))],
             };
-            if typed.into_iter().any(|value| values.send_blocking(value).is_err()) {
-                return Ok(());
-            }
+            typed_keys.insert(key, typed);
         }
         let plain = store.walk_plain(slot, None).filter(|((_, key), _)| !counters.contains(key));
         let entries: Vec<_> = plain.map(of_key).collect();
@@ -192,11 +190,15 @@ fn read_shard(dir: &Path, values: &Sender<StoredValue>) -> Result<(), CliError> 
             // A value's own deadline no longer counts once its TTL was changed.
             let shown = as_shown(read, &renewals).into_iter();
             let shown = shown.map(|(_, value)| Ok((key.clone(), Stored::Plain(value))));
-            for value in shown.chain(unreadable.into_iter().map(Err)) {
-                if values.send_blocking(value).is_err() {
-                    return Ok(());
-                }
+            // The collections come first, or they would get the deadline of the plain values.
+            let mut all = typed_keys.remove(&key).unwrap_or_default();
+            all.extend(shown.chain(unreadable.into_iter().map(Err)));
+            if values.send_blocking(all).is_err() {
+                return Ok(());
             }
+        }
+        if typed_keys.into_values().any(|all| values.send_blocking(all).is_err()) {
+            return Ok(());
         }
     }
     Ok(())
@@ -213,26 +215,33 @@ fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
     CliError::new(Exit::Error, format!("{}: {why}", dir.display()), "it is unchanged", next)
 }
 
-/// Writes values until there are no more.
-async fn write(client: Client, values: Receiver<StoredValue>, chosen: Consistency) -> Summary {
+/// Writes the values of one key after the other, until there are no more.
+async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consistency) -> Summary {
     let mut summary = Summary::default();
-    while let Ok(value) = values.recv().await {
-        let written = match value {
-            Ok((key, Stored::Typed(value))) => write_typed(&client, &key, &value, chosen)
-                .await
-                .map_err(|why| format!("{key}: {why}")),
-            Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)
-                .await
-                .map_err(|error| format!("{key}: {}", error.problem())),
-            Err(why) => Err(why),
-        };
-        match written {
-            Ok(Imported::Written) => summary.imported += 1,
-            Ok(Imported::Expired) => summary.expired += 1,
-            Err(why) => {
-                summary.failed += 1;
-                if summary.problems.len() < NAMED_MAX {
-                    summary.problems.push(why);
+    while let Ok(of_key) = values.recv().await {
+        let imported_before = summary.imported;
+        for value in of_key {
+            // A key may have several types, but none is added to what another source has written.
+            let beside = summary.imported > imported_before;
+            let written = match value {
+                Ok((key, Stored::Typed(value))) => {
+                    write_typed(&client, &key, &value, chosen, beside)
+                        .await
+                        .map_err(|why| format!("{key}: {why}"))
+                }
+                Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)
+                    .await
+                    .map_err(|error| format!("{key}: {}", error.problem())),
+                Err(why) => Err(why),
+            };
+            match written {
+                Ok(Imported::Written) => summary.imported += 1,
+                Ok(Imported::Expired) => summary.expired += 1,
+                Err(why) => {
+                    summary.failed += 1;
+                    if summary.problems.len() < NAMED_MAX {
+                        summary.problems.push(why);
+                    }
                 }
             }
         }
@@ -251,8 +260,9 @@ async fn write_typed(
     key: &Key,
     value: &TypedValue,
     chosen: Consistency,
+    beside: bool,
 ) -> Result<Imported, String> {
-    let import = Import { client, key, value, chosen, skip_existing: false, earlier: 0 };
+    let import = Import { client, key, value, chosen, skip_existing: false, earlier: 0, beside };
     let (mut pause, mut tries) = (FIRST_BACKOFF, 1);
     loop {
         match import.run().await.map(|report| report.outcome) {

@@ -18,7 +18,7 @@ use crate::cli::render;
 use crate::cli::words::count;
 use crate::key::Key;
 use crate::shell;
-use crate::wire::KeyInfo;
+use crate::wire::TypedKey;
 
 /// Prints the keys of a bucket, or of all buckets.
 pub(crate) async fn keys(
@@ -91,7 +91,7 @@ async fn sorted(
     let bar = progress(output);
     while let Some(keys) = pages.next(PAGE_KEYS).await? {
         bar.set_position(pages.done());
-        let wanted = |line: &KeyInfo| after.as_ref().is_none_or(|after| line.key > *after);
+        let wanted = |line: &TypedKey| after.as_ref().is_none_or(|after| line.info.key > *after);
         for line in keys.into_iter().filter(wanted) {
             sorter.add(line).map_err(|error| no_space(&error))?;
         }
@@ -101,7 +101,7 @@ async fn sorted(
     for (at, line) in sorter.sorted().map_err(|error| no_space(&error))?.enumerate() {
         let line = line.map_err(|error| no_space(&error))?;
         if at == most {
-            let last = last.map_or_else(Vec::new, |line: KeyInfo| line.key);
+            let last = last.map_or_else(Vec::new, |line: TypedKey| line.info.key);
             let (encoding, key) = render::key_argument(&last);
             let flags = format!("{} {encoding}", shell::option("--after", key));
             output.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
@@ -124,12 +124,12 @@ struct Printer {
 }
 
 impl Printer {
-    fn print(&mut self, line: &KeyInfo, output: &mut Output) {
+    fn print(&mut self, line: &TypedKey, output: &mut Output) {
         let is_line = |text: &str| !text.contains(['\n', '\r', '\t']);
         if self.json {
             output.print(render::key_json(line));
-        } else if std::str::from_utf8(&line.key).is_ok_and(is_line) {
-            output.print(&line.key);
+        } else if std::str::from_utf8(&line.info.key).is_ok_and(is_line) {
+            output.print(&line.info.key);
             output.print("\n");
         } else {
             self.odd += 1;

@@ -9,7 +9,7 @@ use std::collections::BinaryHeap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 
-use crate::wire::KeyInfo;
+use crate::wire::{KeyInfo, KeyTypes, TypedKey};
 
 /// The memory for keys, in bytes.
 const MEMORY_BYTES_MAX: usize = 32 << 20;
@@ -18,9 +18,9 @@ const OVERHEAD: usize = 48;
 /// The number of runs that are merged into one run of the next level.
 const MERGE_FAN_IN: usize = 32;
 
-/// A sort key, and the key's number of values. The sort key is the bucket, a zero byte (which no
-/// bucket name contains), and the key.
-type Item = (Box<[u8]>, u16);
+/// A sort key, the key's number of values, and its types. The sort key is the bucket, a zero byte
+/// (which no bucket name contains), and the key.
+type Item = (Box<[u8]>, u16, KeyTypes);
 
 /// Collects keys, and returns them in order.
 pub(super) struct Sorter {
@@ -46,10 +46,10 @@ impl Sorter {
     }
 
     /// Adds a key.
-    pub(super) fn add(&mut self, line: KeyInfo) -> io::Result<()> {
-        let order = [line.bucket.as_bytes(), &[0], &line.key].concat();
+    pub(super) fn add(&mut self, line: TypedKey) -> io::Result<()> {
+        let order = [line.info.bucket.as_bytes(), &[0], &line.info.key].concat();
         self.bytes += order.len() + OVERHEAD;
-        self.items.push((order.into(), line.siblings));
+        self.items.push((order.into(), line.info.siblings, line.types));
         if self.bytes <= self.memory_limit {
             return Ok(());
         }
@@ -66,7 +66,7 @@ impl Sorter {
     fn sort(&mut self) {
         self.items.sort_unstable();
         self.items.truncate(self.most);
-        self.bytes = self.items.iter().map(|(order, _)| order.len() + OVERHEAD).sum();
+        self.bytes = self.items.iter().map(|(order, ..)| order.len() + OVERHEAD).sum();
     }
 
     fn add_run(&mut self, level: usize, run: File) -> io::Result<()> {
@@ -83,27 +83,28 @@ impl Sorter {
     }
 
     /// Returns the keys, sorted by bucket and key.
-    pub(super) fn sorted(mut self) -> io::Result<impl Iterator<Item = io::Result<KeyInfo>>> {
+    pub(super) fn sorted(mut self) -> io::Result<impl Iterator<Item = io::Result<TypedKey>>> {
         self.sort();
         let runs = self.levels.into_iter().flatten().collect();
         Ok(Merged::of(self.items, runs)?.take(self.most).map(|item| item.and_then(line)))
     }
 }
 
-fn line((order, siblings): Item) -> io::Result<KeyInfo> {
+fn line((order, siblings, types): Item) -> io::Result<TypedKey> {
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it is not as it was written");
     let end = order.iter().position(|byte| *byte == 0).ok_or_else(damaged)?;
     let bucket = String::from_utf8(order[..end].to_vec()).map_err(|_| damaged())?;
-    Ok(KeyInfo { bucket, key: order[end + 1..].to_vec(), siblings })
+    Ok(TypedKey { info: KeyInfo { bucket, key: order[end + 1..].to_vec(), siblings }, types })
 }
 
 /// Writes sorted keys into a temporary file, and rewinds it.
 fn write_run(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
     let mut file = BufWriter::new(tempfile::tempfile()?);
     for item in items {
-        let (order, siblings) = item?;
+        let (order, siblings, types) = item?;
         file.write_all(&(order.len() as u32).to_le_bytes())?;
         file.write_all(&siblings.to_le_bytes())?;
+        file.write_all(&[types.0])?;
         file.write_all(&order)?;
     }
     let mut file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
@@ -113,15 +114,15 @@ fn write_run(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> 
 
 /// Reads the next key of a file; `None` at its end.
 fn read(file: &mut BufReader<File>) -> io::Result<Option<Item>> {
-    let mut head = [0; 6];
+    let mut head = [0; 7];
     match file.read_exact(&mut head) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         read => read?,
     }
-    let [a, b, c, d, siblings @ ..] = head;
+    let [a, b, c, d, siblings @ .., types] = head;
     let mut order = vec![0; u32::from_le_bytes([a, b, c, d]) as usize];
     file.read_exact(&mut order)?;
-    Ok(Some((order.into(), u16::from_le_bytes(siblings))))
+    Ok(Some((order.into(), u16::from_le_bytes(siblings), KeyTypes(types))))
 }
 
 /// A k-way merge of sorted runs.
@@ -164,15 +165,15 @@ impl Iterator for Merged {
 mod tests {
     use super::*;
 
-    fn line(number: u32) -> KeyInfo {
+    fn line(number: u32) -> TypedKey {
         // Some keys have bytes that sort below those of bucket names, and some share a prefix.
         let key =
             number.wrapping_mul(0x9e37_79b9).to_be_bytes()[..1 + number as usize % 4].to_vec();
         let bucket = ["a", "a-b", "b"][number as usize % 3].to_owned();
-        KeyInfo { bucket, key, siblings: 1 }
+        TypedKey { info: KeyInfo { bucket, key, siblings: 1 }, types: KeyTypes(1 << (number % 5)) }
     }
 
-    fn sorted(lines: &[KeyInfo], most: usize, memory_limit: usize) -> (Vec<KeyInfo>, usize) {
+    fn sorted(lines: &[TypedKey], most: usize, memory_limit: usize) -> (Vec<TypedKey>, usize) {
         let mut sorter = Sorter { memory_limit, ..Sorter::new(most) };
         lines.iter().for_each(|line| sorter.add(line.clone()).expect("space"));
         let files = sorter.levels.iter().map(Vec::len).sum();
@@ -181,7 +182,7 @@ mod tests {
 
     #[test]
     fn keys_are_sorted_in_little_memory() {
-        let lines: Vec<KeyInfo> = (0..5_000).map(line).collect();
+        let lines: Vec<TypedKey> = (0..5_000).map(line).collect();
         let mut expected = lines.clone();
         expected.sort();
         // 5,000 keys in runs of about 20 are 250 files, or 7 of the second level and some others.

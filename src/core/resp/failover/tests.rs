@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::parse::{Parsed, Parser};
-use super::super::{Login, Session, Switches};
+use super::super::{Chunks, Login, Session, Switches};
 use super::*;
 use crate::causality::Secret;
 use crate::ring::{self, ClusterId, Member, MemberNumber, Ring, Roster, RosterEntry};
@@ -262,7 +262,7 @@ fn only_clients_with_a_valid_token_learn_of_nodes() {
         {
             assert!(ask(session, line).starts_with(beginning), "{line}");
         }
-        assert!(!session.publish_switches(&["x".to_owned()], 1_000, &mut Vec::new()));
+        assert!(!session.publish_switches(&["x".to_owned()], 1_000, &mut Chunks::default()));
     };
     session.set_login(Login::Needed);
     all_begin(&mut session, "-NOAUTH ");

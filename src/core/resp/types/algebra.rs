@@ -99,12 +99,7 @@ impl Combination {
     }
 
     /// Passes the members of a page through the filters from this index on, and keeps the rest.
-    fn filter(
-        mut self,
-        at: usize,
-        mut members: Vec<Bytes>,
-        settings: &mut Settings,
-    ) -> StepResult {
+    fn filter(mut self, at: usize, mut members: Vec<Bytes>, settings: &mut Settings) -> StepResult {
         if let Some(key) = self.filters.get(at).filter(|_| !members.is_empty()).cloned() {
             let lookup =
                 Command::Lookup { data_type: Set, members: members.clone(), contents: false };

@@ -54,7 +54,7 @@ pub fn zadd(settings: &Settings, arguments: &Arguments) -> PlanResult {
     let members =
         pairs.iter().map(|[given, member]| Ok((member.clone(), Content::Score(score(given)?))));
     let members = members.collect::<Result<_, Reply>>()?;
-    let command = Command::Put { data_type: SortedSet, members, conditions };
+    let command = Command::Put { data_type: SortedSet, members, conditions, beside: false };
     Plan::new(settings, &arguments[1], command, move |result, _| match result {
         CommandResult::Written { added, changed } if counts_changes => {
             Reply::Number((added + changed) as i64)

@@ -14,7 +14,8 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::config::ShardConfig;
-use crate::wire::{KeyInfo, KeyPage, Level, ListedSlot};
+use crate::types::{DataType, Section, Subkey};
+use crate::wire::{KeyInfo, KeyPage, KeyTypes, Level, ListedSlot, TypedKey, TypedKeyPage};
 
 impl PageDraft {
     /// The page as far as all answers reach, and the members that it lacks for a quorum.
@@ -22,7 +23,7 @@ impl PageDraft {
         &self,
         config: &ShardConfig,
         now_ms: u64,
-    ) -> (KeyPage, BTreeSet<MemberNumber>) {
+    ) -> (TypedKeyPage, BTreeSet<MemberNumber>) {
         // Beyond the shortest answer, a key's absence would be mistaken for a delete.
         let ends = self.parts.iter().map(|part| part.listed.through);
         let through = ends.fold(self.through, Token::min);
@@ -40,7 +41,7 @@ impl PageDraft {
             .filter(|slot| slot.shard(config.shards) == config.shard);
         let missing =
             slots.flat_map(|slot| missing(self.ring.replica_set(slot), slot, &parts)).collect();
-        (KeyPage { keys, next: KeyPage::cursor_after(through), missing: Vec::new() }, missing)
+        (TypedKeyPage { keys, next: KeyPage::cursor_after(through), missing: Vec::new() }, missing)
     }
 }
 
@@ -69,7 +70,7 @@ impl ReplicaList {
 }
 
 /// Adds the keys of a slot that have a live, unexpired value, in token order.
-fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<KeyInfo>) {
+fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<TypedKey>) {
     let expired: BTreeSet<Dot> = copies.iter().flat_map(|copy| &copy.expired).copied().collect();
     let mut keys: BTreeMap<(Token, &Key), Vec<Option<&Entry<()>>>> = BTreeMap::new();
     for (at, copy) in copies.iter().enumerate() {
@@ -79,13 +80,13 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
         }
     }
     for ((token, key), entries) in keys {
-        if key.is_subkey() {
-            let (bucket, name) = (key.bucket(), key.key());
-            // A key that also has a plain value was listed just before.
-            let is_listed =
-                lines.last().is_some_and(|last| last.bucket == bucket && last.key == name);
-            if token <= through && !is_listed && is_collection_live(copies, &entries) {
-                lines.push(KeyInfo { bucket: bucket.to_owned(), key: name.to_vec(), siblings: 1 });
+        if let Some(marker) = Subkey::of(key) {
+            let data_type = match marker.section {
+                Section::TtlRecord => DataType::String,
+                Section::Cells(data_type) => data_type,
+            };
+            if token <= through && is_collection_live(copies, &entries) {
+                add_type(key, data_type, lines);
             }
             continue;
         }
@@ -103,12 +104,27 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
         let values = live.iter().filter(is_unexpired).count();
         if token <= through && values > 0 {
             let siblings = u16::try_from(values).unwrap_or(u16::MAX);
-            lines.push(KeyInfo {
-                bucket: key.bucket().to_owned(),
-                key: key.key().to_vec(),
-                siblings,
-            });
+            lines.push(line(key, siblings, KeyTypes::PLAIN));
         }
+    }
+}
+
+fn line(key: &Key, siblings: u16, types: KeyTypes) -> TypedKey {
+    let info = KeyInfo { bucket: key.bucket().to_owned(), key: key.key().to_vec(), siblings };
+    TypedKey { info, types }
+}
+
+/// Adds a counter or a collection. If its key has a plain value or another type, those sort first,
+/// so its line is the last one.
+fn add_type(key: &Key, data_type: DataType, lines: &mut Vec<TypedKey>) {
+    let types = KeyTypes::of(data_type);
+    let is_same =
+        |last: &&mut TypedKey| last.info.bucket == key.bucket() && last.info.key == key.key();
+    match lines.last_mut().filter(is_same) {
+        // A counter includes the plain value.
+        Some(last) if data_type == DataType::String => last.types = types,
+        Some(last) => last.types = last.types | types,
+        None => lines.push(line(key, 1, types)),
     }
 }
 
@@ -192,7 +208,7 @@ mod tests {
             let read = join(&replicas.iter().map(seen).collect::<Vec<_>>()).values.len();
             let mut lines = Vec::new();
             add_live(&replicas.iter().collect::<Vec<_>>(), Token(u64::MAX), 0, &mut lines);
-            prop_assert_eq!(lines.first().map_or(0, |line| line.siblings), read as u16);
+            prop_assert_eq!(lines.first().map_or(0, |line| line.info.siblings), read as u16);
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use crate::key::Key;
 use crate::ring::Token;
-use crate::wire::{KeyInfo, KeyPage};
+use crate::wire::{KeyPage, TypedKey, TypedKeyPage};
 
 /// The target size of one page's keys, in bytes. A page must fit into a frame.
 const PAGE_BYTES: usize = 4 << 20;
 
 /// Merges pages that begin at the same token. The result ends where the shortest of them does, or
 /// earlier if it would have more than `limit` keys or too many bytes.
-pub fn merge_pages(parts: Vec<KeyPage>, limit: u32) -> KeyPage {
+pub fn merge_pages(parts: Vec<TypedKeyPage>, limit: u32) -> TypedKeyPage {
     let ends = parts.iter().filter(|part| !part.next.is_empty());
     let mut end = ends.filter_map(|part| KeyPage::first_token(&part.next)).min();
     let (mut lines, mut missing) = (Vec::new(), Vec::new());
@@ -26,26 +26,26 @@ pub fn merge_pages(parts: Vec<KeyPage>, limit: u32) -> KeyPage {
     }
     missing.sort();
     missing.dedup();
-    KeyPage {
+    TypedKeyPage {
         keys: lines.into_iter().map(|(_, line)| line).collect(),
         next: end.map_or_else(String::new, |end| end.0.to_string()),
         missing,
     }
 }
 
-fn token_of(line: &KeyInfo) -> Token {
-    Token::of(&Key::new(&line.bucket, &line.key).expect("a shard lists keys that it has"))
+fn token_of(line: &TypedKey) -> Token {
+    Token::of(&Key::new(&line.info.bucket, &line.info.key).expect("a shard lists keys that it has"))
 }
 
 /// The index of the first key that does not fit on the page. The keys of one token are never split,
 /// because a cursor is a token.
-fn first_beyond(lines: &[(Token, KeyInfo)], limit: usize) -> Option<usize> {
+fn first_beyond(lines: &[(Token, TypedKey)], limit: usize) -> Option<usize> {
     let (mut bytes, mut begun) = (0, 0);
     for (at, (token, line)) in lines.iter().enumerate() {
         if lines[begun].0 != *token {
             begun = at;
         }
-        bytes += line.bucket.len() + line.key.len();
+        bytes += line.info.bucket.len() + line.info.key.len();
         // The first token always fits, so that the list makes progress.
         if begun > 0 && (at >= limit || bytes > PAGE_BYTES) {
             return Some(begun);
@@ -57,17 +57,20 @@ fn first_beyond(lines: &[(Token, KeyInfo)], limit: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::{KeyInfo, KeyTypes};
 
-    fn line(number: u32) -> KeyInfo {
-        KeyInfo { bucket: "b".into(), key: number.to_string().into_bytes(), siblings: 1 }
+    fn line(number: u32) -> TypedKey {
+        let info =
+            KeyInfo { bucket: "b".into(), key: number.to_string().into_bytes(), siblings: 1 };
+        TypedKey { info, types: KeyTypes::PLAIN }
     }
 
-    fn tokens(page: &KeyPage) -> Vec<Token> {
+    fn tokens(page: &TypedKeyPage) -> Vec<Token> {
         page.keys.iter().map(token_of).collect()
     }
 
     /// The keys that two shards have, in the order of the ring.
-    fn shards(numbers: std::ops::Range<u32>) -> [Vec<KeyInfo>; 2] {
+    fn shards(numbers: std::ops::Range<u32>) -> [Vec<TypedKey>; 2] {
         let mut all: Vec<_> = numbers.map(line).collect();
         all.sort_by_key(token_of);
         let (even, odd) = all.into_iter().partition(|line| token_of(line).slot().shard(2) == 0);
@@ -78,12 +81,13 @@ mod tests {
     fn pages_of_shards_become_one_without_a_gap() {
         let [even, odd] = shards(0..100);
         let stop = token_of(&even[9]);
-        let first = KeyPage {
+        let first = TypedKeyPage {
             keys: even[..10].to_vec(),
             next: KeyPage::cursor_after(stop),
             missing: vec!["b".into()],
         };
-        let second = KeyPage { keys: odd.clone(), next: String::new(), missing: vec!["b".into()] };
+        let second =
+            TypedKeyPage { keys: odd.clone(), next: String::new(), missing: vec!["b".into()] };
         let page = merge_pages(vec![first, second], 100);
         assert!(tokens(&page).is_sorted() && tokens(&page).iter().all(|token| *token <= stop));
         let expected = odd.iter().filter(|line| token_of(line) <= stop).count() + 10;
@@ -93,7 +97,8 @@ mod tests {
 
     #[test]
     fn a_page_has_no_more_keys_than_were_asked_for() {
-        let parts = || shards(0..100).map(|keys| KeyPage { keys, ..KeyPage::default() }).to_vec();
+        let parts =
+            || shards(0..100).map(|keys| TypedKeyPage { keys, ..TypedKeyPage::default() }).to_vec();
         let all = merge_pages(parts(), 100);
         assert_eq!((all.keys.len(), all.next.as_str()), (100, ""));
         let some = merge_pages(parts(), 7);

@@ -30,7 +30,10 @@ use super::replica_sets::votes::readers;
 use super::replies::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::storage::Disk;
-use crate::wire::{Answer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerMessage, Response};
+use crate::wire::{
+    ClusterAnswer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerMessage, Response,
+    TypedKeyPage,
+};
 
 pub use merge::merge_pages;
 pub(super) use scan::on_list;
@@ -230,12 +233,13 @@ impl Lists {
         core: &mut Core<D>,
         id: u64,
         draft: &PageDraft,
-        page: KeyPage,
+        page: TypedKeyPage,
         missing: &BTreeSet<MemberNumber>,
     ) {
         self.waiting.remove(id);
         let missing = core.view.as_ref().map_or_else(Vec::new, |view| names(view, missing));
-        let answer = Response::Answer(Answer::Keys(KeyPage { missing, ..page }));
+        // The node drops the types when it has merged the pages, if the client has not asked.
+        let answer = Response::ClusterAnswer(ClusterAnswer::Keys(TypedKeyPage { missing, ..page }));
         core.reply(ReplyTo::Client(draft.origin), Token(0), answer);
     }
 }

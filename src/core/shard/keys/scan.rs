@@ -16,7 +16,7 @@ use crate::shard::replica_sets::votes::is_reader;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::storage::{Collection, Position};
-use crate::types::Subkey;
+use crate::types::{DataType, Section, Subkey};
 use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
 
 /// The bytes that are counted for a slot or a key, besides its clock or its name.
@@ -139,27 +139,36 @@ fn add_keys<D: Disk>(
     ControlFlow::Continue(())
 }
 
-/// Lists a counter or a collection under the subkey of its TTL record, unless it has expired. A
-/// small one comes with the dots of all its values, and a large one with none.
+/// Lists each type that a key has under subkeys, unless the key has expired: a collection under the
+/// subkey of its empty member, and a counter under that of the TTL record. A small one comes with
+/// the dots of all its values, and a large one with none.
 fn add_collection<D: Disk>(
     core: &Core<D>,
     (token, key): &Position,
     collection: &Collection,
     of_slot: &mut ListedSlot,
 ) {
-    let marker = Subkey::ttl_record().key(key);
-    let mut dots = Vec::new();
-    for (key, entry) in core.store.subkeys(*token, &marker).take(SAMPLE_DOTS * 4) {
-        dots.extend(entry.dots().filter(|dot| Subkey::of(key).is_some_and(|it| it.is_live(*dot))));
+    if collection.expires_at().is_some_and(|at| at <= core.now.wall_ms) {
+        return;
     }
-    if dots.len() >= SAMPLE_DOTS || collection.entries() > 4 * SAMPLE_DOTS as u64 {
-        dots.clear();
-    }
-    if collection.expires_at().is_none_or(|at| at > core.now.wall_ms) {
-        of_slot.keys.push((
-            marker,
-            Entry::from_parts(dots.into_iter().map(|dot| (dot, ())).collect(), DotSet::EMPTY),
-        ));
+    let first = Subkey::ttl_record().key(key);
+    let is_small = collection.entries() <= 4 * SAMPLE_DOTS as u64;
+    for data_type in DataType::ALL.into_iter().filter(|it| collection.members(*it) > 0) {
+        let mut dots = Vec::new();
+        for (key, entry) in core.store.subkeys(*token, &first).take_while(|_| is_small) {
+            let subkey = Subkey::of(key).filter(|it| it.section == Section::Cells(data_type));
+            dots.extend(entry.dots().filter(|dot| subkey.is_some_and(|it| it.is_live(*dot))));
+        }
+        if dots.len() >= SAMPLE_DOTS {
+            dots.clear();
+        }
+        dots.sort_unstable();
+        let marker = match data_type {
+            DataType::String => first.clone(),
+            _ => Subkey::member(data_type, b"").key(key),
+        };
+        let values = dots.into_iter().map(|dot| (dot, ())).collect();
+        of_slot.keys.push((marker, Entry::from_parts(values, DotSet::EMPTY)));
     }
 }
 

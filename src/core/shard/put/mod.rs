@@ -314,6 +314,10 @@ impl Puts {
             }
             LiveValues { values: hints.joined(core, &put.key).values.len(), others: false }
         };
+        // A collection that a deleted value has hidden counts as what is left of the key.
+        let uncovers = delta.deleted.is_some()
+            && batch.is_none()
+            && core.store.collection(token, &put.key).is_some_and(|it| it.is_live());
         // A new overwrite covers all local values. Only a retry, which has the context of its first
         // attempt, can leave some uncovered.
         let checking_uncovered = overwrites && live.others;
@@ -344,7 +348,7 @@ impl Puts {
             key: put.key,
             delta,
             dot,
-            siblings: u16::try_from(live.values).unwrap_or(u16::MAX),
+            siblings: u16::try_from(live.values.max(uncovers.into())).unwrap_or(u16::MAX),
             acks: Acks::new(needed, strict),
             deadline,
             began: core.now.elapsed,

@@ -7,7 +7,7 @@ use crate::key::Key;
 use crate::ring::{Epoch, Slot, Token};
 use crate::shard::merge_pages;
 use crate::wire::{
-    Answer, Basis, FailureCode, Frame, KeyPage, Level, Put, Question, Request, Response,
+    Basis, ClusterAnswer, FailureCode, Frame, KeyPage, Level, Put, Question, Request, Response,
 };
 
 /// Writes a key at a node, or deletes it there.
@@ -50,11 +50,11 @@ fn page(
         cluster.settle();
         cluster.wait(Duration::from_secs(3));
         match cluster.reply(request).map(|frame| &frame.message) {
-            Some(Response::Answer(Answer::Keys(page))) => parts.push(page.clone()),
+            Some(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => parts.push(page.clone()),
             other => panic!("not a page: {other:?}"),
         }
     }
-    merge_pages(parts, limit)
+    merge_pages(parts, limit).into()
 }
 
 /// Lists all keys, in pages of `limit` keys.

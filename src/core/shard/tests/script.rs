@@ -371,8 +371,8 @@ impl ScriptRunner {
                 }
                 writeln!(out, "more={} missing {:?}", list.more, list.missing)?;
             }
-            Response::Answer(Answer::Keys(page)) => {
-                for line in &page.keys {
+            Response::ClusterAnswer(crate::wire::ClusterAnswer::Keys(page)) => {
+                for line in page.keys.iter().map(|line| &line.info) {
                     let key = String::from_utf8_lossy(&line.key);
                     writeln!(out, "{}/{key} has {} values", line.bucket, line.siblings)?;
                 }

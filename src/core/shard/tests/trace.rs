@@ -129,6 +129,9 @@ fn describe_response(response: &Response) -> String {
         }
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
+        Response::ClusterAnswer(crate::wire::ClusterAnswer::Keys(page)) => {
+            format!("Keys({:?})", crate::wire::KeyPage::from(page.clone()))
+        }
         Response::ClusterAnswer(answer) => format!("{answer:?}"),
     }
 }

@@ -3,7 +3,7 @@
 //! Invariant: nothing is changed or locked, so the backup may be on a read-only disk. Not here:
 //! whether the backup is complete (`check`).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -15,13 +15,13 @@ use crate::causality::{Entry, Value};
 use crate::key::Key;
 use crate::storage::{Options, ReadResult, Store, StoreError, ValuePointer};
 
-/// What a key of a backup holds. After concurrent writes of different types, a key has several.
-#[derive(Debug, Clone)]
-pub enum BackupEntry {
-    /// Plain values, including those that have expired.
-    Plain(Entry<Value>),
-    /// A counter or a collection.
-    Typed(TypedValue),
+/// What a key of a backup holds. After concurrent writes of different types, it has several.
+#[derive(Debug, Clone, Default)]
+pub struct BackupEntry {
+    /// The plain values, including those that have expired, unless they are part of a counter.
+    pub plain: Entry<Value>,
+    /// The counter and the collections.
+    pub typed: Vec<TypedValue>,
 }
 
 /// Calls `visit` for each key of a backup that has `shards` logs, always in the same order, until
@@ -51,19 +51,20 @@ fn read_log(
 ) -> Result<ControlFlow<()>, StoreError> {
     let (mut store, _) = Store::open(snapshot, Options::default())?;
     for slot in store.occupied().collect::<Vec<_>>() {
-        let mut typed = Vec::new();
+        let mut typed = BTreeMap::new();
         for (key, values) in typed_values(&mut store, slot, now_ms) {
-            typed.extend(values?.into_iter().map(|value| (key.clone(), value)));
+            typed.insert(key, values?);
         }
-        let counters = typed.iter().filter(|(_, value)| value.is_counter());
-        let counters = BTreeSet::from_iter(counters.map(|(key, _)| key.clone()));
-        let plain = store.walk_plain(slot, None).filter(|((_, key), _)| !counters.contains(key));
-        for ((_, key), entry) in plain.collect::<Vec<_>>() {
-            if visit(key, BackupEntry::Plain(load(&mut store, &entry)?)).is_break() {
+        for ((_, key), entry) in store.walk_plain(slot, None).collect::<Vec<_>>() {
+            let typed = typed.remove(&key).unwrap_or_default();
+            let is_counter = typed.iter().any(TypedValue::is_counter);
+            let plain = if is_counter { Entry::default() } else { load(&mut store, &entry)? };
+            if visit(key, BackupEntry { plain, typed }).is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
-        if typed.into_iter().any(|(key, value)| visit(key, BackupEntry::Typed(value)).is_break()) {
+        let entry = |typed| BackupEntry { plain: Entry::default(), typed };
+        if typed.into_iter().any(|(key, typed)| visit(key, entry(typed)).is_break()) {
             return Ok(ControlFlow::Break(()));
         }
     }

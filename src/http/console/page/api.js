@@ -12,7 +12,7 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[]}} Explanation
  * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string}} Item a member of a collection
  * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
- * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number}} Listed
+ * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
  * @typedef {{health: string, node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
  *   keys: number, bytes: number, conflicts: number, hints_pending: number}} Status
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean}} Member

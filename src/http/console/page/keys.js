@@ -44,13 +44,16 @@ async function buckets(after) {
   ];
 }
 
+/** @type {(listed: api.Listed) => string} */
+const typeText = (listed) => (listed.data_types ?? ['plain']).map((type) => (type === 'sorted' ? 'sorted set' : type)).join(', ');
+
 /** @type {(bucket: string, prefix: string, after: string) => Promise<HTMLElement[]>} */
 async function keys(bucket, prefix, after) {
   const { keys, next, missing } = await api.keys(bucket, { prefix, after, limit: String(PAGE_ROWS) });
   return [
     ...unanswered(missing),
     keys.length
-      ? table(['Key', 'Values'], keys.map((listed) => [keyLink(listed), String(listed.siblings)]))
+      ? table(['Key', 'Type', 'Values'], keys.map((listed) => [keyLink(listed), typeText(listed), String(listed.siblings)]))
       : html('p', { class: 'card' }, next ? 'This part of the ring has no such key, but the next may.' : 'No more keys match.'),
     html('p', { class: 'row' }, html('span', { class: 'quiet' }, `${counted(keys.length, 'key')}, in the order of the ring`),
       next && html('a', { href: address({ bucket, prefix, after: next }) }, 'Next')),

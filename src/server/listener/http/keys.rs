@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::ask::{RequestContext, question};
+use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
 use crate::http::reads;
-use crate::wire::{Answer, KeyPage, Question};
+use crate::wire::{ClusterAnswer, ClusterRequest, KeyQuery, Request, Response, TypedKeyPage};
 
 /// After this time the keys found so far are returned.
 const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
@@ -23,7 +23,10 @@ const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
 const COUNTED_KEYS_PER_PAGE: u32 = 5_000;
 
 /// The keys that a client asks for, from as many pages as it takes.
-pub(super) async fn list(context: &RequestContext, asked: Question) -> Result<KeyPage, Problem> {
+pub(super) async fn list(
+    context: &RequestContext,
+    asked: KeyQuery,
+) -> Result<TypedKeyPage, Problem> {
     let began = Instant::now();
     let mut list = page(context, asked.clone()).await?;
     while began.elapsed() < LIST_TIME_BUDGET
@@ -54,16 +57,14 @@ pub(super) async fn buckets(
     after: String,
 ) -> Result<BucketCounts, Problem> {
     let began = Instant::now();
-    let asked = |after| Question::Keys {
-        bucket: None,
-        prefix: Vec::new(),
-        after,
-        limit: COUNTED_KEYS_PER_PAGE,
-    };
+    let asked =
+        |after| KeyQuery { bucket: None, prefix: Vec::new(), after, limit: COUNTED_KEYS_PER_PAGE };
     let mut counts = BucketCounts::default();
     let mut keys = page(context, asked(after)).await?;
     loop {
-        keys.keys.into_iter().for_each(|key| *counts.buckets.entry(key.bucket).or_default() += 1);
+        keys.keys
+            .into_iter()
+            .for_each(|key| *counts.buckets.entry(key.info.bucket).or_default() += 1);
         counts.missing.extend(keys.missing);
         counts.next = keys.next;
         if counts.next.is_empty() || began.elapsed() >= LIST_TIME_BUDGET {
@@ -75,9 +76,10 @@ pub(super) async fn buckets(
     }
 }
 
-async fn page(context: &RequestContext, asked: Question) -> Result<KeyPage, Problem> {
-    match question(context, asked).await? {
-        Answer::Keys(page) => Ok(page),
-        _ => Err(Problem::wrong_answer()),
+async fn page(context: &RequestContext, asked: KeyQuery) -> Result<TypedKeyPage, Problem> {
+    match ask(context, Request::Cluster(ClusterRequest::Keys(asked))).await {
+        Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => Ok(page),
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }
 }

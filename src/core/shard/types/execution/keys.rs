@@ -6,8 +6,8 @@ use super::{Execution, Progress, Stop};
 use crate::causality::{Delta, Entry};
 use crate::key::Key;
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{Content, DataType, Section, Subkey};
-use crate::wire::{CommandError, CommandResult, Conditions, Description, Expiry};
+use crate::types::{DataType, Section, Subkey};
+use crate::wire::{CommandResult, Conditions, Description, Expiry};
 
 impl<D: Disk> Execution<'_, D> {
     pub(super) fn describe(&mut self) -> Result<Option<Description>, Stop> {
@@ -92,49 +92,6 @@ impl<D: Disk> Execution<'_, D> {
             .before
             .get_or_insert_with(|| (CommandResult::Count(self.data_type().is_some().into()), None));
         self.delete_all(progress)
-    }
-
-    pub(super) fn delete_seen(
-        &mut self,
-        data_type: DataType,
-        context: &[u8],
-        progress: &mut Progress,
-    ) -> Result<CommandResult, Stop> {
-        let view = self.core.view.as_ref().expect("admitted only with a ring");
-        let seen = self
-            .core
-            .open_context(view, self.key, context)
-            .map_err(|_| CommandError::BadContext)?;
-        let from = progress
-            .cursor
-            .take()
-            .unwrap_or_else(|| Subkey::position(self.key, Section::Cells(data_type), 0));
-        let cells = match data_type {
-            DataType::String => vec![(from, Bytes::new())],
-            _ => {
-                let cells = self.cells_from(&from).take_while(|cell| cell.data_type == data_type);
-                cells.take(self.steps + 1).map(|cell| (cell.first, cell.member)).collect()
-            }
-        };
-        for (first, member) in cells {
-            progress.cursor = Some(first);
-            self.step(0)?;
-            let stored = self.stored_cell(data_type, &member);
-            let has_changed = |key: &Key, entry: &Entry<_>| {
-                entry.dots().any(|dot| self.shows(key, dot) && !seen.contains(dot))
-            };
-            if has_changed(&stored.key, &stored.entry) {
-                continue;
-            }
-            if stored.runs.iter().any(|(key, entry)| has_changed(key, entry)) {
-                progress.members.push((member, Content::EMPTY));
-                continue;
-            }
-            self.reset_runs(&stored)?;
-            self.delete_entry(&stored.key, &stored.entry);
-        }
-        self.delete_unused_ttl_records(false)?;
-        Ok(CommandResult::Members { members: std::mem::take(&mut progress.members), next: None })
     }
 
     pub(super) fn expire(

@@ -26,9 +26,6 @@ impl<D: Disk> Execution<'_, D> {
         conditions: ScoreConditions,
         progress: &mut Progress,
     ) -> Result<CommandResult, Stop> {
-        if progress.done == 0 {
-            self.check_type(data_type)?;
-        }
         let deadline = self.deadline_for_write()?;
         let precedence = match conditions {
             ScoreConditions { greater: true, .. } => Precedence::Greatest,

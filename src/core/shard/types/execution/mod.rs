@@ -12,6 +12,7 @@ mod counters;
 mod expiry;
 mod keys;
 mod members;
+mod snapshot;
 mod sorted;
 mod transaction;
 
@@ -22,8 +23,8 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::core::Core;
 use crate::storage::Disk;
-use crate::types::{Content, DataType};
-use crate::wire::{Command, CommandError, CommandResult, Commands, Member};
+use crate::types::DataType;
+use crate::wire::{Command, CommandError, CommandResult, Commands};
 
 /// Why a command has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +58,6 @@ pub(super) struct Progress {
     before: Option<(CommandResult, Option<u64>)>,
     /// The first rank of a range that is being removed, and how many members it had.
     span: Option<(usize, usize)>,
-    /// The members of the result so far.
-    members: Vec<Member>,
     /// The clock at the command's first pause. A delete spares what has been written since.
     seen: Option<DotSet>,
 }
@@ -190,8 +189,12 @@ impl<'a, D: Disk> Execution<'a, D> {
     }
 
     fn has_room_for_answer_of(&self, command: &Command) -> bool {
-        let returns_string =
-            matches!(command, Command::Get { .. } | Command::Set { get: true, .. });
+        let returns_string = matches!(
+            command,
+            Command::Get { .. }
+                | Command::Set { get: true, .. }
+                | Command::Snapshot { data_type: DataType::String, .. }
+        );
         let plain = returns_string.then(|| self.entry(self.key));
         let largest = plain.iter().flat_map(|it| it.values()).map(|(_, pointer)| pointer.len).max();
         self.answer_has_room(largest.unwrap_or(0) as usize)
@@ -211,20 +214,18 @@ impl<'a, D: Disk> Execution<'a, D> {
         match *command {
             Command::Describe => Ok(CommandResult::Description(self.describe()?)),
             Command::Delete => self.delete(progress),
-            Command::Context => {
-                let context = self.core.seal_context(self.key, self.clock());
-                Ok(CommandResult::Content(Some(Content::Bytes(context))))
-            }
-            Command::DeleteSeen { data_type, ref context } => {
-                self.delete_seen(data_type, context, progress)
-            }
+            Command::Snapshot { data_type, cursor } => self.snapshot(data_type, cursor),
+            Command::DeleteSeen { ref receipt } => self.delete_seen(receipt, progress),
             Command::Expire { expiry, conditions } => self.expire(expiry, conditions, progress),
             Command::Get { expiry } => self.get(expiry, progress),
             Command::Set { ref value, expiry, get } => self.set(value, expiry, get, progress),
             Command::Increment { data_type, ref member, by, conditions } => {
                 self.increment(data_type, member, by, conditions)
             }
-            Command::Put { data_type, ref members, conditions } => {
+            Command::Put { data_type, ref members, conditions, beside } => {
+                if progress.done == 0 && !beside {
+                    self.check_type(data_type)?;
+                }
                 self.put(data_type, members, conditions, progress)
             }
             Command::Remove { data_type, ref members } => self.remove(data_type, members, progress),

@@ -1,0 +1,132 @@
+//! Reads a key with a receipt, and later deletes exactly what was read. `RENAME` copies the key in
+//! between.
+//!
+//! Invariant: the delete has the effect of one that ran together with the read and was delivered
+//! late. So it spares all later writes, and repeating it, also on another replica, changes nothing.
+
+use bytes::Bytes;
+
+use super::cells::StoredCell;
+use super::{Execution, Progress, Stop};
+use crate::causality::{Dot, DotSet, Entry};
+use crate::key::Key;
+use crate::storage::{Disk, ValuePointer};
+use crate::types::{DataType, RunState, Section, Subkey};
+use crate::wire::{CommandError, CommandResult, Receipt, SeenRun};
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn snapshot(
+        &mut self,
+        data_type: DataType,
+        cursor: u64,
+    ) -> Result<CommandResult, Stop> {
+        let (members, next) = match data_type {
+            DataType::String => {
+                let content = self.content(data_type, b"")?;
+                (Vec::from_iter(content.map(|it| (Bytes::new(), it))), None)
+            }
+            _ if self.member_count(data_type) == 0 => (Vec::new(), None),
+            _ => match self.scan(data_type, cursor, None, true)? {
+                CommandResult::Members { members, next } => (members, next),
+                _ => unreachable!("a scan lists members"),
+            },
+        };
+        let mut runs = Vec::new();
+        for (member, _) in &members {
+            for (key, entry) in &self.stored_cell(data_type, member).runs {
+                let run = self.run_at(key, entry)?;
+                let RunState { floor_counter: counter, floor: total, .. } = run.floor(0);
+                runs.push(SeenRun { id: run.id, counter, total });
+            }
+        }
+        let context = self.core.seal_context(self.key, self.clock());
+        let receipt = Box::new(Receipt { data_type, cursor, next, context, runs });
+        Ok(CommandResult::Snapshot { members, receipt })
+    }
+
+    pub(super) fn delete_seen(
+        &mut self,
+        receipt: &Receipt,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        let view = self.core.view.as_ref().expect("admitted only with a ring");
+        let seen = self.core.open_context(view, self.key, &receipt.context);
+        let (seen, data_type) = (seen.map_err(|_| CommandError::BadContext)?, receipt.data_type);
+        let first = || Subkey::position(self.key, Section::Cells(data_type), receipt.cursor);
+        let from = progress.cursor.take().unwrap_or_else(first);
+        let cells = match data_type {
+            DataType::String => vec![(from, Bytes::new())],
+            _ => {
+                let cells = self.cells_from(&from).take_while(|cell| {
+                    cell.data_type == data_type && receipt.next.is_none_or(|next| cell.hash < next)
+                });
+                // One cell more than there are steps, so that the loop pauses unless it is the end.
+                cells.take(self.steps + 1).map(|cell| (cell.first, cell.member)).collect()
+            }
+        };
+        for (first, member) in cells {
+            progress.cursor = Some(first);
+            self.step(0)?;
+            let stored = self.stored_cell(data_type, &member);
+            let existed = self.is_live(&stored);
+            self.delete_seen_in(stored, &seen, &receipt.runs)?;
+            progress.counts.0 +=
+                u64::from(existed && !self.is_live(&self.stored_cell(data_type, &member)));
+        }
+        self.delete_unused_ttl_records(false)?;
+        Ok(CommandResult::Count(progress.counts.0))
+    }
+
+    fn delete_seen_in(
+        &mut self,
+        mut cell: StoredCell,
+        seen: &DotSet,
+        runs: &[SeenRun],
+    ) -> Result<(), Stop> {
+        let has_grown = |(key, entry): &mut (Key, Entry<ValuePointer>)| {
+            entry.dots().any(|dot| self.shows(key, dot) && !seen.contains(dot))
+        };
+        for stored in Vec::from_iter(cell.runs.extract_if(.., has_grown)) {
+            self.reset_seen_part(&stored, seen, runs)?;
+        }
+        self.reset_runs(&cell)?;
+        if cell.entry.dots().all(|dot| seen.contains(dot)) {
+            self.delete_entry(&cell.key, &cell.entry);
+        } else if cell.entry.dots().any(|dot| seen.contains(dot)) {
+            self.delete_covered(cell.key, seen.clone());
+        }
+        Ok(())
+    }
+
+    /// Gives a run that has grown since it was read a floor of the total that was read.
+    fn reset_seen_part(
+        &mut self,
+        (key, entry): &(Key, Entry<ValuePointer>),
+        seen: &DotSet,
+        runs: &[SeenRun],
+    ) -> Result<(), Stop> {
+        let run = self.run_at(key, entry)?;
+        let mut state = run.state;
+        // A floor beyond the run's increments would outrank those of all later resets.
+        let is_higher = |it: &&SeenRun| {
+            it.counter > state.floor_counter && seen.contains(Dot::new(run.id.actor, it.counter))
+        };
+        if let Some(read) = runs.iter().find(|it| it.id == run.id).filter(is_higher) {
+            (state.floor_counter, state.floor) = (read.counter, read.total);
+        }
+        // All increments of the actors that were folded by then have been read.
+        state.voided_actors = state.voided_actors.max(seen.closed());
+        if state == run.state {
+            return Ok(());
+        }
+        if self.core.next_dot(self.token.slot()).actor == run.id.actor {
+            // Each value of the run's own actor is a total, so its floor goes into the latest.
+            let deadline = self.deadline_for_write()?;
+            self.write(key.clone(), state.encode(), deadline, self.context_of(key, entry));
+        } else {
+            let floor = RunState { total: state.floor, inherited_actors: 0, ..state };
+            self.write(key.clone(), floor.encode(), None, seen.clone());
+        }
+        Ok(())
+    }
+}
