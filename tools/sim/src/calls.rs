@@ -3,7 +3,7 @@
 //! Each increment and each write of a cell has an amount of its own, which is a power of three. The
 //! digits of a sum therefore name the calls that it consists of, and a digit 2 shows that one
 //! counts twice or is subtracted. Each call reads its key before it changes it, so the history also
-//! knows what a reset has seen.
+//! knows what a reset has seen. In a history with fractions, the amounts count a unit below 1.
 //!
 //! Not here: choosing and sending calls (`clients::commands`), and the promises
 //! (`checkers::commands`).
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use ringdove::causality::{Actor, Dot};
 use ringdove::key::Key;
-use ringdove::types::{Content, DataType};
-use ringdove::wire::{Level, Options};
+use ringdove::types::{Content, DataType, Decimal, Score};
+use ringdove::wire::{Increment, Level, Options};
 
 use crate::history::{Outcome, RunKey};
 
@@ -29,7 +29,11 @@ pub(crate) type CallId = usize;
 #[derive(Debug)]
 pub(crate) struct TypedKey {
     pub(crate) at: RunKey,
-    pub(crate) data_type: DataType,
+    /// The type of each cell, in the order of [`DataType::ALL`].
+    pub(crate) types: Vec<DataType>,
+    /// How many digits an amount has after the point. Those of a score are binary, so that its sums
+    /// are exact.
+    pub(crate) places: u32,
     /// For each cell, the calls that have an amount. The n-th has 3 to the power of n.
     pub(crate) amounts: Vec<Vec<CallId>>,
 }
@@ -44,13 +48,71 @@ impl TypedKey {
         })
     }
 
+    /// Whether clients write several types to the key.
+    pub(crate) fn is_mixed(&self) -> bool {
+        self.types.first() != self.types.last()
+    }
+
+    /// The cell whose type a call reads or writes last. The reads take turns among the cells.
+    pub(crate) fn cell_of(&self, call: &Call) -> usize {
+        match call.deed {
+            Deed::Increment { cell, .. } | Deed::Write { cell, .. } | Deed::Remove { cell } => cell,
+            Deed::Read | Deed::Delete | Deed::Expire(_) => call.id % self.types.len(),
+        }
+    }
+
+    /// Whether a deed removes what it sees of a cell.
+    pub(crate) fn is_reset_by(&self, of: usize, deed: Deed) -> bool {
+        match deed {
+            Deed::Write { cell, .. } if self.types[cell] == DataType::String => true,
+            Deed::Write { cell, .. } | Deed::Remove { cell } => cell == of,
+            Deed::Delete => true,
+            Deed::Read | Deed::Increment { .. } | Deed::Expire(_) => false,
+        }
+    }
+
+    /// An amount as the text of a string or a field.
+    pub(crate) fn text(&self, amount: i64) -> String {
+        let (one, width) = (10i64.pow(self.places), self.places as usize);
+        match self.places {
+            0 => amount.to_string(),
+            _ => format!("{}.{:0width$}", amount / one, amount % one),
+        }
+    }
+
+    /// An amount as a score.
+    pub(crate) fn score(&self, amount: i64) -> Score {
+        Score::new(amount as f64 / f64::from(1u32 << self.places)).expect("a number")
+    }
+
+    /// An amount as an increment of a cell.
+    pub(crate) fn increment(&self, cell: usize, amount: i64) -> Increment {
+        match (self.types[cell], self.places) {
+            (DataType::SortedSet, _) => Increment::Score(self.score(amount)),
+            (_, 0) => Increment::Integer(amount),
+            _ => {
+                Increment::Decimal(Decimal::parse(self.text(amount).as_bytes()).expect("a number"))
+            }
+        }
+    }
+
+    /// The inverse of [`TypedKey::text`] and [`TypedKey::score`].
+    fn amount_of(&self, content: &Content) -> Option<u64> {
+        let digits = match content {
+            Content::Bytes(text) => {
+                let text = std::str::from_utf8(text).ok()?;
+                let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+                let zeros = (self.places as usize).checked_sub(fraction.len())?;
+                format!("{whole}{fraction}{}", "0".repeat(zeros))
+            }
+            Content::Score(score) => (score.get() * f64::from(1u32 << self.places)).to_string(),
+        };
+        digits.parse().ok()
+    }
+
     /// The calls whose amounts a cell's content consists of. `None` if it is not such a sum.
     pub(crate) fn summands(&self, cell: usize, content: &Content) -> Option<BTreeSet<CallId>> {
-        let mut sum: u64 = match content {
-            _ if self.data_type == DataType::Set => 0,
-            Content::Bytes(text) => std::str::from_utf8(text).ok()?.parse().ok()?,
-            Content::Score(score) => score.get().to_string().parse().ok()?,
-        };
+        let mut sum = if self.types[cell] == DataType::Set { 0 } else { self.amount_of(content)? };
         let mut calls = BTreeSet::new();
         for call in &self.amounts[cell] {
             match sum % 3 {
@@ -80,7 +142,7 @@ pub(crate) enum Deed {
         cell: usize,
     },
     Delete,
-    /// Makes the key expire at this time, or never.
+    /// Makes the key expire when its node's clock shows what it will at this time, or never.
     Expire(Option<Duration>),
 }
 
@@ -90,15 +152,6 @@ impl Deed {
         match self {
             Deed::Increment { cell, .. } | Deed::Write { cell, .. } => Some(cell),
             Deed::Read | Deed::Remove { .. } | Deed::Delete | Deed::Expire(_) => None,
-        }
-    }
-
-    /// Whether the deed removes what it sees of a cell.
-    pub(crate) fn resets(self, of: usize) -> bool {
-        match self {
-            Deed::Write { cell, .. } | Deed::Remove { cell } => cell == of,
-            Deed::Delete => true,
-            Deed::Read | Deed::Increment { .. } | Deed::Expire(_) => false,
         }
     }
 }
@@ -129,8 +182,12 @@ pub(crate) struct Call {
     pub(crate) wrote: bool,
     /// The calls whose values and increments it has read, if its answer tells.
     pub(crate) saw: Option<BTreeSet<CallId>>,
-    /// Whether the key had a TTL when the call read it.
-    pub(crate) saw_ttl: bool,
+    /// The deadline that the key had when the call read it, on a clock without skew.
+    pub(crate) saw_deadline: Option<Duration>,
+    /// Whether its deed was rejected, because the key had only other types. It has still read.
+    pub(crate) is_wrong_type: bool,
+    /// Whether all nodes are known to have answered each other's reads while it was in flight.
+    pub(crate) is_connected: bool,
     /// The dots that were minted in its slot while it was in flight, which include its own.
     pub(crate) dots: Vec<Dot>,
     /// Whether a disk rollback has destroyed the last copy of one of those.
@@ -157,7 +214,9 @@ impl Call {
             is_forwarded: false,
             wrote: false,
             saw: None,
-            saw_ttl: false,
+            saw_deadline: None,
+            is_wrong_type: false,
+            is_connected: false,
             dots: Vec::new(),
             is_excused: false,
         }
@@ -167,6 +226,18 @@ impl Call {
     pub(crate) fn has_quorum(&self) -> bool {
         let is_full = self.outcome == Outcome::Ok && !self.is_short && !self.options.local;
         is_full && self.level != Level::One && (self.strict || self.deed == Deed::Read)
+    }
+
+    /// Whether the call is known to have had no effect.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.outcome == Outcome::Failed || self.is_wrong_type
+    }
+
+    /// Whether the call may have deleted what only a minority of the replicas saw as expired.
+    pub(crate) fn may_expire_alone(&self) -> bool {
+        let needs_majority =
+            self.level != Level::One && self.strict && self.options == Options::NONE;
+        !matches!(self.deed, Deed::Read | Deed::Expire(_)) && !needs_majority && !self.is_connected
     }
 
     /// Whether the call has read the value or the increment of another.
@@ -190,6 +261,7 @@ impl fmt::Display for Call {
             (self.options.local, "local"),
             (self.options.available, "available"),
             (self.is_short, "short"),
+            (self.is_wrong_type, "wrong type"),
         ];
         flags.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, it)| write!(f, " {it}"))?;
         write!(f, ", {outcome:?})")

@@ -169,8 +169,9 @@ const ZONES: &[Rule] = &[
     Rule::AbsenceIsKnown,
 ];
 
-/// Rules of counters and collections. They are tested with the profile that sends commands.
-const TYPES: &[Rule] = &[
+/// Rules of counters and collections. They are tested with the profile that sends commands. Its
+/// histories must catch each of them, although each has a script as well.
+pub const TYPES: &[Rule] = &[
     Rule::SurveyFirst,
     Rule::BatchInOrder,
     Rule::ReportSubkeys,

@@ -180,6 +180,12 @@ counts! {
     unknown_calls "unknown calls",
     /// Pairs of an increment or a member and a read that had to know of it, and showed it.
     additions_read "additions held to a later read",
+    /// Stages of directed histories.
+    stages "stages of directed histories",
+    /// Reads that showed several types of one key.
+    mixed_reads "reads of several types",
+    /// Calls that were rejected because their key had only other types.
+    wrong_types "calls of a wrong type",
     /// Keys with several runs of folded actors in one cell, which increments then had to shrink.
     bloated_counters "counters shrunk",
     /// Histories in which replica sets changed.

@@ -86,6 +86,11 @@ fn histories_with_counters_and_collections_keep_every_promise() {
         !count::all() || done.iter().all(|count| *count > 0),
         "vacuous: {done:?} additions were read, calls unknown, counters shrunk"
     );
+    let done = [counts.stages, counts.mixed_reads, counts.wrong_types];
+    assert!(
+        !count::all() || done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} stages, reads of several types, calls of a wrong type"
+    );
 }
 
 #[test]
@@ -203,10 +208,10 @@ fn regression_seeds_pass() {
 #[cfg(feature = "canaries")]
 #[test]
 fn broken_rules_are_noticed() {
-    use crate::canaries::{SCRIPTED, catch, limit_of};
+    use crate::canaries::{SCRIPTED, TYPES, catch, limit_of};
     use ringdove::rules::Rule;
     let scripted = |rule: &Rule| SCRIPTED.iter().any(|(other, _)| other == rule);
-    let others = Rule::ALL.into_iter().filter(|rule| !scripted(rule));
+    let others = Rule::ALL.into_iter().filter(|rule| !scripted(rule) || TYPES.contains(rule));
     let seeds = |rule| 0..limit_of(rule, 400).max(400);
     let unnoticed: Vec<Rule> = others.filter(|rule| catch(*rule, seeds(*rule)).is_none()).collect();
     assert!(unnoticed.is_empty(), "broken and not noticed: {unnoticed:?}");

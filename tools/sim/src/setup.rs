@@ -72,9 +72,12 @@ pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<RunKey> {
 pub(crate) fn typed_keys(seed: u64, mix: &Mix) -> Vec<TypedKey> {
     let Some(commands) = &mix.commands else { return Vec::new() };
     let all = keys(seed, &Workload { keys_per_slot: KEYS_PER_SLOT_MAX, ..mix.workload.clone() });
-    let typed = |(at, data_type): (RunKey, &DataType)| {
-        let cells = if *data_type == DataType::String { 1 } else { commands.members };
-        TypedKey { at, data_type: *data_type, amounts: vec![Vec::new(); cells] }
+    let cells = |data_type: &DataType| {
+        vec![*data_type; if *data_type == DataType::String { 1 } else { commands.members }]
+    };
+    let typed = |(at, types): (RunKey, &Vec<DataType>)| {
+        let types = Vec::from_iter(types.iter().flat_map(cells));
+        TypedKey { at, amounts: vec![Vec::new(); types.len()], types, places: commands.places }
     };
     all.into_iter().skip(1).zip(&commands.types).map(typed).collect()
 }
@@ -143,6 +146,8 @@ pub(crate) fn nodes(seed: u64, mix: &Mix, ring: &Arc<Ring>) -> Nodes {
         let mut node = Node::new(MemberNumber(place as u16 + 1), disks.collect(), Arc::clone(ring));
         if mix.workload.ttls > 0.0 {
             node.wall_skew_ms = clocks.range(0, CLOCKS_APART_MS) as i64;
+        } else if let Some(commands) = &mix.commands {
+            node.wall_skew_ms = clocks.range(0, commands.skew.as_millis() as u64) as i64;
         }
         node
     };

@@ -7,7 +7,8 @@
 //! - A read shows no addition that a reset which it must know of has seen, or that has expired.
 //!
 //! A read must know of a call if their quorums overlap and no disk has lost data. After the cluster
-//! has converged it must know of every acknowledged call of which a copy was left.
+//! has converged it must know of every acknowledged call of which a copy was left. If its quorum
+//! overlaps that of a write, it must also know of the additions that this write had read.
 //!
 //! Not here: whether one answer is consistent (`clients::results`).
 
@@ -16,7 +17,7 @@ use std::time::Duration;
 use ringdove::types::DataType;
 
 use super::Violation;
-use crate::calls::{Call, Calls, Deed};
+use crate::calls::{Call, Calls, Deed, TypedKey};
 use crate::counts::Counts;
 use crate::history::Outcome;
 use crate::mix::CommandMix;
@@ -37,7 +38,7 @@ pub(crate) struct Circumstances<'a> {
 /// The calls on one key that may have had an effect.
 struct OfKey<'a> {
     run: Circumstances<'a>,
-    data_type: DataType,
+    key: &'a TypedKey,
     calls: Vec<&'a Call>,
 }
 
@@ -49,8 +50,8 @@ pub(crate) fn check(
 ) -> Result<(), Violation> {
     for (index, key) in history.keys.iter().enumerate() {
         let all = history.all.iter().filter(|call| call.key == index);
-        let calls = all.clone().filter(|call| call.outcome != Outcome::Failed).collect();
-        let of_key = OfKey { run, data_type: key.data_type, calls };
+        let calls = all.clone().filter(|call| !call.is_refused()).collect();
+        let of_key = OfKey { run, key, calls };
         for read in all.clone().filter(|call| call.saw.is_some()) {
             for added in all.clone().filter(|call| call.id != read.id) {
                 of_key.check_pair(added, read, counts)?;
@@ -74,8 +75,12 @@ impl OfKey<'_> {
         let Some(cell) = cell else { return Ok(()) };
         let broken = |checker, what: String| Err(Violation::new(checker, format!("{read} {what}")));
         if !read.shows(added) {
-            // A plain read of a counter shows only the newest of concurrent values.
-            let is_owed = self.knows(read, added) && (is_increment(added) || !read.is_plain);
+            // A plain read shows only the string, and only the newest of its concurrent values.
+            let is_visible = !read.is_plain || is_increment(added) && self.is_string(cell);
+            let passes_on = |it: &&Call| it.wrote && self.follows(read, it) && it.shows(added);
+            let is_owed = is_visible
+                && !added.is_refused()
+                && (self.knows(read, added) || self.calls.iter().any(passes_on));
             let is_lost = is_owed
                 && !self.calls.iter().any(|it| self.may_remove(it, added, cell, read))
                 && !self.calls.iter().any(|it| self.may_expire(it, added, read));
@@ -86,7 +91,7 @@ impl OfKey<'_> {
             };
         }
         counts.additions_read += u64::from(self.knows(read, added));
-        if added.outcome == Outcome::Failed {
+        if added.is_refused() {
             return broken("effect of a failure", format!("shows {added}"));
         }
         let removes = |it: &&&Call| self.knows(read, it) && self.removes(it, added, cell);
@@ -97,6 +102,20 @@ impl OfKey<'_> {
             true => broken("outlived", format!("shows {added}, which has expired")),
             false => Ok(()),
         }
+    }
+
+    fn is_string(&self, cell: usize) -> bool {
+        self.key.types[cell] == DataType::String
+    }
+
+    /// The earliest time at which a node's clock may show that a TTL has ended.
+    fn earliest(&self, at: Duration) -> Duration {
+        at.saturating_sub(self.run.mix.skew)
+    }
+
+    /// The time after which all clocks show that a TTL has ended.
+    fn latest(&self, at: Duration) -> Duration {
+        at + self.run.mix.skew + TICK
     }
 
     /// Whether `read` must reflect what `earlier` has done.
@@ -113,9 +132,10 @@ impl OfKey<'_> {
     /// Whether `reset` may have removed an addition before the end of `read`.
     fn may_remove(&self, reset: &Call, added: &Call, cell: usize, read: &Call) -> bool {
         // A TTL that has passed on the way deletes the key.
-        let is_late = matches!(reset.deed, Deed::Expire(Some(at)) if at <= reset.ended);
+        let is_late =
+            matches!(reset.deed, Deed::Expire(Some(at)) if self.earliest(at) <= reset.ended);
         let is_exact = reset.saw.is_some() && !self.run.mix.is_stepped;
-        (reset.deed.resets(cell) || is_late)
+        (self.key.is_reset_by(cell, reset.deed) || is_late)
             && ![added.id, read.id].contains(&reset.id)
             && reset.invoked <= read.ended
             && if is_exact { reset.shows(added) } else { added.invoked <= reset.ended }
@@ -132,7 +152,7 @@ impl OfKey<'_> {
         // A reset that only a hint or a restored disk had may come too late for an inheritance.
         let may_be_late =
             is_increment(added) && self.run.inherits && !(reset.strict && self.run.disks_kept);
-        reset.deed.resets(cell) && has_seen && !may_be_late
+        self.key.is_reset_by(cell, reset.deed) && has_seen && !may_be_late
     }
 
     /// Whether the TTL that `expire` has set may have ended an addition before the end of `read`.
@@ -141,24 +161,39 @@ impl OfKey<'_> {
         let extends = |later: &&Call| {
             matches!(later.deed, Deed::Expire(until) if until.is_none_or(|until| until > at))
                 && later.wrote
-                && later.ended < at
+                && later.ended < self.earliest(at)
                 && self.follows(later, expire)
                 && self.follows(later, added)
         };
-        // A write without a quorum deletes what it finds expired, even if that was extended.
-        let is_extended = self.run.mix.is_strict && self.calls.iter().any(extends);
-        at <= read.ended && added.invoked <= at + TICK && !is_extended
+        // A write without a majority deletes what it finds expired, even if that was extended.
+        let ignores_extension = |it: &&Call| {
+            it.may_expire_alone() && self.earliest(at) <= it.ended && it.invoked <= read.ended
+        };
+        self.earliest(at) <= read.ended
+            && added.invoked <= self.latest(at)
+            && (!self.calls.iter().any(extends) || self.calls.iter().any(ignores_extension))
+    }
+
+    /// The latest end of a member that carries this deadline. Only a series of TTLs that began
+    /// before the deadline, and has no gap, can extend it.
+    fn extended_end(&self, carried: Duration) -> Duration {
+        self.calls.iter().fold(carried + TICK, |end, call| match call.deed {
+            Deed::Expire(at) if call.invoked <= end => {
+                at.map_or(Duration::MAX, |at| end.max(self.latest(at)))
+            }
+            _ => end,
+        })
     }
 
     /// Whether an addition has certainly expired before `read` began.
     fn has_expired(&self, added: &Call, cell: usize, read: &Call) -> bool {
         let earlier = || self.calls.iter().filter(|it| it.invoked <= read.ended);
         let is_over = |call: &Call| match call.deed {
-            Deed::Expire(at) => at.is_some_and(|at| at + TICK < read.invoked),
+            Deed::Expire(at) => at.is_some_and(|at| self.latest(at) < read.invoked),
             _ => true,
         };
-        let is_member = !is_increment(added) && self.data_type != DataType::String;
-        let carries_ttl = is_member && added.saw_ttl && !self.run.mix.is_stepped;
+        let is_member = !is_increment(added) && !self.is_string(cell);
+        let carried = added.saw_deadline.filter(|_| is_member && !self.run.mix.is_stepped);
         let ends_it = |expire: &&Call| {
             let Deed::Expire(Some(at)) = expire.deed else { return false };
             let leaves_it = |other: &&Call| match other.deed {
@@ -166,11 +201,16 @@ impl OfKey<'_> {
                 Deed::Expire(_) => is_over(other) || self.follows(expire, other),
                 // A run lasts as long as its latest increment, whose node may not know of the TTL.
                 Deed::Increment { .. } => {
-                    !is_increment(added) || other.ended < at || self.follows(other, expire)
+                    !is_increment(added)
+                        || other.ended < self.earliest(at)
+                        || self.follows(other, expire)
                 }
-                Deed::Write { .. } if self.data_type != DataType::String => true,
+                Deed::Write { cell, .. } if !self.is_string(cell) => true,
                 // A reset that has seen the TTL and not the addition takes the TTL away.
-                _ => other.ended < expire.invoked || other.deed.resets(cell) && other.shows(added),
+                _ => {
+                    other.ended < expire.invoked
+                        || self.key.is_reset_by(cell, other.deed) && other.shows(added)
+                }
             };
             let may_be_inherited = is_increment(added) && self.run.inherits;
             self.run.disks_kept
@@ -182,6 +222,6 @@ impl OfKey<'_> {
                 && is_over(expire)
                 && earlier().all(leaves_it)
         };
-        carries_ttl && earlier().all(|it| is_over(it)) || earlier().any(ends_it)
+        carried.is_some_and(|at| self.extended_end(at) < read.invoked) || earlier().any(ends_it)
     }
 }

@@ -9,16 +9,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringdove::ring::Epoch;
 use ringdove::shard::Origin;
-use ringdove::types::{Content, DataType, Range, Score};
+use ringdove::types::{Content, DataType, Range};
 use ringdove::wire::{
-    Action, Basis, Command, Commands, Conditions, Expiry, Frame, Get, Increment, Level, Operation,
-    Options, Put, Renew, Request, Write,
+    Action, Basis, Command, Commands, Conditions, Expiry, Frame, Get, Level, Operation, Options,
+    Put, Renew, Request, Write,
 };
 
 use crate::calls::{Call, CallId, Calls, Deed, TypedKey};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::Outcome;
+use crate::mix::{Stage, Target};
 use crate::node::WALL_START_MS;
 use crate::random::SimRng;
 
@@ -35,12 +36,16 @@ pub(crate) struct Callers {
     pub(crate) rng: SimRng,
     /// How many calls are yet to be made.
     left: usize,
+    /// How many sessions wait for the time of their next call.
+    thinking: usize,
+    /// The current stage of a directed history.
+    stage: Option<Stage>,
 }
 
 impl Callers {
     /// The clients of this seed, which make this many calls.
     pub(crate) fn new(seed: u64, calls: usize) -> Self {
-        Callers { rng: SimRng::new(seed, "calls"), left: calls }
+        Callers { rng: SimRng::new(seed, "calls"), left: calls, thinking: 0, stage: None }
     }
 
     /// Whether all calls have been made and have ended.
@@ -48,28 +53,47 @@ impl Callers {
         self.left == 0 && cluster.calls.open.is_empty()
     }
 
+    /// Whether all calls have ended, and no session is about to wake up.
+    pub(crate) fn rest(&self, cluster: &Cluster) -> bool {
+        self.done(cluster) && self.thinking == 0
+    }
+
+    /// Lets the sessions make the calls of a stage.
+    pub(crate) fn begin_stage(&mut self, cluster: &mut Cluster, stage: Stage) {
+        (self.left, self.stage) = (stage.calls, Some(stage));
+        (0..cluster.command_mix().sessions).for_each(|session| self.think(cluster, session));
+    }
+
     /// Schedules a session's next call.
-    pub(crate) fn think(&mut self, cluster: &mut Cluster, session: usize) {
+    pub(crate) fn wake_in(&mut self, cluster: &mut Cluster, session: usize, wait: Duration) {
+        self.thinking += 1;
+        cluster.schedule_in(wait, SimEvent::Call { session });
+    }
+
+    fn think(&mut self, cluster: &mut Cluster, session: usize) {
         let wait = self.rng.around(cluster.command_mix().think);
-        cluster.schedule_in(wait + Duration::from_micros(1), SimEvent::Call { session });
+        self.wake_in(cluster, session, wait + Duration::from_micros(1));
     }
 
     /// Lets a client make its next call.
     pub(crate) fn act(&mut self, cluster: &mut Cluster, session: usize) {
+        self.thinking -= 1;
         if cluster.healed || self.left == 0 {
             return;
         }
-        let stays = self.rng.chance(cluster.mix.workload.sticky * 0.9);
-        let node = if stays { session } else { self.rng.index(1 << 16) } % cluster.nodes.len();
+        let node = self.choose_node(cluster, session);
         if cluster.nodes[node].process.is_none() {
             return self.think(cluster, session);
         }
         self.left -= 1;
-        let (id, key) = (cluster.calls.all.len(), self.rng.index(cluster.calls.keys.len()));
+        let id = cluster.calls.all.len();
+        let key = self.stage.map_or_else(|| self.rng.index(cluster.calls.keys.len()), |it| it.key);
         let deed = self.choose_deed(cluster, id, key);
         let (mix, workload) = (cluster.command_mix(), &cluster.mix.workload);
+        let types = &cluster.calls.keys[key].types;
         let has_plain_form = match deed {
-            Deed::Read | Deed::Write { .. } => mix.types[key] == DataType::String,
+            Deed::Read => types[0] == DataType::String,
+            Deed::Write { cell, .. } => types[cell] == DataType::String,
             Deed::Delete | Deed::Expire(_) => true,
             Deed::Increment { .. } | Deed::Remove { .. } => false,
         };
@@ -80,7 +104,12 @@ impl Callers {
             level: Level::Quorum,
             ..Call::read(id, key, node, cluster.now)
         };
-        if !mix.is_strict || deed == Deed::Read {
+        if let Some(stage) = self.stage {
+            call.level = if stage.target == Target::NodeAlone { Level::One } else { Level::Quorum };
+            // A stage has no faults but those that it began with.
+            call.is_connected = cluster.network.cut_pairs().is_empty()
+                && cluster.nodes.iter().all(|node| node.peer_is_up.values().all(|is_up| *is_up));
+        } else if !mix.is_strict || deed == Deed::Read {
             call.level = self.rng.pick(&mix.levels);
             call.options = Options::NONE
                 .with_local(self.rng.chance(workload.local))
@@ -90,11 +119,26 @@ impl Callers {
         self.invoke(cluster, call);
     }
 
+    fn choose_node(&mut self, cluster: &Cluster, session: usize) -> usize {
+        let nodes = cluster.nodes.len();
+        let Some(Stage { target, node, .. }) = self.stage else {
+            let stays = self.rng.chance(cluster.mix.workload.sticky * 0.9);
+            return if stays { session } else { self.rng.index(1 << 16) } % nodes;
+        };
+        match target {
+            Target::Any => self.rng.index(nodes),
+            Target::Others => (node + 1 + self.rng.index(nodes - 1)) % nodes,
+            Target::Node | Target::NodeAlone => node,
+        }
+    }
+
     fn choose_deed(&mut self, cluster: &mut Cluster, id: CallId, key: usize) -> Deed {
-        let kind = self.rng.weighted(&cluster.command_mix().deeds);
+        let (deeds, ttl_ms) =
+            self.stage.map_or((cluster.command_mix().deeds, TTL_MS), |it| (it.deeds, it.ttl_ms));
+        let kind = self.rng.weighted(&deeds);
         let key = &mut cluster.calls.keys[key];
         let cell = self.rng.index(key.amounts.len());
-        match (kind, key.data_type) {
+        match (kind, key.types[cell]) {
             (1 | 2, DataType::Set) => Deed::Write { cell, amount: 0 },
             (1, _) => key
                 .draw_amount(cell, id)
@@ -105,7 +149,7 @@ impl Callers {
             (3, DataType::String) | (4, _) => Deed::Delete,
             (3, _) => Deed::Remove { cell },
             (5, _) => {
-                let at = cluster.now.as_millis() as u64 + self.rng.range(TTL_MS.0, TTL_MS.1);
+                let at = cluster.now.as_millis() as u64 + self.rng.range(ttl_ms.0, ttl_ms.1);
                 Deed::Expire((!self.rng.chance(PERSISTS)).then_some(Duration::from_millis(at)))
             }
             _ => Deed::Read,
@@ -174,7 +218,7 @@ impl Callers {
 
 /// The name of a cell's member.
 pub(super) fn member(key: &TypedKey, cell: usize) -> Bytes {
-    if key.data_type == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
+    if key.types[cell] == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
 }
 
 fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> Request {
@@ -203,14 +247,14 @@ fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> 
             let (key, floor) = (name.clone(), Bytes::new());
             Request::from(Get { key, floor, level, timeout_ms, forwarded: false })
         }
-        Deed::Write { amount, .. } if call.is_plain => overwrite(Some(amount.to_string().into())),
+        Deed::Write { amount, .. } if call.is_plain => overwrite(Some(key.text(amount).into())),
         Deed::Delete if call.is_plain => overwrite(None),
         Deed::Expire(at) if call.is_plain => {
             operation(Action::Renew(Renew::new(at.map(wall_ms), level)))
         }
-        deed => {
+        _ => {
             let mut commands = reads(key);
-            commands.push(command(deed, key, wall_ms));
+            commands.push(command(call, key, wall_ms));
             operation(Action::Commands(Commands::new(commands, level, writer.clone())))
         }
     };
@@ -219,8 +263,9 @@ fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> 
 
 /// The commands that read a key: its description, and the content and the writes of each cell.
 fn reads(key: &TypedKey) -> Vec<Command> {
-    let (data_type, mut commands) = (key.data_type, vec![Command::Describe]);
-    for member in (0..key.amounts.len()).map(|cell| member(key, cell)) {
+    let mut commands = vec![Command::Describe];
+    for (cell, &data_type) in key.types.iter().enumerate() {
+        let member = member(key, cell);
         commands.push(match data_type {
             DataType::String => Command::GET,
             _ => Command::Lookup { data_type, members: vec![member.clone()], contents: true },
@@ -230,30 +275,26 @@ fn reads(key: &TypedKey) -> Vec<Command> {
     commands
 }
 
-/// The command that does a deed. That of a read lists the members.
-fn command(deed: Deed, key: &TypedKey, wall_ms: impl Fn(Duration) -> u64) -> Command {
-    let (data_type, score) =
-        (key.data_type, |amount: i64| Score::new(amount as f64).expect("a number"));
-    match (deed, data_type) {
+/// The command that does a call's deed. That of a read lists the members of one type.
+fn command(call: &Call, key: &TypedKey, wall_ms: impl Fn(Duration) -> u64) -> Command {
+    let data_type = key.types[key.cell_of(call)];
+    match (call.deed, data_type) {
         (Deed::Read, DataType::String) => Command::GET,
         (Deed::Read, DataType::SortedSet) => {
             Command::Range { range: Range::ALL, reverse: false, after: None, skip: 0, limit: None }
         }
         (Deed::Read, _) => Command::all(data_type, true),
-        (Deed::Increment { cell, amount }, DataType::SortedSet) => {
-            Command::increment(data_type, member(key, cell), Increment::Score(score(amount)))
-        }
         (Deed::Increment { cell, amount }, _) => {
-            Command::increment(data_type, member(key, cell), Increment::Integer(amount))
+            Command::increment(data_type, member(key, cell), key.increment(cell, amount))
         }
         (Deed::Write { amount, .. }, DataType::String) => {
-            Command::Set { value: amount.to_string().into(), expiry: Expiry::Never, get: false }
+            Command::Set { value: key.text(amount).into(), expiry: Expiry::Never, get: false }
         }
         (Deed::Write { cell, amount }, _) => {
             let content = match data_type {
-                DataType::SortedSet => Content::Score(score(amount)),
+                DataType::SortedSet => Content::Score(key.score(amount)),
                 DataType::Set => Content::EMPTY,
-                DataType::String | DataType::Hash => Content::Bytes(amount.to_string().into()),
+                DataType::String | DataType::Hash => Content::Bytes(key.text(amount).into()),
             };
             Command::put(data_type, vec![(member(key, cell), content)])
         }

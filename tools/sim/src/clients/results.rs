@@ -4,9 +4,10 @@
 //! Not here: the promises that relate several calls (`checkers::commands`).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ringdove::types::{Content, DataType};
-use ringdove::wire::{self, CommandResult, FailureCode, Response};
+use ringdove::wire::{self, CommandError, CommandResult, FailureCode, FailureReason, Response};
 
 use super::commands::{Callers, member};
 use super::requests::may_have_corrupt_value;
@@ -14,6 +15,7 @@ use crate::calls::{Call, CallId, Calls, Deed};
 use crate::checkers::Violation;
 use crate::cluster::Cluster;
 use crate::history::Outcome;
+use crate::node::WALL_START_MS;
 
 impl Callers {
     /// Handles the answer to a call.
@@ -25,6 +27,8 @@ impl Callers {
         call.is_short = response.spec().is_short;
         match record(cluster, &mut call, response) {
             Ok(outcome) => {
+                cluster.counts.wrong_types += u64::from(call.is_wrong_type);
+                cluster.counts.mixed_reads += u64::from(shows_several_types(&cluster.calls, &call));
                 cluster.calls.all[id] = call;
                 self.end(cluster, id, outcome, true);
             }
@@ -35,8 +39,28 @@ impl Callers {
     }
 }
 
+fn shows_several_types(calls: &Calls, call: &Call) -> bool {
+    let cells = call.saw.iter().flatten().filter_map(|id| calls.all[*id].deed.adds_to());
+    BTreeSet::from_iter(cells.map(|cell| calls.keys[call.key].types[cell])).len() > 1
+}
+
+/// Whether a failure is that of a plain read which has found one of the key's other types.
+fn finds_collection(calls: &Calls, call: &Call, failure: &FailureReason) -> bool {
+    let is_of_key =
+        |it: DataType| it != DataType::String && calls.keys[call.key].types.contains(&it);
+    let is_plain_read = call.is_plain && call.deed == Deed::Read;
+    is_plain_read
+        && matches!(failure, FailureReason::WrongType { data_type, .. } if is_of_key(*data_type))
+}
+
 fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Outcome, Violation> {
     match response {
+        Response::Failure(failure) if finds_collection(&cluster.calls, call, failure) => {
+            // The key has no string. A failure does not tell whether the read has met its level.
+            (call.saw, call.is_short) = (Some(BTreeSet::new()), call.options.available);
+            call.is_wrong_type = true;
+            Ok(Outcome::Ok)
+        }
         Response::Failure(failure) => match failure.code() {
             FailureCode::Damaged if may_have_corrupt_value(cluster) => Ok(Outcome::Failed),
             FailureCode::Refused | FailureCode::BadContext | FailureCode::Damaged => {
@@ -94,6 +118,10 @@ fn read_cell(
         [CommandResult::Contents(it), CommandResult::Contributions(writes)] if it.len() == 1 => {
             (&it[0], writes)
         }
+        [CommandResult::Error(CommandError::WrongType(_)), again] if *again == results[0] => {
+            expect(calls.keys[call.key].is_mixed(), "finds a type that was never written")?;
+            return Ok((None, BTreeSet::new()));
+        }
         _ => return Err(Violation::new("results", "cannot read a cell")),
     };
     let values = writes.iter().filter(|it| it.value.is_some());
@@ -104,7 +132,7 @@ fn read_cell(
     let mut saw = summands(calls, call, cell, content)?;
     let is_value = |id: &&CallId| matches!(calls.all[**id].deed, Deed::Write { .. });
     let shown = Vec::from_iter(saw.iter().filter(is_value));
-    let has_number = !values.is_empty() && calls.keys[call.key].data_type != DataType::Set;
+    let has_number = !values.is_empty() && calls.keys[call.key].types[cell] != DataType::Set;
     let shows_one = shown.len() == usize::from(has_number);
     expect(shows_one && shown.iter().all(|id| values.contains(id)), "shows none of the values")?;
     saw.extend(values);
@@ -127,15 +155,40 @@ fn record_results(
         contents.push(content);
         saw.extend(writes);
     }
-    call.saw_ttl = about.is_some_and(|it| it.expires_at.is_some());
+    let since_start = |at: u64| Duration::from_millis(at.saturating_sub(WALL_START_MS as u64));
+    call.saw_deadline = about.and_then(|it| it.expires_at).map(since_start);
     let count = |exists: bool| CommandResult::Count(exists.into());
     // Other requests may change the key between two steps.
     let is_atomic = !cluster.command_mix().is_stepped;
-    let members = contents.iter().flatten().count() as u64;
-    let is_described = about.map(|it| (it.data_type, it.members))
-        == (members > 0).then_some((key.data_type, members));
+    let present = key.types.iter().zip(&contents).filter(|(_, it)| it.is_some());
+    let present = Vec::from_iter(present.map(|(data_type, _)| *data_type));
+    let members = |data_type| present.iter().filter(|it| **it == data_type).count() as u64;
+    let is_described =
+        about.map(|it| (it.data_type, it.members)) == present.first().map(|it| (*it, members(*it)));
     expect(is_described || !is_atomic, "gets a wrong description")?;
+    // A command sees its own type, and names the first of the others only if the key lacks that.
+    let is_typed_rightly = |data_type, result: &CommandResult| {
+        let other = present.first().filter(|_| members(data_type) == 0);
+        match result {
+            CommandResult::Error(CommandError::WrongType(named)) => other == Some(named),
+            _ => other.is_none(),
+        }
+    };
+    let data_type = key.types[key.cell_of(call)];
+    let takes_any_type = match call.deed {
+        Deed::Delete | Deed::Expire(_) => true,
+        Deed::Write { .. } => data_type == DataType::String,
+        Deed::Read | Deed::Increment { .. } | Deed::Remove { .. } => false,
+    };
+    let reads = key.types.iter().copied().zip(cells.iter().step_by(2));
+    let mut typed = reads.chain((!takes_any_type).then_some((data_type, last)));
+    let are_typed_rightly = typed.all(|(data_type, result)| is_typed_rightly(data_type, result));
+    expect(are_typed_rightly || !is_atomic, "is judged by a wrong type")?;
     let agrees = match (call.deed, last) {
+        (_, CommandResult::Error(CommandError::WrongType(_))) => {
+            call.is_wrong_type = true;
+            key.is_mixed() && !takes_any_type
+        }
         (_, CommandResult::Error(_)) => false,
         (Deed::Increment { cell, amount }, CommandResult::Content(Some(sum))) => {
             let mut sum = summands(calls, call, cell, sum)?;
@@ -147,11 +200,11 @@ fn record_results(
         (Deed::Expire(_), _) => {
             call.wrote = *last == count(true);
             // A key of which a part is only hidden as expired takes no new TTL.
-            !is_atomic || !call.wrote || members > 0
+            !is_atomic || !call.wrote || !present.is_empty()
         }
         _ if !is_atomic => true,
         (Deed::Read, CommandResult::Members { members, next: None }) => {
-            let found = contents.iter().enumerate();
+            let found = contents.iter().enumerate().filter(|it| key.types[it.0] == data_type);
             let found = found.filter_map(|(cell, it)| Some((member(key, cell), it.clone()?)));
             let is_ordered = members.is_sorted_by_key(|(_, it)| it.score());
             let mut members = members.clone();
@@ -164,7 +217,7 @@ fn record_results(
         }
         (Deed::Write { .. }, _) => *last == CommandResult::Content(None),
         (Deed::Remove { cell }, _) => *last == count(contents[cell].is_some()),
-        (Deed::Delete, _) => *last == count(members > 0),
+        (Deed::Delete, _) => *last == count(!present.is_empty()),
     };
     call.saw = Some(saw);
     expect(agrees, "gets a result that contradicts what it has read")

@@ -5,7 +5,8 @@ use std::time::Duration;
 use ringdove::types::DataType;
 use ringdove::wire::Level;
 
-use super::{Fault, Mix, Profile};
+use super::stages::Plot;
+use super::{COPIES, Fault, Mix, Profile, Stage};
 use crate::random::SimRng;
 
 /// The profiles whose faults a run of `types` draws from.
@@ -24,17 +25,46 @@ const FAULTS_OF: [Profile; 12] = [
     Profile::Sites,
 ];
 
+/// What sets a history apart from the ordinary ones of the profile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Variant {
+    Ordinary,
+    /// Amounts are fractions. So are they in half of the histories of the variants below.
+    Fractions,
+    /// Clients write several types to one key.
+    SeveralTypes,
+    /// Keys have TTLs, and the nodes' clocks differ.
+    Skew,
+    Directed(Plot),
+}
+
+impl Variant {
+    /// The last digit of a seed decides. The seeds that were recorded for ordinary histories end in
+    /// 1, 2, 3 or 7, so each still replays the history that it stands for.
+    fn of(seed: u64) -> Variant {
+        match seed % 10 {
+            0 => Variant::Directed(Plot::Lag),
+            4 => Variant::Directed(Plot::Inheritance),
+            5 => Variant::Directed(Plot::Expiry),
+            6 => Variant::SeveralTypes,
+            8 => Variant::Skew,
+            9 => Variant::Fractions,
+            _ => Variant::Ordinary,
+        }
+    }
+}
+
 /// The workload of commands. It runs beside that of plain keys, in one of their slots.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CommandMix {
     /// The profile that the run's faults come from.
     pub(crate) faults_of: Profile,
-    /// The type of each key.
-    pub(crate) types: Vec<DataType>,
-    /// How many members a collection has at most.
+    /// The types of each key, in the order of [`DataType::ALL`].
+    pub(crate) types: Vec<Vec<DataType>>,
+    /// How many members of one type a key has at most.
     pub(crate) members: usize,
     pub(crate) sessions: usize,
-    /// The total number of calls.
+    /// The total number of calls, apart from those of `stages`.
     pub(crate) calls: usize,
     /// The mean time between two calls of a client.
     pub(crate) think: Duration,
@@ -48,22 +78,40 @@ pub(crate) struct CommandMix {
     pub(crate) plain: f64,
     /// Whether `members_per_step` is so small that a request takes several steps.
     pub(crate) is_stepped: bool,
+    /// How many digits an amount has after the point. Those of a score are binary.
+    pub(crate) places: u32,
+    /// How far a node's clock is ahead of the true time, at most.
+    pub(crate) skew: Duration,
+    /// The stages of a directed history. They decide the keys, nodes, deeds and levels of calls.
+    pub(crate) stages: Vec<Stage>,
 }
 
 impl Mix {
     /// Draws the mix of another profile, and adds commands to it.
     pub(super) fn draw_with_commands(seed: u64, nodes: Option<usize>) -> Mix {
         let rng = &mut SimRng::new(seed, "commands mix");
-        let faults_of = rng.pick(&FAULTS_OF);
-        let mut mix = Mix::draw(seed, nodes, faults_of);
+        let variant = Variant::of(seed);
+        let (faults_of, mut mix) = match (variant, rng.pick(&FAULTS_OF)) {
+            // The stages bring all the faults.
+            (Variant::Directed(_), _) => {
+                (Profile::Splits, Mix::draw(seed, nodes.or(Some(COPIES)), Profile::Calm))
+            }
+            (_, faults_of) => (faults_of, Mix::draw(seed, nodes, faults_of)),
+        };
         let plain = &mut mix.workload;
         (plain.slots, plain.keys_per_slot, plain.ops) = (1, 1, plain.ops / 8);
         // The observer attributes a dot without a value to the plain delete or renewal in flight.
         (plain.kinds[4], plain.kinds[5], plain.ttls, plain.renewals) = (0.0, 0.0, 0.0, 0.0);
         let resets = rng.pick(&[0.0, 0.3, 1.0, 1.0]);
         let ttls = rng.pick(&[0.0, 0.0, 1.5]);
+        let (resets, ttls) = match variant {
+            // A key gets another type only while a replica has nothing of it.
+            Variant::SeveralTypes => (2.0, ttls),
+            Variant::Skew => (resets, 1.5),
+            Variant::Ordinary | Variant::Fractions | Variant::Directed(_) => (resets, ttls),
+        };
         if ttls > 0.0 {
-            // The checkers of expiry know only one time.
+            // The checkers of expiry allow for clocks that differ, but not for clocks that jump.
             let weights = Fault::ALL.iter().zip(&mut mix.faults);
             weights.filter(|(fault, _)| **fault == Fault::Clock).for_each(|(_, it)| *it = 0.0);
             // A TTL record whose writer had seen a dot that is lost stays until that actor is
@@ -78,9 +126,9 @@ impl Mix {
         }
         let types = [DataType::String, DataType::Hash];
         let types = [&types[..], &DataType::ALL[..]].concat();
-        mix.commands = Some(CommandMix {
+        let mut commands = CommandMix {
             faults_of,
-            types: (0..rng.pick(&[1, 1, 2, 3])).map(|_| rng.pick(&types)).collect(),
+            types: (0..rng.pick(&[1, 1, 2, 3])).map(|_| vec![rng.pick(&types)]).collect(),
             members: rng.pick(&[1, 2, 4]),
             sessions: rng.pick(&[1, 2, 3, 6]),
             calls: rng.range(20, 100) as usize,
@@ -94,7 +142,36 @@ impl Mix {
             is_strict: rng.chance(0.4),
             plain: rng.pick(&[0.0, 0.4]),
             is_stepped,
-        });
+            places: 0,
+            skew: Duration::ZERO,
+            stages: Vec::new(),
+        };
+        if variant == Variant::Fractions || variant != Variant::Ordinary && rng.chance(0.5) {
+            commands.places = rng.pick(&[1, 5, 17]);
+        }
+        match variant {
+            Variant::Ordinary | Variant::Fractions => {}
+            Variant::SeveralTypes => {
+                commands.members = commands.members.min(2);
+                commands.types.iter_mut().for_each(|types| *types = draw_several_types(rng));
+            }
+            Variant::Skew => commands.skew = Duration::from_millis(rng.pick(&[20, 200, 1_000])),
+            Variant::Directed(plot) => {
+                if plot == Plot::Expiry {
+                    commands.skew = Duration::from_millis(rng.pick(&[0, 0, 50, 300]));
+                }
+                commands = mix.direct(rng, plot, commands);
+            }
+        }
+        mix.commands = Some(commands);
         mix
     }
+}
+
+fn draw_several_types(rng: &mut SimRng) -> Vec<DataType> {
+    let mut types = DataType::ALL.to_vec();
+    rng.shuffle(&mut types);
+    types.truncate(rng.pick(&[2, 2, 3, 4]));
+    types.sort_unstable();
+    types
 }

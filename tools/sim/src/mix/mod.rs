@@ -8,6 +8,7 @@
 mod commands;
 mod faults;
 mod sites;
+mod stages;
 mod workload;
 
 use std::time::Duration;
@@ -22,6 +23,7 @@ use crate::random::SimRng;
 pub(crate) use commands::CommandMix;
 pub(crate) use faults::Fault;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
+pub(crate) use stages::{Change, Stage, Target};
 pub(crate) use workload::Workload;
 
 /// Replicas per key in every run.

@@ -71,8 +71,8 @@ impl RetirementPlan {
         self.seen.retain(|(other, _), _| *other != node);
     }
 
-    /// Notes that a member has left for good, so that its actor IDs are no longer in use.
-    pub(crate) fn has_left(&mut self, member: MemberNumber) {
+    /// Notes that a member's actor IDs are no longer in use, as when it has left for good.
+    pub(crate) fn ask_again_about(&mut self, member: MemberNumber) {
         self.in_use.retain(|actor| actor.member() != member.0);
     }
 

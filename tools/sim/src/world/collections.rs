@@ -74,13 +74,14 @@ impl World {
 
     fn increment_by_zero(&mut self, key: usize, node: usize) {
         let typed = &self.cluster.calls.keys[key];
-        let cells = if typed.data_type == DataType::Set { 0 } else { typed.amounts.len() };
+        let cells = (0..typed.types.len()).filter(|cell| typed.types[*cell] != DataType::Set);
+        let cells = Vec::from_iter(cells);
         self.cluster.counts.bloated_counters += u64::from(self.cluster.bloated_counter().is_some());
         for _ in 0..INCREMENTS_TO_SHRINK {
             if self.cluster.bloated_counter().is_none() {
                 return;
             }
-            for cell in 0..cells {
+            for &cell in &cells {
                 self.call(key, node, |_| Deed::Increment { cell, amount: 0 });
             }
             self.run_until(self.cluster.now + STABLE_WITHIN, |_| false);

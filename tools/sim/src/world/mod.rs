@@ -1,7 +1,7 @@
 //! The event loop of a run, which owns all its parts and dispatches events in virtual time.
 //!
 //! ```text
-//! phases ─▶ zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes
+//! phases ─▶ stages · zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes
 //! ```
 //!
 //! These modules use `faults`, `moves` and `clients`, which in turn use `cluster`.
@@ -16,6 +16,7 @@ mod node_faults;
 pub(crate) mod phases;
 mod processes;
 mod rings;
+mod stages;
 mod zone_cut;
 
 use std::sync::Arc;

@@ -200,7 +200,8 @@ impl World {
         self.faults.schedule_next_fault(&mut self.cluster);
     }
 
-    fn lose_power(&mut self, node: usize) {
+    /// Stops a node, which may lose what it had not fsynced.
+    pub(super) fn lose_power(&mut self, node: usize) {
         self.cluster.counts.power_losses += u64::from(self.cluster.nodes[node].process.is_some());
         self.kill(node);
         self.cluster.trace.line(self.cluster.now, || format!("n{} loses power", node + 1));

@@ -59,6 +59,7 @@ pub struct Report {
 pub(crate) fn run(seed: u64, options: Options) -> Report {
     let mut world = World::new(seed, options);
     world.begin();
+    world.run_stages();
     world.run_until(SAFETY_MAX, |world| {
         (world.clients.done() || world.is_time_to_cut_zones()) && world.callers.done(&world.cluster)
     });
@@ -115,7 +116,7 @@ impl World {
             self.cluster.schedule_in(wait, SimEvent::Act { session });
         }
         for session in 0..self.cluster.mix.commands.as_ref().map_or(0, |it| it.sessions) {
-            self.cluster.schedule_in(Duration::from_millis(50), SimEvent::Call { session });
+            self.callers.wake_in(&mut self.cluster, session, Duration::from_millis(50));
         }
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
             self.faults.schedule_next_fault(&mut self.cluster);

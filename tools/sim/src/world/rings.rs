@@ -179,7 +179,7 @@ impl World {
     pub(crate) fn restart_removed(&mut self, node: usize) {
         self.cluster.trace.line(self.cluster.now, || format!("n{} has left", node + 1));
         self.cluster.counts.left += 1;
-        self.actor_gc.has_left(self.cluster.number(node));
+        self.actor_gc.ask_again_about(self.cluster.number(node));
         self.kill(node);
         self.cluster.nodes[node].replace_disks(None);
         self.reset_identity(node);
