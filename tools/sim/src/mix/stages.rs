@@ -92,6 +92,7 @@ struct Rounds<'a> {
 
 impl Rounds<'_> {
     fn change(&mut self, change: Change) -> &mut Self {
+        assert_eq!(self.next.change, Change::Nothing, "a stage has one change");
         self.next.change = change;
         self
     }
@@ -134,7 +135,7 @@ impl Rounds<'_> {
     fn inheritance(&mut self) {
         self.calls((4, 6), INCREMENTS, Target::Any);
         // The pause is about as long as it takes to retire and fold the former actors.
-        self.change(Change::Reboot).pause(1_500, 3_000);
+        self.change(Change::Reboot).pause(1_500, 3_000).calls((0, 0), READS, Target::Any);
         let mut beside = RESETS;
         if self.rng.chance(0.7) {
             // A node begins a run with one increment, asks for a stable clock with the next, and
