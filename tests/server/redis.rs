@@ -114,9 +114,9 @@ impl Redis {
     }
 
     /// Sends the commands at once, and returns their replies.
-    pub fn pipeline(&mut self, commands: &[&str]) -> Vec<Reply> {
-        let words = |command: &&str| encoded(&Vec::from_iter(command.split(' ')));
-        self.send_raw(&Vec::from_iter(commands.iter().flat_map(words)));
+    pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<Reply> {
+        let words = |command: &str| encoded(&Vec::from_iter(command.split(' ')));
+        self.send_raw(&Vec::from_iter(commands.iter().flat_map(|it| words(it.as_ref()))));
         commands.iter().map(|_| self.reply()).collect()
     }
 

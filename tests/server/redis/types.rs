@@ -4,16 +4,9 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use super::{Redis, Reply, encoded};
+use super::{Redis, Reply};
 use crate::http::Http;
 use crate::{Cluster, eventually};
-
-/// Sends the commands at once, and returns their replies.
-fn pipeline(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Vec<Reply> {
-    let words = |command: &str| encoded(&Vec::from_iter(command.split(' ')));
-    redis.send_raw(&Vec::from_iter(commands.iter().flat_map(|it| words(it.as_ref()))));
-    commands.iter().map(|_| redis.reply()).collect()
-}
 
 fn texts(reply: &Reply) -> Vec<String> {
     reply.items().iter().map(Reply::text).collect()
@@ -82,9 +75,9 @@ fn pipelines_through_every_node_lose_and_double_nothing_while_a_node_joins() {
                 let commands = Vec::from_iter((0..8).flat_map(|key| {
                     [format!("HINCRBY h{key} sum 1"), format!("SADD s{key} {client}:{round}")]
                 }));
-                let replies = pipeline(&mut redis, &commands);
+                let replies = redis.pipeline(&commands);
                 tallies.iter_mut().zip(&replies).for_each(|(tally, reply)| tally.count(reply));
-                for reply in pipeline(&mut redis, &["INCR hot"; 10]) {
+                for reply in redis.pipeline(&["INCR hot"; 10]) {
                     tallies[16].count(&reply);
                     // Other clients may get the same numbers, but this one never does.
                     if let Reply::Number(sum) = reply {
@@ -119,28 +112,26 @@ fn both_sides_of_a_split_merge_as_the_manual_says() {
     cluster.set_policy("default", |policy| policy.available = true);
     let [mut alone, mut others] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
     let before = ["INCRBY sum 5", "INCRBY reset 5", "SADD set a b", "HSET cart tea 1 jam 1"];
-    pipeline(
-        &mut alone,
-        &[&["RD.LEVEL WRITE all"], &before[..], &["RD.LEVEL WRITE DEFAULT"]].concat(),
-    );
+    alone.pipeline(&[&["RD.LEVEL WRITE all"], &before[..], &["RD.LEVEL WRITE DEFAULT"]].concat());
 
     cluster.cut_off_first();
-    pipeline(
-        &mut alone,
-        &["INCR sum", "DEL reset", "SREM set a b", "DEL cart", "ZADD best GT 9 ann", "SADD two a"],
-    );
-    pipeline(
-        &mut others,
-        &[
-            "INCRBY sum 10",
-            "INCR reset",
-            "SADD set a",
-            "HINCRBY cart tea 2",
-            "HSET cart milk 1",
-            "ZADD best GT 7 ann",
-            "HSET two a b",
-        ],
-    );
+    alone.pipeline(&[
+        "INCR sum",
+        "DEL reset",
+        "SREM set a b",
+        "DEL cart",
+        "ZADD best GT 9 ann",
+        "SADD two a",
+    ]);
+    others.pipeline(&[
+        "INCRBY sum 10",
+        "INCR reset",
+        "SADD set a",
+        "HINCRBY cart tea 2",
+        "HSET cart milk 1",
+        "ZADD best GT 7 ann",
+        "HSET two a b",
+    ]);
     assert_eq!([alone.ask("GET sum").text(), others.ask("GET sum").text()], ["6", "15"]);
 
     cluster.links.heal();
@@ -163,11 +154,11 @@ fn a_node_without_a_quorum_refuses_pipelines_and_transactions_and_writes_nothing
     let cluster = Cluster::start(&[1, 1, 1]);
     let mut redis = Redis::to(cluster.addrs[0]);
     cluster.cut_off_first();
-    for reply in pipeline(&mut redis, &["INCR a", "INCR a", "INCR a", "HGET b c"]) {
+    for reply in redis.pipeline(&["INCR a", "INCR a", "INCR a", "HGET b c"]) {
         assert_begins(&reply, "NOREPLICAS");
         assert!(reply.text().contains("ringdove bucket set default --available"), "{reply:?}");
     }
-    let replies = pipeline(&mut redis, &["MULTI", "INCR a", "SADD b c", "EXEC"]);
+    let replies = redis.pipeline(&["MULTI", "INCR a", "SADD b c", "EXEC"]);
     assert_begins(&replies[3], "NOREPLICAS");
     cluster.links.heal();
     cluster.wait_until_whole();
@@ -182,7 +173,7 @@ fn a_transaction_on_one_key_is_never_seen_in_part() {
     let transfers = thread::spawn(move || {
         for _ in 0..100 {
             let transfer = ["MULTI", "HINCRBY accounts ann 7", "HINCRBY accounts bob -7", "EXEC"];
-            assert_eq!(pipeline(&mut writer, &transfer)[3].items().len(), 2);
+            assert_eq!(writer.pipeline(&transfer)[3].items().len(), 2);
         }
     });
     while !transfers.is_finished() {
@@ -205,8 +196,7 @@ fn a_transaction_of_many_members_is_one_write_or_is_refused() {
     let replacements = thread::spawn(move || {
         for (round, clear) in (1..).zip(["DEL z", "ZREMRANGEBYRANK z 0 -1", "DEL z"]) {
             let refill = add("z", round * MEMBERS..(round + 1) * MEMBERS);
-            let replies =
-                pipeline(&mut writer, &["MULTI", "ZRANGE z 0 -1", clear, &refill, "EXEC"]);
+            let replies = writer.pipeline(&["MULTI", "ZRANGE z 0 -1", clear, &refill, "EXEC"]);
             assert_eq!(replies[4].items()[0].items().len(), MEMBERS);
         }
     });
@@ -216,14 +206,14 @@ fn a_transaction_of_many_members_is_one_write_or_is_refused() {
     replacements.join().unwrap();
 
     let too_many = ["MULTI", &add("z", 10_000..20_000), &add("z", 20_000..30_000), "EXEC"];
-    assert_begins(&pipeline(&mut reader, &too_many)[3], "ERR a transaction may write or remove");
+    assert_begins(&reader.pipeline(&too_many)[3], "ERR a transaction may write or remove");
     let value = vec![b'v'; 5 << 20];
     reader.send(&[b"MULTI"]);
     [b"a", b"b"].into_iter().for_each(|field| reader.send(&[b"HSET", b"h", field, &value]));
     reader.send(&[b"EXEC"]);
     assert_begins(&[(); 4].map(|()| reader.reply())[3], "ERR a transaction may write or remove");
     assert_eq!(
-        pipeline(&mut reader, &["ZCARD z", "EXISTS h"]),
+        reader.pipeline(&["ZCARD z", "EXISTS h"]),
         [Reply::Number(MEMBERS as i64), Reply::Number(0)]
     );
 }
@@ -286,7 +276,7 @@ fn requests_beyond_the_limits_are_refused_and_write_nothing() {
 
     // A command beyond a limit does not take its neighbours in a pipeline with it.
     let members = ["a", "b", "c", &"m".repeat(5_000), "d", "e"];
-    let replies = pipeline(&mut redis, &members.map(|member| format!("SADD piped {member}")));
+    let replies = redis.pipeline(&members.map(|member| format!("SADD piped {member}")));
     assert_begins(&replies[3], "ERR");
     assert_eq!(sorted(&redis.ask("SMEMBERS piped")), "a b c d e");
 
@@ -304,8 +294,8 @@ fn a_database_is_a_bucket_that_flushdb_empties_alone() {
     let cluster = Cluster::start(&[2, 1]);
     cluster.set_policy("db3", |policy| policy.ttl_ms = Some(500_000));
     let [mut first, mut third] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
-    pipeline(&mut first, &["SET a 1", "SADD b c"]);
-    pipeline(&mut third, &["SELECT 3", "INCR a", "HSET b c d", "SET c 1"]);
+    first.pipeline(&["SET a 1", "SADD b c"]);
+    third.pipeline(&["SELECT 3", "INCR a", "HSET b c d", "SET c 1"]);
     assert!(matches!(third.ask("TTL b"), Reply::Number(400..=500)));
     assert_eq!(third.ask("DBSIZE"), Reply::Number(3));
     first.ask("RD.BUCKET db3");

@@ -152,33 +152,7 @@ impl OfKey<'_> {
         // A reset that only a hint or a restored disk had may come too late for an inheritance.
         let may_be_late =
             is_increment(added) && self.run.inherits && !(reset.strict && self.run.disks_kept);
-        self.key.is_reset_by(cell, reset.deed)
-            && has_seen
-            && !may_be_late
-            && !self.may_spare(reset, added, cell)
-    }
-
-    /// Whether `reset` may have left the run of an increment whole. A delete in several steps does
-    /// that if the run grows between them.
-    fn may_spare(&self, reset: &Call, added: &Call, cell: usize) -> bool {
-        let deletes_key = match reset.deed {
-            Deed::Write { cell, .. } => self.is_string(cell),
-            deed => deed == Deed::Delete,
-        };
-        let grows_run = |it: &&Call| {
-            let may_share_run =
-                it.node == added.node || it.is_forwarded || added.is_forwarded || self.run.inherits;
-            is_increment(it)
-                && it.deed.adds_to() == Some(cell)
-                && may_share_run
-                && it.invoked <= reset.ended
-                && !reset.shows(it)
-                && !self.follows(reset, it)
-        };
-        self.run.mix.is_stepped
-            && deletes_key
-            && is_increment(added)
-            && self.calls.iter().any(grows_run)
+        self.key.is_reset_by(cell, reset.deed) && has_seen && !may_be_late
     }
 
     /// Whether the TTL that `expire` has set may have ended an addition before the end of `read`.
@@ -235,9 +209,7 @@ impl OfKey<'_> {
                 // A reset that has seen the TTL and not the addition takes the TTL away.
                 _ => {
                     other.ended < expire.invoked
-                        || self.key.is_reset_by(cell, other.deed)
-                            && other.shows(added)
-                            && !self.may_spare(other, added, cell)
+                        || self.key.is_reset_by(cell, other.deed) && other.shows(added)
                 }
             };
             let may_be_inherited = is_increment(added) && self.run.inherits;

@@ -47,10 +47,17 @@ impl<D: Disk> Execution<'_, D> {
             progress.cursor = Some(cell.first);
             self.step(0)?;
             let mut stored = self.stored_cell(cell.data_type, &cell.member);
-            // A run has only its latest total, so one that has grown meanwhile stays whole.
+            // A run has only its latest total, so a number that is older than the command goes
+            // whole, with the increments that it has got meanwhile.
             if let Some(seen) = &progress.seen {
-                let is_old = |key: &Key, dot| seen.contains(dot) || !self.shows(key, dot);
-                stored.runs.retain(|(key, entry)| entry.dots().all(|dot| is_old(key, dot)));
+                let is_old = |(key, entry): &(Key, Entry<_>)| {
+                    Subkey::of(key).and_then(|it| it.run).is_some_and(|id| seen.contains(id))
+                        && entry.dots().any(|dot| self.shows(key, dot))
+                };
+                if !stored.runs.iter().any(is_old) {
+                    let is_void = |key: &Key, dot| !self.shows(key, dot);
+                    stored.runs.retain(|(key, entry)| entry.dots().all(|dot| is_void(key, dot)));
+                }
             }
             self.reset_runs(&stored)?;
             if cell.data_type != DataType::String {
