@@ -237,6 +237,12 @@ impl DotSet {
         self.closed <= other.closed && self.by_actor().all(within)
     }
 
+    /// Whether the contiguous bases of `clock` cover this set.
+    pub fn is_below(&self, clock: &DotSet) -> bool {
+        self.closed <= clock.closed
+            && self.by_actor().all(|(actor, runs)| runs.highest() <= clock.base(actor))
+    }
+
     /// Whether `other` has the dot at the start of a gap in this set. An actor's writes are sent in
     /// order, so a dot that a later one has overtaken is not in flight: it was missed.
     pub fn has_gap_in(&self, other: &DotSet) -> bool {

@@ -17,18 +17,22 @@
 //! - The key has one value or none, and no clock involved has a gap.
 //! - There is room on the disk and in memory.
 //!
+//! The commands on data types are always decoded, but their surveys and batches are reads and
+//! writes, and take the fast path under the same conditions.
+//!
 //! A request that waits for answers moves to the slow path as soon as anything else happens to it
 //! ([`Shard::move_to_slow_path`]). So every rule is written only once, on the slow path, and the
 //! other parts need not know about the fast path.
 //!
 //! Invariant: a request has exactly the same effects on both paths, in the same order. A test runs
 //! the same histories on both. Not here: the work itself (`put::fast_path`, `get::fast_path`,
-//! `replica_write`, `relay`, `get::fetch`).
+//! `replica_write`, `relay`, `get::fetch`, `types::replica`).
 
 use std::time::Duration;
 
 use super::Shard;
 use super::event::{Effect, Event, Now, Origin};
+use super::fast_path_switch::is_enabled;
 use super::get::fetch_fast;
 use super::relay::pass_on_fast;
 use super::replica_write::store_fast;
@@ -36,11 +40,10 @@ use super::replies::{Head, ReplyTo};
 use super::send_buffer::To;
 use crate::causality::Resolve;
 use crate::ring::{Feature, MemberNumber, Token};
-use crate::rules;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Content, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Relay, RelayRef,
-    Relayed, Response,
+    self, BatchRef, Content, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Relay,
+    RelayRef, Relayed, Response,
 };
 
 /// The sender of a frame.
@@ -58,26 +61,10 @@ const PREFETCH_FRAMES: usize = 32;
 /// The initial capacity of a buffer for one frame. Most frames fit.
 const FRAME_BYTES: usize = 512;
 
-/// Whether the fast path is used. It always is, except in tests that break a rule of the slow path
-/// or compare the two paths.
-#[inline]
-fn is_enabled() -> bool {
-    #[cfg(test)]
-    if SLOW_PATH_ONLY.get() {
-        return false;
-    }
-    rules::all_hold()
-}
-
-#[cfg(test)]
-thread_local! {
-    /// Whether this thread sends all requests down the slow path.
-    pub(super) static SLOW_PATH_ONLY: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
-}
-
 impl<D: Disk> Shard<D> {
     /// Handles a frame on the fast path if it qualifies. The caller must have verified its
-    /// checksum. The resulting frames are in [`Shard::send_buffer`].
+    /// checksum. The resulting frames are in [`Shard::send_buffer`]. If the frame lets commands on
+    /// a data type go on, there may be effects too: see [`Shard::take_effects`].
     ///
     /// Returns `false` if the frame needs the slow path. It has had no effect then, and the caller
     /// must decode it and pass it to [`Shard::handle`].
@@ -88,7 +75,10 @@ impl<D: Disk> Shard<D> {
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
         self.core.now = now;
         let Some(message) = MessageRef::read(header.kind, body).filter(|_| is_enabled()) else {
-            return self.try_relay_frame(from, header, body);
+            return match header.kind {
+                Kind::WriteBatch => self.try_batch_frame(from, header, body),
+                _ => self.try_relay_frame(from, header, body),
+            };
         };
         let taken = match from {
             Sender::Client(origin) => message.token().is_some_and(|token| {
@@ -97,6 +87,28 @@ impl<D: Disk> Shard<D> {
             }),
             Sender::Member(member) => self.try_peer_frame(member, header, message),
         };
+        if taken {
+            self.core.metrics.fast += 1;
+            self.run_ready();
+        }
+        taken
+    }
+
+    /// Tries the fast path for a batch that writes one member or one increment.
+    #[inline(never)]
+    fn try_batch_frame(&mut self, from: Sender, header: &Header, body: &[u8]) -> bool {
+        let batch = BatchRef::read(body).filter(|_| is_enabled());
+        let (Sender::Member(sender), Some(batch)) = (from, batch) else { return false };
+        let Header { slot, token, request, epoch, .. } = *header;
+        // The slow path logs and drops a frame that is misaddressed.
+        let fits = Token::of_bytes(batch.key) == token && token.slot() == slot;
+        if !self.core.is_peer(sender) || !self.core.is_in_shard(slot) || !fits {
+            return false;
+        }
+        self.core.slow_peers.on_message(sender);
+        self.newest_ring_of(sender, slot, epoch);
+        let scope = Options::from_flags(header.flags).scope();
+        let taken = self.on_batch_fast(sender, Head { slot, token, request, epoch, scope }, &batch);
         if taken {
             self.core.metrics.fast += 1;
             self.run_ready();
@@ -260,12 +272,16 @@ impl<D: Disk> Shard<D> {
         ids.into_iter().for_each(|id| self.move_to_slow_path(id));
     }
 
-    /// Moves the requests whose replicas are late to the slow path. Returns whether there were any.
-    pub(super) fn move_late_to_slow_path(&mut self) -> bool {
-        let now = self.core.now.elapsed;
+    /// Moves the requests whose replicas are late to the slow path. Returns `false` if the tick is
+    /// only for the timer of a request that has finished. The slow path would not have had such a
+    /// tick, so it must not even advance the time, from which other timers are counted.
+    pub(super) fn prepare_tick(&mut self, now: Duration) -> bool {
+        if self.next_fast_path_timer().is_none_or(|due| due > now) {
+            return true;
+        }
         let late = [self.puts.fast.take_due(now), self.gets.fast.take_due(now)].concat();
         late.iter().for_each(|id| self.move_to_slow_path(*id));
-        !late.is_empty()
+        !late.is_empty() || self.next_deadline().is_some_and(|due| due <= now)
     }
 
     /// The earliest time at which a request on the fast path may become late.
@@ -279,8 +295,10 @@ impl<D: Disk> Shard<D> {
     /// more than [`Shard::try_fast_path`] and [`Shard::handle`].
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         let mut slow = Vec::new();
-        if !self.take_event(now, &event) {
-            self.handle(now, event, &mut slow);
+        match self.take_event(now, &event) {
+            true if self.has_effects() => self.take_effects(&mut slow),
+            true => {}
+            false => self.handle(now, event, &mut slow),
         }
         // Encoded frames and effects are merged in the order in which they were made.
         let buffer = std::mem::take(&mut self.core.send_buffer);
@@ -329,7 +347,7 @@ impl<D: Disk> Shard<D> {
             Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {
                 store.delta.resolve(retired)
             }
-            Payload::WriteBatch(_) => unreachable!("a batch never takes the fast path"),
+            batch @ Payload::WriteBatch(_) => batch.resolve(retired),
             Payload::Request(_) | Payload::Response(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");

@@ -43,8 +43,8 @@
 //! - `replies` sends messages, and seals causal contexts.
 //!
 //! **The building blocks** know nothing of the core: `flow_control` (load shedding, pacing and
-//! hedging), `in_flight` (waiting lists and continuations), `send_buffer`, `config`, `event` and
-//! `metrics`.
+//! hedging), `in_flight` (waiting lists and continuations), `send_buffer`, `fast_path_switch`,
+//! `config`, `event` and `metrics`.
 
 mod actor_gc;
 mod admission;
@@ -56,6 +56,7 @@ mod core;
 pub mod event;
 mod expiry;
 mod fast_path;
+mod fast_path_switch;
 mod flow_control;
 mod forward;
 mod gather;

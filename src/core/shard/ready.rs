@@ -44,6 +44,8 @@ impl<D: Disk> Shard<D> {
                     if let Some(read) = self.removals.on_finished(id) {
                         self.gets.on_expired_deleted(&mut self.core, read, is_met);
                     }
+                    // A removal can end on the fast path, which does not do this after each frame.
+                    self.note_copying();
                 }
                 Ready::Renew(renewing) => self.write_renewal(*renewing),
                 Ready::Typed(typed) => self.begin_typed(typed.0, typed.1),
@@ -51,6 +53,11 @@ impl<D: Disk> Shard<D> {
                 Ready::GroupAnswered(id, response) => self.on_group_answered(id, *response),
             }
         }
+    }
+
+    /// Tells the pacer whether background work is in flight.
+    pub(super) fn note_copying(&mut self) {
+        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.count() > 0;
     }
 
     /// Runs the continuation of a disk read. Values that could not be read are missing from the

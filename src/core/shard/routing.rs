@@ -46,6 +46,9 @@ impl<D: Disk> Shard<D> {
     /// already encoded go to the shard's send buffer instead.
     pub fn handle(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
         assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
+        if matches!(event, Event::Tick) && !self.prepare_tick(now.elapsed) {
+            return;
+        }
         self.core.now = now;
         match event {
             Event::View(view) => self.on_view(view),
@@ -64,19 +67,22 @@ impl<D: Disk> Shard<D> {
                 let load = self.core.loads.on_read(&self.core.store, ticket, result);
                 self.core.ready.extend(load.map(Ready::Loaded));
             }
-            Event::Tick => {
-                // The timer may belong to a fast-path request that has already finished. Skip the
-                // tick if nothing else is due.
-                let is_idle = self.next_fast_path_timer().is_some_and(|due| due <= now.elapsed)
-                    && !self.move_late_to_slow_path()
-                    && self.next_deadline().is_none_or(|due| due > now.elapsed);
-                if !is_idle {
-                    self.on_tick();
-                }
-            }
+            Event::Tick => self.on_tick(),
         }
         self.run_ready();
-        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.count() > 0;
+        self.take_effects(effects);
+    }
+
+    /// Whether [`Shard::try_fast_path`] has left effects for [`Shard::take_effects`].
+    #[inline]
+    pub fn has_effects(&self) -> bool {
+        !self.core.effects.is_empty()
+    }
+
+    /// Appends the effects that have not been returned yet. They belong with the frames that are in
+    /// the send buffer now.
+    pub fn take_effects(&mut self, effects: &mut Vec<Effect>) {
+        self.note_copying();
         effects.append(&mut self.core.effects);
     }
 

@@ -80,8 +80,14 @@ impl<D: Disk> Driver<D> {
         self.shard.try_fast_path(self.now, from, header, &frame[wire::HEADER_BYTES..])
     }
 
-    /// Copies the frames in the shard's send buffer to the output buffers of their sockets.
+    /// Copies the frames in the shard's send buffer to the output buffers of their sockets, and
+    /// applies any effects that came with them.
     pub(in crate::server) fn flush_send_buffer(&mut self) {
+        if self.shard.has_effects() {
+            let mut effects = std::mem::take(&mut self.effects);
+            self.shard.take_effects(&mut effects);
+            return self.apply_effects(effects);
+        }
         if self.shard.send_buffer().is_empty() {
             return;
         }
@@ -149,6 +155,11 @@ impl<D: Disk> Driver<D> {
         self.flush_send_buffer();
         let mut effects = std::mem::take(&mut self.effects);
         self.shard.handle(self.now, event, &mut effects);
+        self.apply_effects(effects);
+    }
+
+    /// Applies effects, and delivers the frames in the send buffer.
+    fn apply_effects(&mut self, mut effects: Vec<Effect>) {
         let mut send_buffer = std::mem::take(self.shard.send_buffer());
         let mut encoded = send_buffer.iter().peekable();
         // A step yields both effects and encoded frames. They are merged in the order in which the

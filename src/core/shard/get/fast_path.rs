@@ -2,7 +2,8 @@
 //!
 //! It applies when at most one other replica must be asked, and both replicas have the same value
 //! or none. A value with a renewed TTL qualifies if it has one renewal, and the other replica knows
-//! of no other.
+//! of no other. The survey of a typed request is such a read too, and ends here unless the other
+//! replica's clock is ahead.
 //!
 //! Invariant: a read does exactly what it would do as a [`GetRequest`]. It becomes one as soon as
 //! the other replica has another value, is late or declines, or a new view arrives. Not here: the
@@ -22,7 +23,9 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
+use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::loads::Values;
+use crate::shard::in_flight::typed::Survey;
 use crate::shard::replies::ReplyTo;
 use crate::shard::send_buffer::To;
 use crate::shard::zones::replicas_in_scope;
@@ -102,8 +105,11 @@ impl Gets {
             return false;
         }
         let others = others.in_read_order(&core.slow_peers, core.now.elapsed);
-        // `find` gives up on siblings and on residual contexts, which need a real join.
-        let Some(found) = core.store.find(slot, token, get.key) else { return false };
+        if core.store.is_typed(token, get.key) && !matches!(reply_to, ReplyTo::Group(_)) {
+            return false;
+        }
+        // The look-up gives up on siblings and on residual contexts, which need a real join.
+        let Some(found) = core.store.find_plain(slot, token, get.key) else { return false };
         let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
             None => None,
             Some([renewal]) => Some(Box::new(renewal.clone())),
@@ -204,6 +210,13 @@ impl Gets {
         if !same || get.others.up().first() != Some(&from) {
             return false;
         }
+        let needs_more = match get.read.reply_to {
+            ReplyTo::Group(_) => !fetched.clock.is_below(core.store.clock(get.read.token.slot())),
+            _ => fetched.has_subkeys,
+        };
+        if needs_more {
+            return false;
+        }
         let (key, clock) = get.key_and_clock();
         // Both replicas show the same value, so joining their answers only unites the clocks.
         let context = |out: &mut Vec<u8>| clock.put_union(&fetched.clock, out).is_some();
@@ -245,7 +258,10 @@ impl Gets {
         let bytes = key.as_bytes().len() as u64;
         let request = GetRequest {
             reply_to: Some(reply_to),
-            purpose: Purpose::Show,
+            purpose: match reply_to {
+                ReplyTo::Group(group) => Purpose::Survey(group),
+                _ => Purpose::Show,
+            },
             token,
             key,
             level: get.level,
@@ -278,14 +294,31 @@ impl Gets {
     }
 }
 
-/// Replies with the local value, and with the context that `put_seen` appends. Returns `false`, and
-/// sends nothing, if the value has expired or cannot be read at once.
+/// Lets a group of typed requests go on, whose survey has found no replica ahead.
+#[inline(never)]
+fn end_survey<D: Disk>(core: &mut Core<D>, group: u64, read: &LocalRead) {
+    let others = core.replicas.others(read.token.slot()).expect("a new view ends the fast path");
+    let survey = Survey {
+        began_ms: read.began_ms,
+        ahead: Vec::new(),
+        answered: (read.answered, read.answered),
+        is_majority: usize::from(read.answered) >= Level::Quorum.needed(others.copies()),
+    };
+    core.ready.push_back(Ready::Surveyed(group, survey));
+}
+
+/// Ends a survey, or replies with the local value and with the context that `put_seen` appends.
+/// Returns `false`, and sends nothing, if that value has expired or cannot be read at once.
 fn answer<D: Disk>(
     core: &mut Core<D>,
     read: &LocalRead,
     key: &[u8],
     put_seen: impl FnOnce(&mut Vec<u8>) -> bool,
 ) -> bool {
+    if let ReplyTo::Group(group) = read.reply_to {
+        end_survey(core, group, read);
+        return true;
+    }
     let mut context = std::mem::take(&mut core.scratch);
     context.clear();
     let whole = put_sealed_context(core.secret(), key, &mut context, put_seen);

@@ -77,7 +77,7 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
     let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.loads.len() < core.config.loads_max
         && !core.is_recovering();
-    let found = core.store.find(slot, token, fetch.key);
+    let found = core.store.find_plain(slot, token, fetch.key);
     let same = found.is_some_and(|found| {
         let is_known = |dot: Dot| Some(dot) == fetch.renewal;
         found.value.map(|(dot, _)| dot) == fetch.have
@@ -87,8 +87,9 @@ pub(in crate::shard) fn fetch_fast<D: Disk>(
         return false;
     }
     let header = Header { slot, epoch: core.epoch(), request, token, ..Header::new(Kind::Fetched) };
+    let (has_subkeys, clock) = (core.store.is_typed(token, fetch.key), core.store.clock(slot));
     let frame = core.send_buffer.write(header, |out| {
-        FetchedRef::put(out, fetch.have, |out| core.store.clock(slot).put_without_gaps(out))
+        FetchedRef::put(out, fetch.have, has_subkeys, |out| clock.put_without_gaps(out))
     });
     // A clock with a gap needs the full encoding of the slow path.
     let Some(frame) = frame else { return false };

@@ -34,6 +34,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::core::Core;
+use super::fast_path_switch::is_enabled;
 use super::in_flight::continuations::{AfterRead, RenewRequest};
 use super::in_flight::loads::Values;
 use super::in_flight::waiting::Waiting;
@@ -46,7 +47,7 @@ use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer, VictimSegments};
-use crate::wire::{FailureReason, Fetched, Level, Options, Read, Source};
+use crate::wire::{FailureReason, Fetched, GetRef, Level, Options, Read, Source};
 
 use answer::{Readiness, fail_get, readiness, reply_get};
 use expired::{ExpiryState, ExpiryVerdict};
@@ -234,6 +235,13 @@ impl Gets {
         floor: DotSet,
         purpose: Purpose,
     ) {
+        // A client's read has tried the fast path before it was decoded, but a survey has no frame.
+        if matches!(purpose, Purpose::Survey(_)) && floor.is_empty() && is_enabled() {
+            let (level, timeout_ms, key) = (get.level, get.timeout_ms, get.key.as_bytes());
+            if self.read_fast(core, reply_to, token, options, &GetRef { level, timeout_ms, key }) {
+                return;
+            }
+        }
         let view = core.view.as_ref().expect("admitted only with a ring");
         let (slot, me) = (token.slot(), view.me);
         let needed = match zones::replicas_needed(view, slot, get.level, options) {

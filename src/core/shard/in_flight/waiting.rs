@@ -97,7 +97,7 @@ impl<T> Waiting<T> {
 
     /// Changes when a request's timer fires.
     pub(in crate::shard) fn rearm(&mut self, id: u64, wake: Duration) {
-        if let Some(waiter) = self.waiters.get_mut(&id) {
+        if let Some(waiter) = self.waiters.get_mut(&id).filter(|waiter| waiter.wake != wake) {
             self.wakes.remove(&(waiter.wake, id));
             waiter.wake = wake;
             self.wakes.insert((wake, id));

@@ -12,6 +12,7 @@
 mod canary_dedup;
 mod capacity;
 mod durability;
+mod fast_path;
 mod recovery;
 mod unreadable;
 pub(super) mod written;

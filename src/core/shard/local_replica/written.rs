@@ -10,7 +10,7 @@ use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::Disk;
-use crate::wire::{Frame, PeerMessage, Store};
+use crate::wire::{Frame, Payload, PeerMessage, Store, WriteBatch};
 
 /// Returns the context that covers exactly these values and what they had replaced: the dot of
 /// each, and the context that it was written with (see `Rule::PutContext`).
@@ -69,6 +69,15 @@ pub(in crate::shard) fn decode_store(frame: &[u8], retired: &RetiredActors) -> (
     };
     delta.resolve(retired).expect("the list of retired actors only grows");
     (key, delta)
+}
+
+/// Decodes a [`WriteBatch`] frame that this node has encoded.
+pub(in crate::shard) fn decode_batch(frame: &[u8], retired: &RetiredActors) -> WriteBatch {
+    let frame = Frame::split(&mut frame.into()).expect("a frame of this node").expect("all of it");
+    let mut message: Payload = frame.message;
+    message.resolve(retired).expect("the list of retired actors only grows");
+    let Payload::WriteBatch(batch) = message else { unreachable!("it was written as a batch") };
+    batch
 }
 
 /// Returns the delta that repeats a write exactly as it was made.

@@ -9,6 +9,7 @@ use super::plan::{Plan, plan_put};
 use super::{PutRequest, Puts};
 use crate::key::Key;
 use crate::shard::core::Core;
+use crate::shard::fast_path_switch::is_enabled;
 use crate::shard::hints::Hints;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::TypedRequest;
@@ -67,9 +68,13 @@ impl Puts {
         BatchPlan(write, plan): BatchPlan,
         batch: WriteBatch,
     ) {
+        let batch = WriteBatch { local: write.options.local, ..batch };
+        if is_enabled() && self.write_batch_fast(core, reply_to, &write, &plan, &batch) {
+            return;
+        }
         // The first delta stands for the batch wherever a write needs a dot.
         let earlier = batch.deltas.first().map(|(_, delta)| delta.clone());
-        let batch = Some(Box::new(WriteBatch { local: write.options.local, ..batch }));
+        let batch = Some(Box::new(batch));
         self.execute(core, hints, reply_to, write, Plan { earlier, batch, ..plan });
     }
 

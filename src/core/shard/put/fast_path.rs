@@ -1,4 +1,5 @@
-//! The fast path of a write, which builds no message, no delta and no copy of the entry.
+//! The fast path of a write, which builds no message, no delta and no copy of the entry. The
+//! batch of a typed request, which is applied here already, is sent and counted in the same way.
 //!
 //! Invariant: a write does exactly what it would do as a [`PutRequest`]. It becomes one as soon as
 //! a replica answers anything but "stored", a replica is late, or a new view arrives. Not here: the
@@ -7,6 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::routes::{Routes, first_timer};
 use super::{AckState, PutRequest, Puts};
@@ -18,14 +21,15 @@ use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::continuations::AfterFsync;
-use crate::shard::local_replica::written::decode_store;
+use crate::shard::local_replica::written::{decode_batch, decode_store};
 use crate::shard::quorum::Acks;
 use crate::shard::replies::ReplyTo;
 use crate::shard::send_buffer::To;
 use crate::shard::zones;
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{
-    self, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
+    self, FLAG_OVERWRITES, Header, Kind, Level, Options, Outcome, PutRef, PutReply, RelayRef,
+    Response, StoreRef, Write, WriteBatch,
 };
 
 /// The largest key and value, together, on the fast path. The fast path copies them, whereas the
@@ -190,6 +194,38 @@ fn send_with_relays<D: Disk>(
     })
 }
 
+/// Tells a client that its write has met its level.
+#[inline(always)]
+fn answer_client<D: Disk>(core: &mut Core<D>, put: &FastPut) {
+    let (to, header) = core.reply_header(put.reply_to, put.token, Kind::PutReply);
+    let frame = core.send_buffer.write(header, |out| {
+        // The fields of `PutReply`: the outcome `Ok`, replicas, no fallbacks, and nodes needed.
+        out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
+        // The key has one value (two bytes), and a dot follows.
+        out.extend_from_slice(&[1, 0, 1]);
+        out.put_u64_le(put.dot.actor.bits());
+        out.put_u64_le(put.dot.counter);
+        out.extend_from_slice(&put.bytes[put.frame_len as usize..]);
+        Some(())
+    });
+    core.send_encoded(to, frame.expect("a context fits into a frame"));
+}
+
+/// Tells a group of typed requests that its batch has met its level.
+#[inline(never)]
+fn answer_group<D: Disk>(core: &mut Core<D>, put: &FastPut) {
+    let reply = PutReply {
+        outcome: Outcome::Ok,
+        dot: Some(put.dot),
+        context: Bytes::new(),
+        owners: put.ack_count,
+        fallbacks: 0,
+        needed: put.needed,
+        siblings: 0,
+    };
+    core.reply(put.reply_to, put.token, Response::PutReply(reply));
+}
+
 impl Puts {
     /// Starts a write on the fast path. Returns `false`, and changes nothing, if the write needs
     /// the slow path.
@@ -282,11 +318,86 @@ impl Puts {
             frame_len,
             routes,
         };
+        self.await_acks(core, id, (wake, size as u32), fast);
+    }
+
+    /// Sends the batch of a group on the fast path. Returns `false`, and changes nothing, if the
+    /// batch needs the slow path. `write` and `plan` have its terms.
+    pub(super) fn write_batch_fast<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        reply_to: ReplyTo,
+        Write { put, options, .. }: &Write,
+        &super::Plan { token, needed, .. }: &super::Plan,
+        batch: &WriteBatch,
+    ) -> bool {
+        let (slot, size) = (token.slot(), batch.bytes());
+        let others = core.replicas.others(slot).copied().filter(|others| {
+            others.needs_no_hints()
+                && others.count_for(put.level)
+                && needed <= others.in_scope(*options).up().len() + 1
+        });
+        let Some(others) = others.filter(|_| size <= FAST_PUT_BYTES_MAX as u64) else {
+            return false;
+        };
+        let (id, epoch, flags) =
+            (core.ids.draw(), others.replica_set_epoch, options.to_peer_flags());
+        let header =
+            Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::WriteBatch) };
+        let frame = core.send_buffer.write(header, |out| {
+            batch.put_body(out);
+            Some(())
+        });
+        let frame = frame.expect("a batch is made to fit into a frame");
+        let mut bytes = self.buffers.pop().unwrap_or_default();
+        bytes.extend_from_slice(core.send_buffer.bytes(&frame));
+        for member in others.up() {
+            core.send_encoded(To::Member(*member), frame.clone());
+        }
+        if let Some(incoming) = others.incoming {
+            send_incoming(core, incoming, &bytes);
+        }
+        core.metrics.puts += 1;
+        let (began, timeout) = (core.now.elapsed, core.config.timeout(put.timeout_ms));
+        let mut dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots());
+        let fast = FastPut {
+            reply_to,
+            token,
+            dot: dots.next().expect("a write has a dot"),
+            operation: 0,
+            level: put.level,
+            strict: put.strict,
+            options: *options,
+            overwrites: false,
+            began,
+            timeout,
+            others,
+            needed: needed as u8,
+            ack_count: 0,
+            acked_mask: 0,
+            local_durable: false,
+            bytes,
+            frame_len: frame.len() as u32,
+            routes: None,
+        };
+        self.await_acks(core, id, (began + timeout / core.config.hedge_divisor, size as u32), fast);
+        true
+    }
+
+    /// Lets a write wait for the replicas, with its timer and the bytes that it holds.
+    #[inline(always)]
+    fn await_acks<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        (wake, size): (Duration, u32),
+        put: FastPut,
+    ) {
         // The window spans a bounded range of IDs, so very old writes must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
-        self.fast.insert(id, wake, size as u32, fast);
+        self.fast.insert(id, wake, size, put);
         // The local replica counts like any other, only once the write is durable.
         core.when_synced(AfterFsync::LocalAck(id));
     }
@@ -332,18 +443,10 @@ impl Puts {
         }
         let Some((mut put, _)) = self.fast.remove(id) else { return };
         core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
-        let (to, header) = core.reply_header(put.reply_to, put.token, Kind::PutReply);
-        let frame = core.send_buffer.write(header, |out| {
-            // The fields of `PutReply`: the outcome `Ok`, replicas, no fallbacks, and nodes needed.
-            out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
-            // The key has one value (two bytes), and a dot follows.
-            out.extend_from_slice(&[1, 0, 1]);
-            out.put_u64_le(put.dot.actor.bits());
-            out.put_u64_le(put.dot.counter);
-            out.extend_from_slice(&put.bytes[put.frame_len as usize..]);
-            Some(())
-        });
-        core.send_encoded(to, frame.expect("a context fits into a frame"));
+        match put.reply_to {
+            ReplyTo::Group(_) => answer_group(core, &put),
+            _ => answer_client(core, &put),
+        }
         if self.buffers.len() < POOLED_BUFFERS_MAX
             && put.bytes.capacity() <= POOLED_BUFFER_BYTES_MAX
         {
@@ -360,7 +463,12 @@ impl Puts {
         // which the write began.
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame_len as usize);
-        let (key, delta) = decode_store(frame, core.store.retired());
+        let batch = matches!(put.reply_to, ReplyTo::Group(_))
+            .then(|| Box::new(decode_batch(frame, core.store.retired())));
+        let (key, delta) = match &batch {
+            Some(batch) => (batch.key.clone(), batch.deltas[0].1.clone()),
+            None => decode_store(frame, core.store.retired()),
+        };
         let mut acks = Acks::new(put.needed.into(), put.strict);
         let state = |(index, member): (usize, &MemberNumber)| {
             let done = put.acked_mask & (1 << index) != 0;
@@ -376,6 +484,7 @@ impl Puts {
         let fallbacks =
             view.ring.fallbacks(put.token).into_iter().filter(|other| *other != view.me);
         let bytes = (key.as_bytes().len() + super::delta_bytes(&delta)) as u64;
+        let bytes = batch.as_ref().map_or(bytes, |batch| batch.bytes());
         let request = PutRequest {
             reply_to: Some(put.reply_to),
             token: put.token,
@@ -388,7 +497,7 @@ impl Puts {
             checking_uncovered: false,
             applied_while_copying: false,
             context: context.to_vec().into(),
-            siblings: 1,
+            siblings: batch.is_none().into(),
             acks,
             level: put.level,
             options: put.options,
@@ -404,7 +513,7 @@ impl Puts {
             unused_fallbacks: fallbacks.collect(),
             pending_hints: BTreeMap::new(),
             routes: put.routes,
-            batch: None,
+            batch,
             met_subkeys: false,
         };
         self.waiting.insert(id, wake, bytes, request);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -9,9 +10,11 @@ use super::cluster::{Cluster, Plan};
 use crate::histories;
 use crate::key::Key;
 use crate::ring::{BucketPolicy, Epoch, Token};
-use crate::shard::fast_path::SLOW_PATH_ONLY;
+use crate::shard::fast_path_switch::SLOW_PATH_ONLY;
+use crate::types::{Content, DataType};
 use crate::wire::{
-    Action, Basis, Frame, Get, Level, Operation, Options, Put, Renew, Request, Response, Ttl, Write,
+    Action, Basis, Command, Commands, Expiry, Frame, Get, Increment, Level, Operation, Options,
+    Put, Renew, Request, Response, Ttl, Write,
 };
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is
@@ -35,9 +38,31 @@ const FIRST_SEED_WITH_ZONES: u64 = 1_000;
 /// From this seed on, there are six nodes and five replicas, so that writes go through relays.
 const FIRST_SEED_WITH_RELAYS: u64 = 2_000;
 
+/// Added to a seed, this makes most requests of its history commands on data types.
+const WITH_COMMANDS: u64 = 12_000;
+
+/// One or two commands on few members, so that they often meet.
+fn commands(rng: &mut ChaCha8Rng, level: Level) -> Commands {
+    let (data_type, count) = (DataType::Hash, [1, 1, 1, 2][rng.random_range(0..4)]);
+    let mut command = || {
+        let member = Bytes::from(["a", "b"][rng.random_range(0..2)]);
+        match rng.random_range(0..16) {
+            0 => Command::Delete,
+            1 => Command::Expire { expiry: Expiry::In(900), conditions: Default::default() },
+            2 => Command::Remove { data_type, members: vec![member] },
+            3 => Command::increment(DataType::String, Bytes::new(), Increment::Integer(1)),
+            4..8 => Command::increment(data_type, member, Increment::Integer(1)),
+            8..12 => Command::put(data_type, vec![(member, Content::Bytes("7".into()))]),
+            _ => Command::all(data_type, true),
+        }
+    };
+    Commands::new((0..count).map(|_| command()).collect(), level, "ann")
+}
+
 /// The messages and replies of a history, and how many of its frames took the fast path.
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let (has_commands, seed) = (seed >= WITH_COMMANDS, seed % WITH_COMMANDS);
     let mut plan = Plan { nodes: 4, ..Plan::default() };
     plan.config.anti_entropy_interval = Duration::from_secs(3);
     let has_zones = seed >= FIRST_SEED_WITH_ZONES;
@@ -65,8 +90,15 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         let key = Key::new("default", name.as_bytes()).expect("a key");
         let level = [Level::Quorum, Level::Quorum, Level::One, Level::All][rng.random_range(0..4)];
         let (token, timeout_ms, forwarded) = (Token::of(&key), 3_000, false);
-        let message = if rng.random_bool(0.4) {
-            Request::from(Get { key, floor: bytes::Bytes::new(), level, timeout_ms, forwarded })
+        // A plain read on the fast path does not notice subkeys that arrive while it waits, which
+        // is as valid as noticing them. So the keys of commands get no plain reads.
+        let is_typed = has_commands && !["k", "e"].contains(&name);
+        let message = if is_typed && rng.random_bool(0.9) {
+            let operation = Operation::new(key, Action::Commands(commands(&mut rng, level)));
+            let strict = rng.random_bool(0.1);
+            Request::Operation(operation.with_level(level, strict).with_timeout_ms(timeout_ms))
+        } else if !is_typed && rng.random_bool(0.4) {
+            Request::from(Get { key, floor: Bytes::new(), level, timeout_ms, forwarded })
         } else {
             let odd = rng.random_bool(0.1);
             let value = (!odd).then(|| format!("v{request}").into());
@@ -149,6 +181,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     let fast = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().fast).sum();
     let is_relayed = cluster.trace.iter().any(|line| line.contains(" Relayed "));
     assert!(is_relayed || seed < FIRST_SEED_WITH_RELAYS, "seed {seed} uses no relay");
+    assert_eq!(cluster.trace.iter().any(|line| line.contains(" WriteBatch ")), has_commands);
     (cluster.trace, fast)
 }
 
@@ -178,6 +211,9 @@ fn the_fast_path_and_the_slow_path_do_the_same() {
     let (plain, with_zones) = if histories::all() { (60, 30) } else { (4, 2) };
     let seeds = (0..plain).chain((FIRST_SEED_WITH_ZONES..).take(with_zones));
     let seeds = seeds.chain((FIRST_SEED_WITH_RELAYS..).take(with_zones));
+    // A history with commands takes much longer. Those with odd seeds also change the ring.
+    let is_played = |seed: &u64| histories::all() || seed % 1_000 == 1;
+    let seeds = seeds.clone().chain(seeds.filter(is_played).map(|seed| seed + WITH_COMMANDS));
     let play = |first| seeds.clone().skip(first).step_by(THREADS).map(on_both_paths).sum::<u64>();
     let fast: u64 = std::thread::scope(|scope| {
         let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));

@@ -11,12 +11,12 @@ use std::time::Duration;
 use super::catch_up::PULL_INTERVAL;
 use super::run::RECORD_BYTES;
 use crate::causality::DotSet;
-use crate::ring::{MemberNumber, Scope};
+use crate::ring::{MemberNumber, Scope, Token};
 use crate::shard::Shard;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
-use crate::wire::{Decline, PeerMessage, StoreReason, WriteBatch};
+use crate::wire::{BatchRef, Decline, PeerMessage, StoreReason, WriteBatch};
 
 /// How long a replica waits for writes in flight before it pulls the slot. Its acknowledgement is
 /// often not needed, so it waits longer than a coordinator.
@@ -42,9 +42,16 @@ impl<D: Disk> Shard<D> {
         if let Some(decline) = self.reason_to_decline(head, &batch) {
             return self.core.send(from, head, PeerMessage::Declined(decline));
         }
-        self.core.store.keep_together(batch.bytes() + RECORD_BYTES * batch.deltas.len() as u64);
+        if batch.deltas.len() > 1 {
+            self.core.store.keep_together(batch.bytes() + RECORD_BYTES * batch.deltas.len() as u64);
+        }
+        // The frame's own token is not verified.
+        let token = Token::of(&batch.key);
         for (key, delta) in batch.deltas {
-            self.core.apply(head.slot, &key, delta);
+            let at = (token, key);
+            if !self.core.apply_fast(&at, &delta) {
+                self.core.apply(head.slot, &at.1, delta);
+            }
         }
         self.on_clock_grown(head.slot);
         // A replica that is still copying has no vote, and gets the earlier writes at its own pace.
@@ -58,6 +65,33 @@ impl<D: Disk> Shard<D> {
         let held = HeldAck { coordinator: from, head, needs: batch.needs, deadline };
         self.types.held_acks.insert(id, now + IN_FLIGHT_WAIT, 0, held);
         self.types.behind.insert((head.slot, id));
+    }
+
+    /// Applies a batch of one value on the fast path. Returns `false`, and changes nothing, if the
+    /// batch needs the slow path.
+    pub(in crate::shard) fn on_batch_fast(
+        &mut self,
+        from: MemberNumber,
+        head: Head,
+        BatchRef { needs, store, .. }: &BatchRef<'_>,
+    ) -> bool {
+        let core = &mut self.core;
+        let bytes = (store.key.len() + store.value.as_bytes().len()) as u64;
+        // Every reason to decline or to hold the acknowledgement leads to the slow path.
+        let fits =
+            core.replicas.others(head.slot).is_some_and(|it| it.replica_set_epoch == head.epoch)
+                && core.unsynced.len() + self.types.held_acks.len() < core.config.unsynced_max
+                && core.store.poisoned().is_none()
+                && !core.is_key_memory_full()
+                && core.check_disk(bytes, true).is_ok()
+                && !core.is_retired(store.dot.actor)
+                && needs.is_below(core.store.clock(head.slot));
+        if !fits || !core.apply_encoded(head.token, store) {
+            return false;
+        }
+        self.on_clock_grown(head.slot);
+        self.core.when_synced(AfterFsync::Voted(from, head));
+        true
     }
 
     fn reason_to_decline(&self, head: Head, batch: &WriteBatch) -> Option<Decline> {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::collections::known_to;
 use super::entry::{IndexEntry, account_replacement};
 use super::ordered::Lookup;
@@ -12,6 +14,7 @@ use super::packed::PackedKey;
 use super::slots::{Index, LoggedDelete, SlotIndex};
 use super::space;
 use crate::causality::{Dot, DotSet, Entry};
+use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{HintHead, HintId, ValuePointer};
 
@@ -82,7 +85,8 @@ impl Index {
         now: Option<IndexEntry>,
     ) {
         if crate::key::is_subkey(key) {
-            return self.replace_subkey((slot, token, key), dots, now);
+            let at = (token, Key::unchecked(Bytes::copy_from_slice(key)));
+            return self.replace_subkey(&at, dots, now);
         }
         let index = self.slot_mut(slot);
         let (spot, in_slot) = (index.keys.find(token, key), index.key_count);

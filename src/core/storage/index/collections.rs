@@ -14,7 +14,7 @@ use super::entry::IndexEntry;
 use crate::causality::{Actor, Dot, DotSet};
 use crate::key::Key;
 use crate::ring::Token;
-use crate::storage::Position;
+use crate::storage::{Position, ValuePointer};
 use crate::types::{DataType, Section, Subkey};
 
 /// The approximate memory of an entry besides its key's bytes, in the two trees that list it.
@@ -126,7 +126,7 @@ impl Collections {
         self.entries.is_empty()
     }
 
-    pub(super) fn get(&self, at: &Position) -> Option<&IndexEntry> {
+    pub(in crate::storage) fn get(&self, at: &Position) -> Option<&IndexEntry> {
         self.entries.get(at)
     }
 
@@ -180,6 +180,21 @@ impl Collections {
             let earlier = self.entries.range((Unbounded, Excluded(at))).rev().map_while(of_cell);
             later.chain(earlier).any(|live| live > 0)
         }
+    }
+
+    /// Replaces the entry at a position if it is one value that `is_alike`, and returns that entry.
+    /// The summary stays as it is.
+    pub(super) fn replace_single(
+        &mut self,
+        at: &Position,
+        (dot, pointer): (Dot, ValuePointer),
+        is_alike: impl FnOnce(Dot) -> bool,
+    ) -> Option<IndexEntry> {
+        let held = self.entries.get_mut(at)?;
+        let IndexEntry::Single(old, _) = *held else { return None };
+        let key = is_alike(old).then(|| self.by_dot.remove(&old))??;
+        self.by_dot.insert(dot, key);
+        Some(std::mem::replace(held, IndexEntry::Single(dot, pointer)))
     }
 
     /// Replaces the entry at a position, and returns the previous one. `deadline` gives those of

@@ -258,7 +258,16 @@ impl Index {
     }
 
     pub(in crate::storage) fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
-        let (index, token) = (self.slot(slot)?, Token::of(key));
+        self.entry_at(slot, Token::of(key), key)
+    }
+
+    pub(in crate::storage) fn entry_at(
+        &self,
+        slot: Slot,
+        token: Token,
+        key: &Key,
+    ) -> Option<Entry<ValuePointer>> {
+        let index = self.slot(slot)?;
         let held = match key.is_subkey() {
             true => index.collections.as_ref()?.get(&(token, key.clone())),
             false => index.keys.get(token, key.as_bytes()),

@@ -6,8 +6,6 @@
 
 use std::ops::Bound::Unbounded;
 
-use bytes::Bytes;
-
 use super::collections::{COLLECTION_BYTES, Collection, Collections, ENTRY_BYTES, live_values};
 use super::entry::{IndexEntry, account_replacement};
 use super::slots::Index;
@@ -15,7 +13,7 @@ use crate::causality::Dot;
 use crate::key::{self, Key};
 use crate::ring::{Slot, Token};
 use crate::storage::Position;
-use crate::types::Subkey;
+use crate::types::{Section, Subkey};
 
 /// What the index's totals depend on in a summary.
 #[derive(Clone, Copy, Default)]
@@ -54,12 +52,13 @@ impl Index {
     }
 
     /// Like [`Index::replace_entry_at`], for a subkey.
-    pub(super) fn replace_subkey(
+    pub(in crate::storage) fn replace_subkey(
         &mut self,
-        (slot, token, key): (Slot, Token, &[u8]),
+        at: &Position,
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
+        let (slot, token, key) = (at.0.slot(), at.0, at.1.as_bytes());
         self.slot_mut(slot);
         let Index { slots, space, fingerprints, expiries, void_runs, .. } = self;
         let index = slots[usize::from(slot.number())].as_deref_mut().expect("it was made just now");
@@ -68,9 +67,19 @@ impl Index {
         }
         dots.iter().for_each(|dot| index.clock.insert(*dot));
         let collections = index.collections.get_or_insert_default();
-        let parent = parent_of(collections, token, key);
-        let at = (token, Key::unchecked(Bytes::copy_from_slice(key)));
         let subkey = Subkey::parse(key).expect("a stored key is valid");
+        // Most writes replace one live value without a TTL by another, which changes no summary.
+        let is_member = |dot| subkey.section != Section::TtlRecord && subkey.is_live(dot);
+        let is_alike = |old| is_member(old) && expiries.get(token, old).is_none();
+        if let Some(now @ IndexEntry::Single(dot, pointer)) = &now
+            && is_member(*dot)
+            && let Some(before) = collections.replace_single(at, (*dot, *pointer), is_alike)
+        {
+            account_replacement(space, key, Some(&before), Some(now));
+            index.bytes = index.bytes + now.bytes() - before.bytes();
+            return;
+        }
+        let parent = parent_of(collections, token, key);
         let is_void = |it: &IndexEntry| {
             subkey.run.is_some() && it.has_values() && live_values(&subkey, it) == 0
         };
@@ -78,10 +87,10 @@ impl Index {
             it.map_or((0, 0), |it| (it.bytes(), memory_of(&at.1, ENTRY_BYTES)))
         };
         let (is_void_now, size_now) = (now.as_ref().is_some_and(is_void), size(now.as_ref()));
-        account_replacement(space, key, collections.get(&at), now.as_ref());
+        account_replacement(space, key, collections.get(at), now.as_ref());
 
         let totals_before = Totals::of(collections.summary_mut(&parent));
-        let before = collections.replace((&parent, &at), now, |dot| expiries.get(token, dot));
+        let before = collections.replace((&parent, at), now, |dot| expiries.get(token, dot));
         let totals = Totals::of(collections.summary_mut(&parent));
         if collections.is_empty() {
             index.collections = None;
@@ -92,9 +101,9 @@ impl Index {
         index.bytes = index.bytes + size_now.0 - size_before.0;
         self.memory = self.memory + size_now.1 - size_before.1;
         if is_void_now {
-            void_runs.insert(at);
+            void_runs.insert(at.clone());
         } else if before.as_ref().is_some_and(is_void) {
-            void_runs.remove(&at);
+            void_runs.remove(at);
         }
         if let Some(IndexEntry::Full(other)) = &before {
             self.memory -= other.renewal_memory();

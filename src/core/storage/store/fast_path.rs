@@ -9,7 +9,7 @@ use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::ordered::Lookup;
 use crate::storage::log::record;
-use crate::storage::{Disk, Store, ValuePointer};
+use crate::storage::{Disk, Position, Store, ValuePointer};
 
 /// The size of a CPU cache line.
 const CACHE_LINE: usize = 64;
@@ -52,10 +52,12 @@ impl<D: Disk> Store<D> {
     /// Looks up a key. Returns `None` if the key needs the slow path, because it has several
     /// values, a residual context or subkeys, or because its slot was never written to.
     pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
+        if self.is_typed(token, key) { None } else { self.find_plain(slot, token, key) }
+    }
+
+    /// Like [`Store::find`], whether or not the key has subkeys.
+    pub fn find_plain(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
-        if self.is_typed(token, key) {
-            return None;
-        }
         let spot = keys.find(token, key);
         let (value, renewed) = match keys.at(spot) {
             Some(IndexEntry::Single(dot, pointer)) => (Some((*dot, *pointer)), false),
@@ -92,6 +94,30 @@ impl<D: Disk> Store<D> {
         if let Some(at) = value.expires_at() {
             self.index.expire(token, key, [(dot, at)]);
         }
+    }
+
+    /// Replaces the value of a subkey, and adds its dot to the slot's clock. Returns `false`, and
+    /// changes nothing, unless the subkey has nothing, or only one value that the write `replaces`.
+    pub fn try_stage_subkey(
+        &mut self,
+        at: &Position,
+        (dot, value): (Dot, ValueRef<'_>),
+        replaces: impl FnOnce(Dot) -> bool,
+    ) -> bool {
+        let (slot, token, key) = (at.0.slot(), at.0, at.1.as_bytes());
+        match self.index.collections(slot).and_then(|it| it.get(at)) {
+            Some(IndexEntry::Single(old, _)) if replaces(*old) => {}
+            Some(_) => return false,
+            None => {}
+        }
+        let pointers = self.staging.add(&self.segments, |writer| {
+            writer.value(slot, (token, key), dot, value);
+        });
+        let held = IndexEntry::Single(dot, pointers[0]);
+        self.index.record_in(self.staging.end().0);
+        self.index.replace_subkey(at, &[dot], Some(held));
+        self.index.expire(token, key, value.expires_at().map(|at| (dot, at)));
+        true
     }
 
     /// Sets the size of the cache of the log's end, which [`Store::copy_value`] reads from.

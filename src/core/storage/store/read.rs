@@ -36,6 +36,11 @@ impl<D: Disk> Store<D> {
         self.index.entry(slot, key)
     }
 
+    /// Like [`Store::entry`], for a caller that knows the key's token.
+    pub fn entry_at(&self, token: Token, key: &Key) -> Option<Entry<ValuePointer>> {
+        self.index.entry_at(token.slot(), token, key)
+    }
+
     /// The entries of a slot in (token, key) order, after a position.
     pub fn walk(
         &self,

@@ -9,6 +9,13 @@ use crate::wire::{FLAG_LOCAL, WriteBatch};
 /// The fewest bytes of a key and its delta.
 const DELTA_BYTES: usize = 4 + 4;
 
+impl WriteBatch {
+    /// Appends the body of the batch's frame.
+    pub fn put_body(&self, out: &mut Vec<u8>) {
+        self.put(out);
+    }
+}
+
 /// | field | form |
 /// |---|---|
 /// | key | key |

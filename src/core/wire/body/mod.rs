@@ -17,6 +17,7 @@ mod relay;
 mod replica;
 mod request;
 
+pub(super) use replica::HAS_SUBKEYS;
 pub(super) use request::{HAS_DEADLINE, HAS_TTL, take_ttl};
 
 use bytes::Bytes;

@@ -11,7 +11,7 @@ use crate::wire::{
 
 /// The flags of a [`Fetched`].
 const RECOVERING: u8 = 1;
-const HAS_SUBKEYS: u8 = 2;
+pub(in crate::wire) const HAS_SUBKEYS: u8 = 2;
 
 fn flag(flag: u8, is_set: bool) -> u8 {
     if is_set { flag } else { 0 }

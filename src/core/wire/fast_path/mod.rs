@@ -7,13 +7,14 @@
 //! decoders read the same fields from the bytes that they accept. Not here: the formats (`body`),
 //! and what a node does with the messages (`shard`).
 
-use super::body::{HAS_DEADLINE, HAS_TTL, take_ttl};
+use super::body::{HAS_DEADLINE, HAS_SUBKEYS, HAS_TTL, take_ttl};
 use super::legacy::ttl::split_writer;
 use super::{Kind, Level, NAME_BYTES_MAX, Ttl, write};
 use crate::causality::{Dot, ValueRef, VersionVectorRef};
 use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::Key;
+use crate::key::{Key, parts};
 use crate::ring::Token;
+use crate::types::Subkey;
 
 // The options of a put that the fast path takes: strict or not, and either an overwrite or a write
 // with a context, each with a value, and with or without a TTL.
@@ -68,6 +69,17 @@ pub struct StoreRef<'a> {
     pub value: ValueRef<'a>,
 }
 
+/// A coordinator's batch to a replica, which writes one value under one subkey.
+#[derive(Debug, Clone, Copy)]
+pub struct BatchRef<'a> {
+    /// [`Key::as_bytes`] of the client's key.
+    pub key: &'a [u8],
+    /// The coordinator's clock before the batch.
+    pub needs: VersionVectorRef<'a>,
+    /// The write, whose key is the subkey.
+    pub store: StoreRef<'a>,
+}
+
 /// A request for a replica's copy, from a coordinator that has at most one value of the key.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchRef<'a> {
@@ -86,6 +98,8 @@ pub struct FetchedRef<'a> {
     pub clock: VersionVectorRef<'a>,
     /// The dot of the key's only value at the replica, if it has one.
     pub value: Option<Dot>,
+    /// Whether the key has members, increments or a TTL record at the replica.
+    pub has_subkeys: bool,
 }
 
 /// A message that can take the fast path.
@@ -110,7 +124,8 @@ impl Kind {
     #[inline]
     pub fn may_take_fast_path(self) -> bool {
         let of_keys = matches!(self, Kind::Put | Kind::Get | Kind::Store | Kind::Fetch);
-        of_keys || matches!(self, Kind::Stored | Kind::Fetched | Kind::Relay | Kind::Relayed)
+        let of_peers = matches!(self, Kind::Stored | Kind::Fetched | Kind::WriteBatch);
+        of_keys || of_peers || matches!(self, Kind::Relay | Kind::Relayed)
     }
 }
 
@@ -128,7 +143,8 @@ impl<'a> MessageRef<'a> {
             Kind::Fetch => FetchRef::read(reader).map(MessageRef::Fetch),
             Kind::Fetched => FetchedRef::read(reader).map(MessageRef::Fetched),
             // A new kind takes the slow path, where the compiler asks for its handling. The frames
-            // of a relay are read as a `RelayRef`, which contains a store.
+            // of a relay are read as a `RelayRef`, which contains a store, and a batch as a
+            // `BatchRef`.
             _ => None,
         }
     }
@@ -215,6 +231,12 @@ impl<'a> StoreRef<'a> {
             return None;
         }
         let key = key(reader.run().ok()?)?;
+        StoreRef::read_delta(key, reader)
+    }
+
+    /// Reads a delta that has one value and nothing else, and that ends the body.
+    #[inline(always)]
+    fn read_delta(key: &'a [u8], mut reader: Reader<'a>) -> Option<Self> {
         let seen = VersionVectorRef::read(&mut reader)?;
         let (flags, values) = (reader.byte().ok()?, reader.byte().ok()?);
         let dot = dot(&mut reader)?;
@@ -232,6 +254,22 @@ impl<'a> StoreRef<'a> {
         // No delete, and one value.
         out.extend_from_slice(&[0, 1]);
         put_dot(out, dot);
+    }
+}
+
+impl<'a> BatchRef<'a> {
+    /// Reads the body of a batch whose checksum was verified. `None` if it needs the slow path, or
+    /// is malformed.
+    pub fn read(body: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader::new(body);
+        let key = key(reader.run().ok()?)?;
+        let is_hint = reader.byte().ok()? != 0;
+        let needs = VersionVectorRef::read(&mut reader).filter(|_| !is_hint)?;
+        let (deltas, subkey) = (reader.byte().ok()?, reader.run().ok()?);
+        let is_one_subkey =
+            deltas == 1 && Subkey::parse(subkey).is_some() && parts(subkey) == parts(key);
+        let store = StoreRef::read_delta(subkey, reader).filter(|_| is_one_subkey)?;
+        Some(BatchRef { key, needs, store })
     }
 }
 
@@ -264,9 +302,7 @@ impl<'a> FetchedRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         // The answer of a replica that is catching up does not count, which the slow path handles.
-        if reader.byte().ok()? != 0 {
-            return None;
-        }
+        let flags = reader.byte().ok().filter(|flags| flags & !HAS_SUBKEYS == 0)?;
         let clock = VersionVectorRef::read(&mut reader)?;
         let residual = (reader.byte().ok()?, reader.byte().ok()?);
         let value = match reader.byte().ok()? {
@@ -281,7 +317,7 @@ impl<'a> FetchedRef<'a> {
             Some((dot, 0)) => Some(dot),
             None => None,
         };
-        is_plain.then_some(FetchedRef { clock, value })
+        is_plain.then_some(FetchedRef { clock, value, has_subkeys: flags != 0 })
     }
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetched`](super::Fetched).
@@ -290,9 +326,10 @@ impl<'a> FetchedRef<'a> {
     pub fn put(
         out: &mut Vec<u8>,
         value: Option<Dot>,
+        has_subkeys: bool,
         put_clock: impl FnOnce(&mut Vec<u8>) -> bool,
     ) -> Option<()> {
-        out.put_byte(0);
+        out.put_byte(u8::from(has_subkeys) * HAS_SUBKEYS);
         if !put_clock(out) {
             return None;
         }

@@ -3,9 +3,11 @@
 use super::*;
 use crate::causality::{Actor, Delta, DotSet, Entry, Meta, Value};
 use crate::ring::Epoch;
+use crate::types::DataType;
 use crate::wire::{
-    Basis, Fetch, Fetched, Frame, Get, Message, PROTOCOL_TTL_FIELD, PeerMessage, Put, Request,
-    Store, StoreReason, Write, decode, encode, encode_for, peek, split,
+    Basis, Content, Fetch, Fetched, Frame, Get, Header, Message, PROTOCOL_TTL_FIELD, Payload,
+    PeerMessage, Put, Request, Store, StoreReason, Write, WriteBatch, decode, encode, encode_for,
+    peek, split,
 };
 use bytes::Bytes;
 
@@ -129,11 +131,41 @@ fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
 }
 
 #[test]
-fn the_answer_about_a_key_with_subkeys_leaves_the_fast_path() {
+fn an_answer_tells_whether_the_key_has_subkeys() {
     let mut body = frames().pop().expect("a `Fetched`").split_off(crate::wire::HEADER_BYTES);
-    assert!(MessageRef::read(Kind::Fetched, &body).is_some());
-    body[0] = 2;
-    assert!(MessageRef::read(Kind::Fetched, &body).is_none());
+    let has_subkeys = [0, HAS_SUBKEYS, HAS_SUBKEYS | 1].map(|flags| {
+        body[0] = flags;
+        FetchedRef::read(Reader::new(&body)).map(|fetched| fetched.has_subkeys)
+    });
+    assert_eq!(has_subkeys, [Some(false), Some(true), None]);
+}
+
+#[test]
+fn a_batch_is_read_in_place_only_as_the_decoder_reads_it() {
+    let key = Key::new("default", b"ann").expect("a key");
+    let (subkey, actor) = (Subkey::member(DataType::Hash, b"f").key(&key), Actor::new(1, 2));
+    let needs = DotSet::of(Dot::new(actor, 1));
+    let meta = Meta { context: needs.clone(), ..Meta::default() };
+    let delta = Delta::put(Dot::new(actor, 2), Value { meta, bytes: "tea".into() }, needs.clone());
+    let (deltas, mut body) = (vec![(subkey, delta)], Vec::new());
+    WriteBatch { key, owed_to: None, local: false, needs, deltas }.put_body(&mut body);
+    assert!(BatchRef::read(&body).is_some());
+    let changed = |at: usize, byte| [&body[..at], &[byte], &body[at + 1..]].concat();
+    let changed = (0..body.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| changed(at, byte)));
+    for body in changed.chain((0..body.len()).map(|len| body[..len].to_vec())) {
+        let Some(BatchRef { key, needs, store }) = BatchRef::read(&body) else { continue };
+        let decoded = Payload::decode(&Header::new(Kind::WriteBatch), &body.clone().into());
+        let Ok(Payload::WriteBatch(batch)) = decoded else { panic!("{body:?}: {decoded:?}") };
+        let [(subkey, delta)] = &batch.deltas[..] else { panic!("{batch:?}") };
+        let [(dot, value)] = &delta.values[..] else { panic!("{batch:?}") };
+        let (mut fields, mut read) = (Vec::new(), Vec::new());
+        [&batch.needs, &delta.context].iter().for_each(|set| set.encode(&mut fields));
+        value.encode(&mut fields);
+        read.extend([needs.as_bytes(), store.seen.as_bytes(), store.value.as_bytes()].concat());
+        assert_eq!((key, store.key), (batch.key.as_bytes(), subkey.as_bytes()));
+        assert_eq!((read, store.dot, None), (fields, *dot, batch.owed_to));
+        assert!(subkey.is_subkey() && delta.dots().count() == 1 && delta.replaced.is_empty());
+    }
 }
 
 #[test]

@@ -41,7 +41,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     pub(super) fn entry(&self, key: &Key) -> Entry<ValuePointer> {
-        self.core.local_entry(self.token.slot(), key)
+        self.core.store.entry_at(self.token, key).unwrap_or_default()
     }
 
     /// Whether a value of the plain entry, or of a subkey, is shown.
@@ -252,7 +252,10 @@ impl<D: Disk> Execution<'_, D> {
         let contexts = 2 * set_bytes(&delta.context) + delta.renewals.bytes() + 4 * DOT_BYTES;
         self.draft.bytes +=
             key.as_bytes().len() as u64 + contexts + delta.values.iter().map(value).sum::<u64>();
-        self.core.apply(self.token.slot(), &key, delta.clone());
-        self.draft.deltas.push((key, delta));
+        let at = (self.token, key);
+        if !self.core.apply_fast(&at, &delta) {
+            self.core.apply(self.token.slot(), &at.1, delta.clone());
+        }
+        self.draft.deltas.push((at.1, delta));
     }
 }

@@ -42,8 +42,8 @@ fn amount_of(
         Increment::Integer(step) => {
             // Concurrent increments can take a sum beyond 64 bits, and it must be able to come
             // back.
-            let is_integer = parse_integer(text).is_some() || is_sum && !text.contains(&b'.');
-            let before = Decimal::parse(text).filter(|_| is_integer);
+            let large_sum = || Decimal::parse(text).filter(|_| is_sum && !text.contains(&b'.'));
+            let before = parse_integer(text).map(Decimal::from).or_else(large_sum);
             (before.ok_or(CommandError::NotAnInteger)?, Decimal::from(step))
         }
         Increment::Decimal(step) => (Decimal::parse(text).ok_or(CommandError::NotANumber)?, step),

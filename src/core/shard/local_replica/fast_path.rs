@@ -1,0 +1,68 @@
+//! The fast path for a write of one member or one increment, which copies neither the entry nor the
+//! clock.
+//!
+//! Invariant: the store changes exactly as with [`Core::apply`]. Not here: plain writes
+//! (`put::fast_path`, `replica_write`).
+
+use bytes::Bytes;
+
+use crate::causality::{Delta, Dot, Value, ValueRef};
+use crate::key::Key;
+use crate::ring::Token;
+use crate::shard::core::Core;
+use crate::shard::fast_path_switch::is_enabled;
+use crate::storage::{Disk, Position};
+use crate::wire::StoreRef;
+
+/// The largest value on the fast path, which copies it once more than the slow path.
+const VALUE_BYTES_MAX: usize = 16 << 10;
+
+impl<D: Disk> Core<D> {
+    /// Applies a delta that replaces the only value of a subkey, or adds its first. Returns
+    /// `false`, and changes nothing, for any other delta.
+    pub(in crate::shard) fn apply_fast(&mut self, at: &Position, delta: &Delta<Value>) -> bool {
+        let [(dot, value)] = &delta.values[..] else { return false };
+        let clock = self.store.clock(at.0.slot());
+        // A known dot is a duplicate, and a context beyond the clock leaves a residual context.
+        let fits = at.1.is_subkey()
+            && value.bytes.len() <= VALUE_BYTES_MAX
+            && delta.emptied().next().is_none()
+            && delta.renewals.is_empty()
+            && !clock.contains(*dot)
+            && delta.context.is_below(clock);
+        if !fits || !is_enabled() {
+            return false;
+        }
+        let mut encoded = std::mem::take(&mut self.scratch);
+        encoded.clear();
+        value.encode(&mut encoded);
+        let value = ValueRef::appended(&encoded, value.meta.expires_at());
+        let is_applied = self.stage_subkey(at, (*dot, value), |old| delta.context.contains(old));
+        self.scratch = encoded;
+        is_applied
+    }
+
+    /// Like [`Core::apply_fast`], for a write of a subkey that is still encoded.
+    pub(in crate::shard) fn apply_encoded(&mut self, token: Token, store: &StoreRef<'_>) -> bool {
+        let StoreRef { key, seen, dot, value } = *store;
+        let clock = self.store.clock(token.slot());
+        !clock.contains(dot) && seen.is_below(clock) && {
+            let at = (token, Key::unchecked(Bytes::copy_from_slice(key)));
+            self.stage_subkey(&at, (dot, value), |old| seen.names(old))
+        }
+    }
+
+    fn stage_subkey(
+        &mut self,
+        at: &Position,
+        value: (Dot, ValueRef<'_>),
+        replaces: impl FnOnce(Dot) -> bool,
+    ) -> bool {
+        let is_staged = self.store.try_stage_subkey(at, value, replaces);
+        if is_staged {
+            self.orders.note_change(&at.1);
+            self.staged();
+        }
+        is_staged
+    }
+}
