@@ -30,7 +30,11 @@ impl Node {
 
     /// Accepts a connection and completes the handshake.
     pub(super) fn open(listener: &TcpListener, serving: bool) -> Self {
-        let mut node = Node::accept(listener);
+        // When an endpoint is slow, the client dials the next as well, and hangs up on the loser.
+        let dialled = std::iter::repeat_with(|| Node::accept(listener)).take(8);
+        let mut greeting =
+            dialled.filter(|node| node.socket.peek(&mut [0]).is_ok_and(|len| len > 0));
+        let mut node = greeting.next().expect("a client that stays");
         node.hello();
         node.greet(&Greeting::Welcome(welcome(serving)));
         node
