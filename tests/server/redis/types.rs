@@ -162,7 +162,7 @@ fn a_node_without_a_quorum_refuses_pipelines_and_transactions_and_writes_nothing
     assert_begins(&replies[3], "NOREPLICAS");
     cluster.links.heal();
     cluster.wait_until_whole();
-    assert_eq!(redis.ask("EXISTS a b"), Reply::Number(0));
+    assert_eq!(read_patiently(&mut redis, "EXISTS a b"), Reply::Number(0));
 }
 
 #[test]
