@@ -126,7 +126,12 @@ impl Cluster {
             durable.extend(minted.iter().copied().filter(has));
             let kept = |id| running.is_none_or(|running| running.hint(id).is_some());
             for (_, hint) in store.hints().filter(|(id, _)| kept(*id)) {
-                durable.extend(hint.delta.dots().map(|dot| (hint.slot, dot)));
+                // A restored disk may have a hint of an actor that has been listed as retired
+                // since, and no replica accepts that.
+                let is_listed =
+                    |dot: &Dot| self.nodes.iter().any(|it| it.ring.dead.contains(dot.actor));
+                let deliverable = hint.delta.dots().filter(|dot| !is_listed(dot));
+                durable.extend(deliverable.map(|dot| (hint.slot, dot)));
             }
         }
         for call in &mut self.calls.all {
