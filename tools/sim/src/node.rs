@@ -57,8 +57,8 @@ pub(crate) struct Node {
     /// Whether the disks were rolled back since the last run, and only the restore-detection file
     /// shows it.
     pub(crate) restore_file_knows: bool,
-    /// Whether the disks were rolled back to a time when the node was another member.
-    pub(crate) was_another: bool,
+    /// The member that the disks belong to, if they are a copy of one that the node was before.
+    pub(crate) former_identity: Option<MemberNumber>,
     /// Whether the operator will declare at the next start that the disks were restored.
     pub(crate) restored: bool,
     /// Backups of the node's disks.
@@ -173,7 +173,7 @@ impl Node {
             last_actor_nonce: None,
             restore_file: None,
             restore_file_knows: false,
-            was_another: false,
+            former_identity: None,
             restored: false,
             copies: Vec::new(),
             original: None,
@@ -209,7 +209,7 @@ impl Node {
     pub(crate) fn copy(&self, seed: u64) -> Copy {
         let disks = self.disks.iter().map(|disk| disk.copy(seed)).collect();
         let (last_actor_nonce, ring) = (self.last_actor_nonce, Arc::clone(&self.ring));
-        let (number, joined) = (self.number, self.joined);
+        let (number, joined) = (self.former_identity.unwrap_or(self.number), self.joined);
         Copy { disks, last_actor_nonce, corrupt: self.corrupt, ring, number, joined }
     }
 
@@ -225,7 +225,7 @@ impl Node {
         self.last_actor_nonce = copy.and_then(|copy| copy.last_actor_nonce);
         self.corrupt = copy.is_some_and(|copy| copy.corrupt);
         self.ever_restored = true;
-        self.was_another = copy.is_some_and(|copy| copy.number != self.number);
+        self.former_identity = copy.map(|copy| copy.number).filter(|it| *it != self.number);
         if let Some(copy) = copy {
             (self.ring, self.joined) = (Arc::clone(&copy.ring), copy.joined);
         }
@@ -260,8 +260,9 @@ impl Node {
             }
             stores.iter_mut().try_for_each(Store::begin_recovering)?;
         }
-        self.restored = false;
-        self.restore_file_knows = false;
+        (self.restored, self.restore_file_knows, self.former_identity) = (false, false, None);
+        let is_named = self.ring.member(self.number).is_some();
+        assert!(is_named || !self.joined, "the ring on a member's disks names that member");
         let ends: Vec<LogEnd> = ends(&stores);
         // A node that has not joined yet has written nothing under its new number.
         let last = self.last_actor_nonce.filter(|_| self.joined);

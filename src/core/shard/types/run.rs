@@ -41,6 +41,8 @@ struct Round {
     /// The checked terms of the batch, once a request has needed them.
     plan: Option<Result<BatchPlan, FailureReason>>,
     wants_stable: bool,
+    /// Whether the next request waits for a majority to confirm an expiry.
+    needs_majority: bool,
 }
 
 impl<D: Disk> Shard<D> {
@@ -68,7 +70,7 @@ impl<D: Disk> Shard<D> {
             DotSet::EMPTY
         };
         group.finished.reserve_exact(group.jobs.len());
-        let (mut round, mut needs_majority) = (Round::default(), false);
+        let mut round = Round::default();
         while round.steps <= self.core.config.members_per_step / 2
             && let Some(mut job) = group.jobs.pop_front()
         {
@@ -76,22 +78,31 @@ impl<D: Disk> Shard<D> {
                 Turn::Finished => group.finished.push(job),
                 Turn::Failed(reason) => self.fail_job(job, token, reason),
                 unfinished @ (Turn::Paused | Turn::NeedsMajority) => {
-                    needs_majority = matches!(unfinished, Turn::NeedsMajority);
+                    round.needs_majority = matches!(unfinished, Turn::NeedsMajority);
                     group.jobs.push_front(job);
                     break;
                 }
             }
         }
-        if round.wants_stable {
-            self.stabilise(token, &group.key);
-        }
         if !group.jobs.is_empty() {
             group.had = self.core.store.clock(slot).clone();
         }
+        let to_stabilise = round.wants_stable.then(|| group.key.clone());
+        self.end_round(id, group, round, needs);
+        // The replicas must get the batch first. Otherwise they would answer without it, and would
+        // have to be polled.
+        if let Some(key) = to_stabilise {
+            self.stabilise(token, &key);
+        }
+    }
+
+    /// Replicates what a round has written, or answers at once if that is nothing. The replicas
+    /// acknowledge the batch when they also have `needs`.
+    fn end_round(&mut self, id: u64, mut group: Group, round: Round, needs: DotSet) {
         if round.draft.deltas.is_empty() {
             self.answer_finished(&mut group, None);
-            group.asks_majority |= needs_majority;
-            return if needs_majority {
+            group.asks_majority |= round.needs_majority;
+            return if round.needs_majority {
                 self.begin_survey(id, group)
             } else {
                 self.pause_or_end(id, group)

@@ -72,7 +72,7 @@ impl World {
         it.restore_file_knows = noticed;
         // A restore to a former identity is always declared, whatever the restore-detection file of
         // the later identity says.
-        it.restored = told || it.was_another;
+        it.restored = told || it.former_identity.is_some();
         if noticed || it.restored {
             self.actor_gc.note_rollback(node);
         } else {
