@@ -10,6 +10,7 @@ use ringdove::ring::{Slot, Token};
 use ringdove::storage::{
     Body, Counters, DiskCall, MemoryDisk, Options, Store, StoreError, ValuePointer, salvage,
 };
+use ringdove::types::{DataType, Subkey};
 
 use crate::golden::fixture;
 use crate::oracle::{Writer, readable, state};
@@ -253,6 +254,48 @@ fn steps_are_short_unless_writes_go_on() {
     };
     let (idle, busy) = (steps(false), steps(true));
     assert!(idle > 4 * busy, "{idle} steps without writes, {busy} with them");
+}
+
+/// How many steps move something when a log has much garbage, and also 3,000 members of one set or
+/// their deletes.
+fn steps_that_move_a_set(is_deleted: bool) -> usize {
+    let options = Options { segment_bytes: 16 << 20, ..SMALL };
+    let (mut store, _) = Store::open(MemoryDisk::new(0), options).expect("it opens");
+    let set = Key::new("default", b"set").expect("a key");
+    for counter in 1..=3000_u64 {
+        let key = Subkey::member(DataType::Set, &counter.to_be_bytes()).key(&set);
+        let (slot, dot) = (Token::of(&set).slot(), Dot::new(Actor::new(2, 77), counter));
+        if is_deleted {
+            store.stage_entry(slot, &key, &[dot], &[dot], Entry::default());
+        } else {
+            let value = Body::New(Value { bytes: "x".into(), meta: Meta::default() });
+            let entry = Entry::from_parts(vec![(dot, value)], DotSet::EMPTY);
+            store.stage_entry(slot, &key, &[dot], &[], entry);
+        }
+        if counter % 100 == 0 {
+            settle(&mut store);
+            make_ahead(&mut store);
+        }
+    }
+    (1..=100).for_each(|counter| put_sized(&mut store, "garbage", counter, 500_000));
+    let mut steps = 0;
+    while store.is_compacting() {
+        let (_, moved) = store.written_bytes();
+        if store.compacts() {
+            store.compact(Counters::default).expect("all values can be read");
+        }
+        steps += usize::from(store.written_bytes().1 > moved);
+        store.release();
+        settle(&mut store);
+        make_ahead(&mut store);
+    }
+    steps
+}
+
+#[test]
+fn a_large_collection_and_its_deletes_are_moved_in_short_steps() {
+    let steps = [false, true].map(steps_that_move_a_set);
+    assert!(steps.iter().all(|steps| *steps >= 3000 / 128), "{steps:?}");
 }
 
 /// Replaces a key's value by one of 900 bytes.

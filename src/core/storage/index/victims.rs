@@ -3,6 +3,7 @@
 //! Not here: moving the data (`store::compact`).
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use super::slots::Index;
 use crate::causality::{Dot, Entry};
@@ -48,19 +49,27 @@ impl Index {
         (VictimSearch::None, looked)
     }
 
-    /// The deletes in a slot's delete log whose records are in victim segments, by key.
+    /// Searches at most `most` deletes of a slot's delete log, after a dot, for those whose records
+    /// are in victim segments. Returns them by key, and the last dot if the limit was reached.
     pub(in crate::storage) fn victim_deletes(
         &self,
         slot: Slot,
+        after: Option<Dot>,
         victims: &VictimSegments,
-    ) -> BTreeMap<Key, Vec<Dot>> {
-        let mut old: BTreeMap<Key, Vec<Dot>> = BTreeMap::new();
-        for (dot, logged) in self.slot(slot).into_iter().flat_map(|slot| &slot.deletes) {
+        most: usize,
+    ) -> (BTreeMap<Key, Vec<Dot>>, Option<Dot>) {
+        let mut found: BTreeMap<Key, Vec<Dot>> = BTreeMap::new();
+        let range = (after.map_or(Unbounded, Excluded), Unbounded);
+        let deletes = self.slot(slot).into_iter().flat_map(|slot| slot.deletes.range(range));
+        for ((dot, logged), looked) in deletes.zip(1..) {
             if victims.has(logged.recorded) {
-                old.entry(logged.key.unpack()).or_default().push(*dot);
+                found.entry(logged.key.unpack()).or_default().push(*dot);
+            }
+            if looked == most {
+                return (found, Some(*dot));
             }
         }
-        old
+        (found, None)
     }
 
     /// The first hint, from this ID on, whose record is in a victim segment.

@@ -9,6 +9,9 @@ use std::ops::Range;
 
 use crate::storage::ValuePointer;
 
+/// The buffer grows with the log up to this size, and then gets its full capacity at once.
+const GROWN_BYTES_MAX: usize = 1 << 20;
+
 /// The last batches of the log, in a ring buffer.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct TailCache {
@@ -58,6 +61,11 @@ impl TailCache {
         self.forget(from..to);
         let (over, beyond) = batch.split_at(self.ring.len().min(to) - from);
         self.ring[from..from + over.len()].copy_from_slice(over);
+        // Doubling a large buffer would copy it while requests wait. Pages that have not been
+        // written yet take no memory.
+        if to > GROWN_BYTES_MAX {
+            self.ring.reserve_exact(self.most - self.ring.len());
+        }
         self.ring.extend_from_slice(beyond);
         self.next = to;
         match self.runs.back_mut() {

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::tombstones::{Tombstone, TombstoneSearch};
+use crate::causality::Dot;
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
@@ -67,6 +68,8 @@ pub(in crate::storage) enum Cursor {
     /// The tombstones that remain to be rewritten, each with the segment of its record.
     Tombstones(BTreeMap<Tombstone, u32>),
     Keys(Slot, Option<Position>),
+    /// A slot's delete log, after this dot.
+    Deletes(Slot, Option<Dot>),
     Hints(HintId),
 }
 
@@ -252,6 +255,8 @@ impl<D: Disk> Store<D> {
         // Pin the victims whose tombstones are not all known, or the next pass would choose them
         // again.
         staying.into_iter().for_each(|segment| self.segments.pin(segment));
+        // The first step must not make up for all that was written since the previous pass.
+        self.written_at_step = self.staging.added - self.moved_bytes;
         if !victims.0.is_empty() {
             self.compaction = Compaction::Moving(victims, Cursor::Tombstones(tombstones));
         }

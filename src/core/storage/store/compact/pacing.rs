@@ -4,6 +4,7 @@
 //! short. Not here: which segments are compacted (`victims`), and how often a step runs
 //! (`shard::compactor`).
 
+use crate::key::Key;
 use crate::storage::{Disk, Store};
 
 /// The garbage that a log may have in addition to one segment, in tenths of its live bytes. A lower
@@ -26,6 +27,35 @@ const MIN_STEP_BYTES: u64 = 256;
 /// The maximum work per byte written since the last step. It is enough to keep up with the smallest
 /// values.
 const WORK_PER_BYTE: u64 = 24;
+/// How many subkeys a step may move when nothing has been written since the last one. In a large
+/// collection each takes several times as long as a plain key.
+const SUBKEYS_PER_STEP: u64 = 128;
+/// A step may move one more subkey for this many bytes written since the last one. That is at least
+/// two for each member written, which is enough to keep up.
+const BYTES_PER_SUBKEY: u64 = 32;
+
+/// What is left of the work that one step may do.
+#[derive(Debug)]
+pub(super) struct Budget {
+    bytes: u64,
+    subkeys: u64,
+}
+
+impl Budget {
+    pub(super) fn is_used_up(&self) -> bool {
+        self.bytes == 0 || self.subkeys == 0
+    }
+
+    pub(super) fn spend(&mut self, bytes: u64) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    /// Spends the cost of rewriting a key's entry.
+    pub(super) fn spend_on(&mut self, key: &Key, bytes: u64) {
+        self.spend(bytes);
+        self.subkeys = self.subkeys.saturating_sub(key.is_subkey().into());
+    }
+}
 
 impl<D: Disk> Store<D> {
     /// Whether no pass is running and the next one is not urgent.
@@ -57,8 +87,8 @@ impl<D: Disk> Store<D> {
             * if full { GARBAGE_TENTHS_WHEN_FULL } else { GARBAGE_TENTHS }
     }
 
-    /// The budget of the next step, in bytes. It grows with the garbage and with the write rate.
-    pub(super) fn step_budget(&mut self) -> u64 {
+    /// The budget of the next step. It grows with the garbage and with the write rate.
+    pub(super) fn step_budget(&mut self) -> Budget {
         // Do not count compaction's own writes, or it would speed itself up.
         let written = self.staging.added - self.moved_bytes;
         let new = written - std::mem::replace(&mut self.written_at_step, written);
@@ -75,6 +105,8 @@ impl<D: Disk> Store<D> {
         let is_too_long = self.index.space().garbage() > self.index.space().live();
         // Requests wait while a step runs. So without writes, steps stay small, unless space is
         // short or most of the log is garbage.
-        if self.lacks_space() || is_too_long { work } else { work.min(step + new * WORK_PER_BYTE) }
+        let is_urgent = self.lacks_space() || is_too_long;
+        let bytes = if is_urgent { work } else { work.min(step + new * WORK_PER_BYTE) };
+        Budget { bytes, subkeys: SUBKEYS_PER_STEP + new / BYTES_PER_SUBKEY }
     }
 }

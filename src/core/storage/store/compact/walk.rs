@@ -6,6 +6,7 @@
 
 use std::io::ErrorKind;
 
+use super::pacing::Budget;
 use super::tombstones::Tombstone;
 use super::{CompactionProgress, Cursor, UnmovableValue};
 use crate::causality::{Dot, Entry};
@@ -23,6 +24,8 @@ const LOOKUP_COST: u64 = 64;
 const REWRITE_COST: u64 = 256;
 /// The maximum number of keys that are examined before the budget is checked.
 const MAX_KEYS_PER_SCAN: usize = 1024;
+/// The same for the deletes of a slot's delete log, all of which may have to be moved.
+const MAX_DELETES_PER_SCAN: usize = 64;
 /// After this many failed reads a value counts as lost on this node, because otherwise it would
 /// block compaction and the log would grow without bound. Other replicas repair it before then, if
 /// they have it.
@@ -51,11 +54,11 @@ impl<D: Disk> Store<D> {
         victims: &VictimSegments,
         cursor: &mut Cursor,
     ) -> Result<CompactionProgress, Box<UnmovableValue>> {
-        let mut left = self.step_budget();
-        while left > 0 {
-            match self.move_next(victims, cursor) {
-                Ok(Some(done)) => left = left.saturating_sub(done),
-                Ok(None) => return Ok(CompactionProgress::Emptied),
+        let mut budget = self.step_budget();
+        while !budget.is_used_up() {
+            match self.move_next(victims, cursor, &mut budget) {
+                Ok(true) => {}
+                Ok(false) => return Ok(CompactionProgress::Emptied),
                 Err(Stop::NoRoom) => return Ok(CompactionProgress::NoRoom),
                 Err(Stop::Unreadable(which)) => return Err(which),
             }
@@ -63,29 +66,29 @@ impl<D: Disk> Store<D> {
         Ok(CompactionProgress::More)
     }
 
-    /// Finds and moves the next data in the victim segments. Returns the cost, or `None` at the end
-    /// of the walk.
+    /// Finds and moves the next data in the victim segments. Returns `false` at the end of the
+    /// walk. The cursor advances only after success, so a step that finds no room is repeated.
     fn move_next(
         &mut self,
         victims: &VictimSegments,
         cursor: &mut Cursor,
-    ) -> Result<Option<u64>, Stop> {
+        budget: &mut Budget,
+    ) -> Result<bool, Stop> {
         match cursor {
             Cursor::Tombstones(tombstones) => {
-                let Some(next) = tombstones.first_entry().filter(|_| holds(Rule::MoveCancels))
-                else {
-                    *cursor = Cursor::Keys(Slot::FIRST, None);
-                    return Ok(Some(0));
-                };
-                let work = self.move_tombstone(next.key(), *next.get(), victims)?;
-                // Advance only after success, so that a step that finds no room resumes here.
-                next.remove();
-                Ok(Some(work))
+                match tombstones.first_entry().filter(|_| holds(Rule::MoveCancels)) {
+                    Some(next) => {
+                        self.move_tombstone(next.key(), *next.get(), victims, budget)?;
+                        next.remove();
+                    }
+                    None => *cursor = Cursor::Keys(Slot::FIRST, None),
+                }
             }
             Cursor::Keys(slot, after) => {
                 let Some(touched) = self.index.touched_from(*slot).next() else {
                     *cursor = Cursor::Hints(HintId(0));
-                    return Ok(Some(LOOKUP_COST));
+                    budget.spend(LOOKUP_COST);
+                    return Ok(true);
                 };
                 if touched != *slot {
                     (*slot, *after) = (touched, None);
@@ -94,39 +97,36 @@ impl<D: Disk> Store<D> {
                 // new data in a victim.
                 let (found, looked) =
                     self.index.next_victim_key(touched, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
-                let work = LOOKUP_COST * (1 + looked as u64);
+                budget.spend(LOOKUP_COST * (1 + looked as u64));
                 match found {
                     VictimSearch::Key(at, entry) => {
                         let bytes = self.move_entry(touched, &at.1, entry, &[], victims)?;
+                        budget.spend_on(&at.1, bytes);
                         *after = Some(at);
-                        Ok(Some(work + bytes))
                     }
-                    VictimSearch::NoneUpTo(at) => {
-                        *after = Some(at);
-                        Ok(Some(work))
-                    }
-                    VictimSearch::None => {
-                        // The slot's keys are done. Its delete log may also name records in the
-                        // victims, even for keys that no longer exist.
-                        let bytes = self.move_deletes(touched, victims)?;
-                        *cursor = match Slot::new(touched.number() + 1) {
-                            Some(next) => Cursor::Keys(next, None),
-                            None => Cursor::Hints(HintId(0)),
-                        };
-                        Ok(Some(work + bytes))
-                    }
+                    VictimSearch::NoneUpTo(at) => *after = Some(at),
+                    // The slot's delete log may also name records in the victims, even for keys
+                    // that no longer exist.
+                    VictimSearch::None => *cursor = Cursor::Deletes(touched, None),
                 }
+            }
+            Cursor::Deletes(slot, after) => {
+                *cursor = match self.move_deletes(*slot, *after, victims, budget)? {
+                    Some(last) => Cursor::Deletes(*slot, Some(last)),
+                    None => Slot::new(slot.number() + 1)
+                        .map_or(Cursor::Hints(HintId(0)), |next| Cursor::Keys(next, None)),
+                };
             }
             Cursor::Hints(from) => {
                 let Some((id, head)) = self.index.next_victim_hint(*from, victims) else {
-                    return Ok(None);
+                    return Ok(false);
                 };
                 let head = head.clone();
-                let moved = self.move_hint(id, head)?;
+                budget.spend(self.move_hint(id, head)?);
                 *from = HintId(id.0 + 1);
-                Ok(Some(moved))
             }
         }
+        Ok(true)
     }
 
     /// Rewrites a tombstone from this segment, unless another record makes that unnecessary.
@@ -135,7 +135,8 @@ impl<D: Disk> Store<D> {
         tombstone: &Tombstone,
         segment: u32,
         victims: &VictimSegments,
-    ) -> Result<u64, Stop> {
+        budget: &mut Budget,
+    ) -> Result<(), Stop> {
         match tombstone {
             Tombstone::Key(slot, key) => {
                 // Write the key's current entry and not the old record, which would undo later
@@ -144,16 +145,20 @@ impl<D: Disk> Store<D> {
                 // The key has a value in this segment or a later one, so a record that is at least
                 // as new survives or is about to be rewritten.
                 if entry.values().iter().any(|(_, pointer)| pointer.segment >= segment) {
-                    return Ok(LOOKUP_COST);
+                    budget.spend_on(key, LOOKUP_COST);
+                } else {
+                    budget.spend_on(key, self.move_entry(*slot, key, entry, &[], victims)?);
                 }
-                self.move_entry(*slot, key, entry, &[], victims)
             }
-            Tombstone::Hint(_) if self.no_room_for(LOOKUP_COST).is_some() => Err(Stop::NoRoom),
+            Tombstone::Hint(_) if self.no_room_for(LOOKUP_COST).is_some() => {
+                return Err(Stop::NoRoom);
+            }
             Tombstone::Hint(id) => {
                 self.stage_hint_done(*id);
-                Ok(LOOKUP_COST)
+                budget.spend(LOOKUP_COST);
             }
         }
+        Ok(())
     }
 
     /// Rewrites a key's entry with the values that are in victim segments. `deletes` are the key's
@@ -210,18 +215,29 @@ impl<D: Disk> Store<D> {
         Ok(bytes)
     }
 
-    fn move_deletes(&mut self, slot: Slot, victims: &VictimSegments) -> Result<u64, Stop> {
-        let mut work = 0;
+    /// Moves the next deletes of a slot's delete log. Returns the last dot that it has examined,
+    /// unless the log has ended.
+    fn move_deletes(
+        &mut self,
+        slot: Slot,
+        after: Option<Dot>,
+        victims: &VictimSegments,
+        budget: &mut Budget,
+    ) -> Result<Option<Dot>, Stop> {
         if !holds(Rule::MoveDeletes) {
-            return Ok(work);
+            return Ok(None);
         }
+        let (found, last) = self.index.victim_deletes(slot, after, victims, MAX_DELETES_PER_SCAN);
         // Anti-entropy needs these deletes for replicas that have not seen them, so they must
         // survive a restart.
-        for (key, dots) in self.index.victim_deletes(slot, victims) {
+        for (key, dots) in found {
             let entry = self.entry(slot, &key).unwrap_or_default();
-            work += self.move_entry(slot, &key, entry, &dots, victims)?;
+            budget.spend_on(&key, self.move_entry(slot, &key, entry, &dots, victims)?);
         }
-        Ok(work)
+        if last.is_some() {
+            budget.spend(LOOKUP_COST * MAX_DELETES_PER_SCAN as u64);
+        }
+        Ok(last)
     }
 
     fn move_hint(&mut self, id: HintId, head: HintHead) -> Result<u64, Stop> {
