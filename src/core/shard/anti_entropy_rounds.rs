@@ -77,7 +77,7 @@ impl<D: Disk> Shard<D> {
         // All of this work may append to the log.
         if self.core.disk_has_room() {
             self.anti_entropy.strip_residuals(&mut self.core);
-            self.anti_entropy.trim_deletes(&mut self.core);
+            self.anti_entropy.begin_trimming(&mut self.core);
             self.scrub.scan_next(&mut self.core);
         }
         let strays = self.outgoing.stray_peers(&self.core, view);

@@ -214,6 +214,7 @@ impl<D: Disk> Shard<D> {
             round,
             hints,
             pull,
+            self.anti_entropy.next_trim(),
             look,
             compaction,
             removal,

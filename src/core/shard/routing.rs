@@ -411,6 +411,7 @@ impl<D: Disk> Shard<D> {
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
         self.anti_entropy_tick();
+        self.anti_entropy.trim_deletes(&mut self.core);
         self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
         self.sweep();

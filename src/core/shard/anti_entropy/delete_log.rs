@@ -12,6 +12,7 @@
 //! pages (`page`), and the log's records (`storage`).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::AntiEntropy;
 use crate::causality::DotSet;
@@ -20,9 +21,21 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::Disk;
 
-/// A slot's log is trimmed by this many times the members of a step at once. The log of a large
-/// collection takes several rounds, because freeing all of it would hold up requests.
-const TRIM_STEPS: usize = 32;
+/// One step trims this many times `members_per_step` deletes. Freeing all of a long log at once
+/// would hold up requests.
+const TRIM_STEPS: usize = 4;
+/// The pause between two steps of trimming, in which requests are served.
+const TRIM_PAUSE: Duration = Duration::from_millis(2);
+
+/// A pass over the delete log that has not ended yet.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TrimPass {
+    /// When the next step is due.
+    due: Duration,
+    /// The next slot to trim at its low-water mark. After the last slot, the pass trims what
+    /// exceeds the limit of the log.
+    from: Option<Slot>,
+}
 
 /// The dots that other replicas are believed to have, for slots with deletes in the log.
 #[derive(Debug, Default)]
@@ -78,23 +91,48 @@ impl AntiEntropy {
         }
     }
 
-    /// Removes from the log the deletes that all replicas are believed to have. Called once a
-    /// round.
+    /// Begins a pass that removes the deletes which all replicas are believed to have, unless one
+    /// is in progress. Called once a round.
+    pub(in crate::shard) fn begin_trimming<D: Disk>(&mut self, core: &mut Core<D>) {
+        let from = holds(Rule::TrimDeletes).then_some(Slot::FIRST);
+        self.trim_pass.get_or_insert(TrimPass { due: core.now.elapsed, from });
+        self.trim_deletes(core);
+    }
+
+    /// When the next step of trimming is due, if a pass is in progress.
+    pub(in crate::shard) fn next_trim(&self) -> Option<Duration> {
+        self.trim_pass.map(|pass| pass.due)
+    }
+
+    /// Takes the next step of trimming, if one is due.
     pub(in crate::shard) fn trim_deletes<D: Disk>(&mut self, core: &mut Core<D>) {
-        for slot in core.store.slots_with_deletes().collect::<Vec<_>>() {
-            if !holds(Rule::TrimDeletes) {
-                break;
+        let now = core.now.elapsed;
+        let Some(TrimPass { mut from, .. }) = self.trim_pass.take_if(|pass| pass.due <= now) else {
+            return;
+        };
+        // A higher mark is appended to the log. A later round begins anew.
+        if core.store.poisoned().is_some() || !core.disk_has_room() {
+            return;
+        }
+        let mut left = TRIM_STEPS * core.config.members_per_step;
+        while left > 0 {
+            from = from.and_then(|from| core.store.slots_with_deletes_from(from).next());
+            let (slot, low) = match (from, core.store.slots_with_deletes_from(Slot::FIRST).next()) {
+                (Some(slot), _) => (slot, self.low_water_mark(core, slot)),
+                // While a replica is away, the log would grow without bound. Trimming early is
+                // safe, and only costs that replica a full key list.
+                (None, Some(slot)) if core.store.delete_count() > core.config.delete_log_max => {
+                    (slot, core.store.clock(slot).clone())
+                }
+                (None, _) => return,
+            };
+            let trimmed = self.trim(core, slot, &low, left);
+            if trimmed < left {
+                from = from.and_then(|slot| Slot::new(slot.number() + 1));
             }
-            let low = self.low_water_mark(core, slot);
-            self.trim(core, slot, &low);
+            left -= trimmed.max(1);
         }
-        // While a replica is away, the log would grow without bound. Trimming early is safe, and
-        // only costs that replica a full key list.
-        while core.store.delete_count() > core.config.delete_log_max {
-            let Some(slot) = core.store.slots_with_deletes().next() else { return };
-            let clock = core.store.clock(slot).clone();
-            self.trim(core, slot, &clock);
-        }
+        self.trim_pass = Some(TrimPass { due: now + TRIM_PAUSE, from });
     }
 
     /// The dots that all replicas of a slot are believed to have.
@@ -112,12 +150,18 @@ impl AntiEntropy {
         low
     }
 
-    fn trim<D: Disk>(&mut self, core: &mut Core<D>, slot: Slot, low: &DotSet) {
-        let most = TRIM_STEPS * core.config.members_per_step;
-        let covered = core.store.deleted_dots(slot).filter(|dot| low.contains(*dot));
+    /// Trims about `most` of the deletes that `low` covers. Returns how many of the `most` it used.
+    fn trim<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        slot: Slot,
+        low: &DotSet,
+        most: usize,
+    ) -> usize {
+        let covered = core.store.deletes_known_to(slot, low).take(most).zip(1..);
         // A higher mark sends more replicas a full key list, so it rises only to trim something.
-        let Some((before, last)) = covered.take(most + 1).enumerate().last() else { return };
-        match before == most && low.names(last) {
+        let Some((last, count)) = covered.last() else { return 0 };
+        match count == most && low.names(last) {
             true => core.store.stage_mark(slot, &low.named_up_to(last)),
             false => core.store.stage_mark(slot, low),
         }
@@ -125,5 +169,6 @@ impl AntiEntropy {
         if !core.store.has_deletes(slot) {
             self.forget_peer_clocks(slot);
         }
+        count
     }
 }

@@ -58,7 +58,7 @@ use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 use crate::storage::Disk;
 
 use bursts::BurstLimiter;
-use delete_log::PeerClocks;
+use delete_log::{PeerClocks, TrimPass};
 use healing::Healing;
 use nearest::Detours;
 use page::Exchange;
@@ -113,6 +113,7 @@ pub(super) struct AntiEntropy {
     /// The exchange of each slot in `in_flight`.
     pub(super) exchanges: Waiting<Exchange>,
     pub(super) peer_clocks: PeerClocks,
+    trim_pass: Option<TrimPass>,
     pub(super) folding: Folding,
     /// Where the next round of stripping residual contexts begins.
     strip_from: Option<Slot>,

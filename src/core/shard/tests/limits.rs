@@ -278,27 +278,40 @@ fn without_memory_for_keys_only_new_keys_are_refused() {
     assert_eq!(write(&mut cluster, named(taken + deleted)), Some(FailureCode::DiskFull));
 }
 
-#[test]
-fn a_long_delete_log_is_trimmed_in_parts_until_it_is_empty() {
+/// The lengths that a delete log of 40 deletes goes through, in steps of a millisecond.
+fn lengths_of_a_delete_log(delete_log_max: u64, is_cut: bool) -> Vec<usize> {
     let mut plan = Plan::default();
-    plan.config.members_per_step = 2;
+    (plan.config.members_per_step, plan.config.delete_log_max) = (2, delete_log_max);
     plan.config.anti_entropy_interval = Duration::from_secs(1);
     let mut cluster = Cluster::new(plan);
+    if is_cut {
+        cluster.stop(3);
+    }
     let slot = Token::of(&put("k", 1).key).slot();
-    for number in 0..300 {
-        let node = 1 + (number % 3) as u16;
+    for number in 0..40 {
+        let node = 1 + (number % 2) as u16;
         let delete = Put { value: None, basis: Basis::Overwrite, ..put("k", 1) };
         for (request, put) in [(2 * number, put("k", 1)), (2 * number + 1, delete)] {
             cluster.client(node, frame(request, put));
             cluster.settle();
         }
     }
-    let logged = |cluster: &Cluster| cluster.shard(1, slot).core.store.deleted_dots(slot).count();
+    let logged = |cluster: &Cluster| cluster.shard(1, slot).core.store.deletes(slot).count();
     let mut lengths = vec![logged(&cluster)];
-    for _ in 0..300 {
-        cluster.wait(Duration::from_millis(100));
+    for _ in 0..5_000 {
+        cluster.wait(Duration::from_millis(1));
         lengths.push(logged(&cluster));
     }
     lengths.dedup();
-    assert_eq!(lengths, [300, 235, 170, 105, 40, 0]);
+    lengths
+}
+
+#[test]
+fn a_long_delete_log_is_trimmed_in_steps_until_it_is_empty() {
+    assert_eq!(lengths_of_a_delete_log(1_000, false), [40, 32, 24, 16, 8, 0]);
+}
+
+#[test]
+fn a_delete_log_that_a_replica_still_needs_is_trimmed_in_steps_to_its_limit() {
+    assert_eq!(lengths_of_a_delete_log(20, true), [40, 33, 25, 17]);
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::collections::{Collections, Due, unknown_to};
+use super::collections::{Collections, Due, known_to, unknown_to};
 use super::entry::{IndexEntry, account_replacement};
 use super::expiries::Expiries;
 use super::fingerprints::Fingerprints;
@@ -376,8 +376,12 @@ impl Index {
         log.into_iter().flatten().map(|(dot, logged)| (*dot, logged.key.unpack()))
     }
 
-    pub(in crate::storage) fn deleted_dots(&self, slot: Slot) -> impl Iterator<Item = Dot> {
-        self.slot(slot).into_iter().flat_map(|slot| slot.deletes.keys().copied())
+    pub(in crate::storage) fn deletes_known_to<'a>(
+        &'a self,
+        slot: Slot,
+        clock: &'a DotSet,
+    ) -> impl Iterator<Item = Dot> {
+        self.slot(slot).into_iter().flat_map(|slot| known_to(&slot.deletes, clock))
     }
 
     pub(in crate::storage) fn deletes_unknown_to<'a>(

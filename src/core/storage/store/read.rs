@@ -81,9 +81,13 @@ impl<D: Disk> Store<D> {
         Box::new(self.index.deletes(slot))
     }
 
-    /// The dots of a slot's delete log, in order.
-    pub fn deleted_dots(&self, slot: Slot) -> impl Iterator<Item = Dot> {
-        self.index.deleted_dots(slot)
+    /// The dots of a slot's delete log that `clock` has, in order.
+    pub fn deletes_known_to<'a>(
+        &'a self,
+        slot: Slot,
+        clock: &'a DotSet,
+    ) -> impl Iterator<Item = Dot> {
+        self.index.deletes_known_to(slot, clock)
     }
 
     /// The part of a slot's delete log whose dots `clock` lacks.

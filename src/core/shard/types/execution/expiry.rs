@@ -149,6 +149,9 @@ impl<D: Disk> Execution<'_, D> {
         progress: &mut Progress,
     ) -> Result<(), Stop> {
         if let Some(ttl_records) = self.ttl_records_if_due()? {
+            if progress.cursor.is_some() {
+                self.shorten_step();
+            }
             // One entry more than there are steps, so that the loop pauses unless it is the end.
             for stored in self.entries_from(progress.cursor.as_ref(), self.steps + 1) {
                 let (key, entry) = &stored;

@@ -38,6 +38,9 @@ impl<D: Disk> Execution<'_, D> {
         if self.collection().is_none() {
             return Ok(());
         }
+        if progress.cursor.is_some() {
+            self.shorten_step();
+        }
         let from = progress
             .cursor
             .take()

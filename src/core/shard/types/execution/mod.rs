@@ -26,6 +26,11 @@ use crate::storage::Disk;
 use crate::types::DataType;
 use crate::wire::{Command, CommandError, CommandResult, Commands};
 
+/// The most members in each further step of a pass over a whole collection. The first step is
+/// larger, so that most keys are deleted at once. The others follow each other closely, and a
+/// request for another key waits for several of them.
+const LATER_STEP_MAX: usize = 128;
+
 /// Why a command has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
@@ -255,6 +260,12 @@ impl<'a, D: Disk> Execution<'a, D> {
                 Ok(CommandResult::Contributions(cell.contributions(self.core.store.retired())))
             }
         }
+    }
+
+    /// Gives up the steps beyond [`LATER_STEP_MAX`], because a pass goes on after a pause.
+    fn shorten_step(&mut self) {
+        let surplus = self.steps.saturating_sub(LATER_STEP_MAX);
+        (self.steps, self.steps_given) = (self.steps - surplus, self.steps_given - surplus);
     }
 
     /// Takes one step that may write this many bytes, or pauses.

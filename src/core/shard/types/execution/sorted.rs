@@ -21,6 +21,9 @@ impl<D: Disk> Execution<'_, D> {
     /// Goes on building an order, and brings it up to date.
     fn refresh(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
         if let Some(from) = cached.unbuilt_from {
+            if from > 0 {
+                self.shorten_step();
+            }
             // One cell more than there are steps, so that the loop pauses unless it is the end.
             for cell in Vec::from_iter(self.cells_of(SortedSet, from).take(self.steps + 1)) {
                 cached.unbuilt_from = Some(cell.hash);
