@@ -95,7 +95,14 @@ fn pipelines_on_both_sides_of_a_split_keep_their_order_and_tell_the_truth() {
     cluster.wait_until_whole();
     // This node may not have the value of `a` yet, and then its overwrite takes two rounds.
     let lines = ["RD.LEVEL READ all WRITE all", "SET a 4", "DEL a", "MGET a b c"];
-    assert_eq!(pipelined(&mut alone, &lines)[3], Reply::Array(vec![Reply::Null; 3]));
+    // A late rumour can take a replica down again for a moment.
+    let replies = eventually("all replicas answer", || match pipelined(&mut alone, &lines) {
+        replies if replies.iter().any(|it| matches!(it, Reply::Error(_))) => {
+            Err(format!("{replies:?}"))
+        }
+        replies => Ok(replies),
+    });
+    assert_eq!(replies[3], Reply::Array(vec![Reply::Null; 3]));
 }
 
 #[test]
