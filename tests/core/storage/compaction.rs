@@ -256,9 +256,9 @@ fn steps_are_short_unless_writes_go_on() {
     assert!(idle > 4 * busy, "{idle} steps without writes, {busy} with them");
 }
 
-/// How many steps move something when a log has much garbage, and also 3,000 members of one set or
-/// their deletes.
-fn steps_that_move_a_set(is_deleted: bool) -> usize {
+/// The bytes that each step moves when 3,000 members of one set, or their deletes, lie among much
+/// garbage.
+fn steps_that_move_a_set(is_deleted: bool) -> Vec<u64> {
     let options = Options { segment_bytes: 16 << 20, ..SMALL };
     let (mut store, _) = Store::open(MemoryDisk::new(0), options).expect("it opens");
     let set = Key::new("default", b"set").expect("a key");
@@ -273,18 +273,17 @@ fn steps_that_move_a_set(is_deleted: bool) -> usize {
             store.stage_entry(slot, &key, &[dot], &[], entry);
         }
         if counter % 100 == 0 {
-            settle(&mut store);
-            make_ahead(&mut store);
+            put_sized(&mut store, "garbage", counter, 500_000);
         }
     }
-    (1..=100).for_each(|counter| put_sized(&mut store, "garbage", counter, 500_000));
-    let mut steps = 0;
+    (3001..3080).for_each(|counter| put_sized(&mut store, "garbage", counter, 500_000));
+    let mut steps = Vec::new();
     while store.is_compacting() {
         let (_, moved) = store.written_bytes();
         if store.compacts() {
             store.compact(Counters::default).expect("all values can be read");
         }
-        steps += usize::from(store.written_bytes().1 > moved);
+        steps.push(store.written_bytes().1 - moved);
         store.release();
         settle(&mut store);
         make_ahead(&mut store);
@@ -294,8 +293,10 @@ fn steps_that_move_a_set(is_deleted: bool) -> usize {
 
 #[test]
 fn a_large_collection_and_its_deletes_are_moved_in_short_steps() {
-    let steps = [false, true].map(steps_that_move_a_set);
-    assert!(steps.iter().all(|steps| *steps >= 3000 / 128), "{steps:?}");
+    for steps in [false, true].map(steps_that_move_a_set) {
+        let (all, longest) = (steps.iter().sum::<u64>(), steps.iter().max().expect("a step"));
+        assert!(all > 3000 * 30 && longest * 12 < all, "{steps:?}");
+    }
 }
 
 /// Replaces a key's value by one of 900 bytes.
