@@ -305,9 +305,8 @@ impl Counts {
     /// Exercised only where clients use the options of requests.
     const ZONES: [&str; 3] = ["of these within a zone", "short reads", "short writes"];
 
-    /// Exercised only where clients send commands.
-    const TYPES: [&str; 4] =
-        ["ok calls", "unknown calls", "additions held to a later read", "counters shrunk"];
+    /// The labels of the first and the last counter that only clients which send commands reach.
+    const OF_COMMANDS: [&str; 2] = ["ok calls", "counters shrunk"];
 
     /// The counters that only runs with sites must reach, with their labels.
     pub fn of_sites(&self) -> Vec<(&'static str, u64)> {
@@ -318,8 +317,12 @@ impl Counts {
     /// that hardly occur outside their own profile, or that scrubbing quickly prevents, are exempt.
     pub fn missing(&self) -> Vec<&'static str> {
         let rare = ["slots reset", "actors retired", "values said to be unreadable"];
-        let asked = self.named().into_iter().take_while(|(name, _)| *name != Self::FIRST_OF_SITES);
-        let asked = asked.filter(|(name, _)| !rare.contains(name) && !Self::TYPES.contains(name));
+        let mut named = self.named();
+        let place = |label| named.iter().position(|(name, _)| *name == label).expect("a label");
+        let [first, last] = Self::OF_COMMANDS.map(place);
+        named.drain(first..=last);
+        let asked = named.into_iter().take_while(|(name, _)| *name != Self::FIRST_OF_SITES);
+        let asked = asked.filter(|(name, _)| !rare.contains(name));
         let asked =
             asked.filter(|(name, _)| !Self::LED.contains(name) && !Self::ZONES.contains(name));
         asked.filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()
