@@ -283,6 +283,20 @@ pub enum Rule {
     TtlRecordEnded,
     /// A counter or collection is deleted as expired only after a majority was asked, if one is up.
     ExpiryAsksMajority,
+    /// A claim or a proposal is beaten by a higher ballot of its turn.
+    SerialHigher,
+    /// A claim or a proposal is beaten if its turn is over.
+    SerialOver,
+    /// A coordinator that finds proposals for its turn adopts that of the highest ballot.
+    SerialAdopt,
+    /// A serial read that finds marks of an open turn decides that turn before it answers.
+    SerialOpen,
+    /// A serial read answers only when a majority has all that it has read.
+    SerialConfirm,
+    /// A beaten coordinator runs its commands again only if its proposal has not won.
+    SerialOnce,
+    /// A replica finishes or deletes the marks that a coordinator has left.
+    SweepMarks,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
     EqualIsQuiet,
     /// A residual context is removed once the clock covers it.
@@ -336,7 +350,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 141] = [
+    pub const ALL: [Rule; 148] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -457,6 +471,13 @@ impl Rule {
         Rule::TtlRecordBegan,
         Rule::TtlRecordEnded,
         Rule::ExpiryAsksMajority,
+        Rule::SerialHigher,
+        Rule::SerialOver,
+        Rule::SerialAdopt,
+        Rule::SerialOpen,
+        Rule::SerialConfirm,
+        Rule::SerialOnce,
+        Rule::SweepMarks,
         Rule::EqualIsQuiet,
         Rule::StripResidual,
         Rule::TrimDeletes,

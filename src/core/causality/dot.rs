@@ -16,6 +16,10 @@ impl Actor {
     /// The number of random bits that tell one member's actors apart.
     pub const NONCE_BITS: u32 = 48;
 
+    /// The actor whose counter in a slot's clock is the last turn of serial operations. It is no
+    /// member's, writes nothing, and is never retired.
+    pub const TURNS: Actor = Actor(0);
+
     /// The actor of `member` whose nonce is the low 48 bits of `actor_nonce`.
     pub fn new(member: u16, actor_nonce: u64) -> Self {
         Actor(
@@ -36,6 +40,13 @@ impl Actor {
     /// The member that writes or wrote under this actor ID.
     pub fn member(self) -> u16 {
         (self.0 >> Self::NONCE_BITS) as u16
+    }
+
+    /// The second actor ID that goes with this one, under which its member writes the decisions of
+    /// serial operations. Both are in use, and are retired, at the same time.
+    #[must_use]
+    pub fn serial(self) -> Actor {
+        Actor(self.0 ^ ((1 << Self::NONCE_BITS) - 1))
     }
 
     /// The random part of the actor ID.

@@ -47,6 +47,12 @@ impl DotSet {
         set
     }
 
+    /// The set of the dots of one actor up to `last`.
+    pub fn up_to(last: Dot) -> Self {
+        let by_actor = (last.counter > 0).then(|| (last.actor, Runs::up_to(last.counter)));
+        DotSet { by_actor: by_actor.into_iter().collect(), ..DotSet::EMPTY }
+    }
+
     /// The set of every dot of the first `closed` retired actors.
     ///
     /// # Panics

@@ -50,6 +50,7 @@ pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
 /// `DISCARD`
 pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
     settings.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
+    settings.watch = None;
     Ok(Step::Done(Reply::OK))
 }
 

@@ -165,11 +165,15 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// options of this connection, and returns them with what the bucket's policy adds.
 pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (mut read, mut write) = (settings.read, settings.write);
+    let mut reads_serially = settings.reads_serially;
     let mut options = Options::from(arguments, 1);
     while let Some(option) = options.next() {
         let value = options.value()?;
         match option.as_str() {
-            "READ" => read = level(value)?,
+            "READ" => {
+                reads_serially = value.eq_ignore_ascii_case(b"serial");
+                read = if reads_serially { Some(Level::Quorum) } else { level(value)? };
+            }
             "WRITE" => write.level = level(value)?,
             "STRICT" => write.strict = switch(value)?,
             "LOCAL" => write.local = switch(value)?,
@@ -177,12 +181,13 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             _ => return Err(syntax()),
         }
     }
-    (settings.read, settings.write) = (read, write);
+    (settings.read, settings.write, settings.reads_serially) = (read, write, reads_serially);
     let policy = settings.policy();
     let applies = read.is_none() || write.level.is_none();
     let shown = |on: bool| Reply::text(if on { "yes" } else { "no" });
+    let read_level = read.unwrap_or(policy.read_level).to_string();
     let levels = [
-        ("read", Reply::text(read.unwrap_or(policy.read_level).to_string())),
+        ("read", Reply::text(if reads_serially { "serial" } else { &read_level })),
         ("write", Reply::text(write.level.unwrap_or(policy.write_level).to_string())),
         ("strict", shown(write.strict || write.level.is_none() && policy.strict)),
     ];

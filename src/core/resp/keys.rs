@@ -11,7 +11,7 @@ use super::expiry::{last_to_expire, with_expiry};
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{self, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
-use super::times::{Expiry, Unit, set_options};
+use super::times::{Expiry, SetOptions, Unit, set_options};
 use super::types::{self, is_typed, read_first, strings};
 use crate::key::Key;
 use crate::types::DataType;
@@ -71,9 +71,12 @@ pub fn exists(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     ))
 }
 
-/// `SET key value [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
+/// `SET key value [NX | XX | IFEQ value | IFNE value] [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
 pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (expiry, get) = set_options(arguments, settings.now_ms)?;
+    let SetOptions { expiry, get, condition } = set_options(arguments, settings.now_ms)?;
+    if condition.is_some() {
+        return types::start(strings::set(settings, arguments)?, settings);
+    }
     let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
     if !get && expiry != Expiry::Kept {
         let put = settings.put(key, Some(value), Basis::Overwrite);
@@ -98,9 +101,8 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// Whether this `SET` reads before it writes.
 pub fn set_reads(arguments: &[Bytes]) -> bool {
     let options = arguments.get(3..).unwrap_or_default();
-    options.iter().any(|option| {
-        option.eq_ignore_ascii_case(b"GET") || option.eq_ignore_ascii_case(b"KEEPTTL")
-    })
+    let reading = ["GET", "KEEPTTL", "NX", "XX", "IFEQ", "IFNE"];
+    options.iter().any(|option| reading.iter().any(|it| option.eq_ignore_ascii_case(it.as_bytes())))
 }
 
 /// Whether `later` makes `earlier` redundant, because both are plain writes that differ at most in
@@ -135,6 +137,9 @@ pub fn setex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 
 /// `GETSET key value`
 pub fn getset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if strings::is_exclusive_getset(settings, arguments) {
+        return types::start(strings::getset(settings, arguments)?, settings);
+    }
     let mut as_set = arguments.clone();
     as_set.push(Bytes::from_static(b"GET"));
     set(settings, &as_set)
@@ -255,6 +260,9 @@ fn seen(got: &GetReply) -> Basis {
 
 /// `GETDEL key`
 pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if settings.takes_exclusively() {
+        return types::start(strings::getdel(settings, arguments)?, settings);
+    }
     let key = settings.key(&arguments[1])?;
     read_first(settings, arguments, strings::getdel, move |got, settings| {
         let reply = value(&got)?;

@@ -7,7 +7,7 @@ use super::parse::{Arguments, COMMAND_BYTES_MAX};
 use super::reply::Reply;
 
 /// The commands that run at once, also in a transaction.
-const NOT_QUEUED: [&str; 5] = ["MULTI", "EXEC", "DISCARD", "RESET", "QUIT"];
+const NOT_QUEUED: [&str; 6] = ["MULTI", "EXEC", "DISCARD", "WATCH", "RESET", "QUIT"];
 /// The commands that would change how the reply to `EXEC` is sent, or with which rights.
 const NOT_ALLOWED: [&str; 6] =
     ["AUTH", "HELLO", "SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];

@@ -13,7 +13,7 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
-use crate::ring::{BucketPolicy, MemberNumber, Ring, Token};
+use crate::ring::{BucketPolicy, Feature, MemberNumber, Ring, Token};
 use crate::types::DataType;
 use crate::wire::{
     Action, Basis, Consistency, FailureCode, FailureReason, Get, GetReply, Level, Operation,
@@ -93,6 +93,15 @@ pub fn unknown_if_partly_done(step: StepResult, has_written: bool) -> StepResult
     })
 }
 
+/// What `WATCH` has left for the next `EXEC`.
+#[derive(Debug)]
+pub enum Watch {
+    /// The key, and its version at that time.
+    Key(Key, u64),
+    /// `WATCH` has failed, so the transaction must not run.
+    Failed,
+}
+
 /// A connection's settings, which commands read and change.
 #[derive(Debug)]
 pub struct Settings {
@@ -108,6 +117,10 @@ pub struct Settings {
     pub database: i64,
     /// The commands since `MULTI`.
     pub transaction: Option<Transaction>,
+    /// The key that the next transaction depends on.
+    pub watch: Option<Watch>,
+    /// Whether reads are serial operations.
+    pub reads_serially: bool,
     /// How many replicas must answer a read. With `None` the bucket's policy applies.
     pub read: Option<Level>,
     /// The level of writes, and the options of all requests.
@@ -139,6 +152,8 @@ impl Settings {
             bucket: DEFAULT_BUCKET.to_owned(),
             database: 0,
             transaction: None,
+            watch: None,
+            reads_serially: false,
             read: None,
             write: Consistency::default(),
             now_ms: 0,
@@ -165,6 +180,26 @@ impl Settings {
     pub fn policy(&self) -> BucketPolicy {
         let ring = self.switched_ring.as_ref();
         ring.and_then(|(ring, _)| ring.policies.of(&self.bucket)).copied().unwrap_or_default()
+    }
+
+    /// Whether the connection reads or writes at a level below a majority of the replicas.
+    pub fn asks_fewer_than_a_majority(&self) -> bool {
+        let levels = match (self.read, self.write.level) {
+            (None, None) => [self.policy().read_level, self.policy().write_level],
+            (read, write) => [read, write].map(Option::unwrap_or_default),
+        };
+        let copies = self.switched_ring.as_ref().map(|(ring, _)| ring.partitions[0].row.len());
+        levels.into_iter().any(|level| match level {
+            Level::One => true,
+            Level::Count(_) => copies.is_some_and(|it| level.needed(it) < Level::Quorum.needed(it)),
+            Level::Quorum | Level::All => false,
+        })
+    }
+
+    /// Whether `GETDEL` and `GETSET` are serial operations.
+    pub fn takes_exclusively(&self) -> bool {
+        self.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::Serial))
+            && !self.asks_fewer_than_a_majority()
     }
 
     /// The connection's level and options for reads.

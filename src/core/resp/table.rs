@@ -5,10 +5,10 @@ use super::parse::Arguments;
 use super::reply::Reply;
 use super::running::REQUESTS_MAX;
 use super::step::{
-    EXCERPT_BYTES, Settings, Step, StepResult, excerpt, unknown_subcommand, wrong_arity,
+    EXCERPT_BYTES, Settings, Step, StepResult, Watch, excerpt, unknown_subcommand, wrong_arity,
 };
 use super::types::batch::{Batch, Handlers};
-use super::types::{self, PlanResult, algebra, members, rename, sorted, strings};
+use super::types::{self, PlanResult, algebra, exclusive, members, rename, sorted, strings};
 use super::unsupported::reason;
 use super::{connection, databases, expiry, extensions, info, keys, scan, step};
 use crate::ring::Token;
@@ -132,6 +132,15 @@ pub static COMMANDS: &[Command] = &[
     Command::new("MULTI", 1, NONE, Kind::Other, connection::multi),
     Command::new("EXEC", 1, NONE, Kind::Connection, exec),
     Command::new("DISCARD", 1, NONE, Kind::Other, connection::discard),
+    Command::new("WATCH", -2, ALL, Kind::Connection, exclusive::watch),
+    Command::new("UNWATCH", 1, NONE, Kind::Connection, exclusive::unwatch),
+    Command::typed("SETNX", 3, Kind::Changes, exclusive::setnx),
+    Command::typed("HSETNX", 4, Kind::Changes, exclusive::hsetnx),
+    Command::typed("DELIFEQ", 3, Kind::Changes, exclusive::delifeq),
+    Command::typed("DELEX", -2, Kind::Changes, exclusive::delex),
+    Command::typed("SPOP", -2, Kind::Changes, exclusive::pop),
+    Command::typed("ZPOPMIN", -2, Kind::Changes, exclusive::pop),
+    Command::typed("ZPOPMAX", -2, Kind::Changes, exclusive::pop),
     Command::typed("INCRBY", 3, Kind::Writes, strings::incr),
     Command::typed("DECR", 2, Kind::Writes, strings::incr),
     Command::typed("DECRBY", 3, Kind::Writes, strings::incr),
@@ -250,6 +259,10 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
 pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let command = check(settings, arguments)?;
     match (command.begin, command.plan) {
+        // Only a plan can be serial, and only a batch can run one that has several keys.
+        (Some(_), Some(_)) if settings.reads_serially && command.kind == Kind::Reads => {
+            begin_all(settings, vec![arguments.clone()])
+        }
         (Some(begin), _) => begin(settings, arguments),
         (None, plan) => types::start(plan.expect("a handler")(settings, arguments)?, settings),
     }
@@ -260,13 +273,24 @@ const HANDLERS: Handlers = Handlers {
     plan: |settings, arguments| Some(find(&arguments[0])?.plan?(settings, arguments)),
     begin: |settings, arguments| step::unknown_if_partly_done(begin(settings, arguments), false),
     writes: |arguments| Footprint::of(arguments).writes,
+    has_keys: |arguments| {
+        find(&arguments[0]).is_some_and(|it| !matches!(it.kind, Kind::Connection | Kind::Other))
+    },
 };
 
 /// `EXEC`
 fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
     let transaction =
         settings.transaction.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
-    Batch::new(transaction.into_commands()?, HANDLERS, true).advance(settings)
+    let watch = settings.watch.take();
+    let batch = Batch::new(transaction.into_commands()?, HANDLERS, true);
+    match watch {
+        None => batch.advance(settings),
+        Some(Watch::Key(key, version)) => batch.advance_if(key, version, settings),
+        Some(Watch::Failed) => Err(Reply::Error(
+            "EXECABORT Transaction discarded because WATCH has failed.".to_owned(),
+        )),
+    }
 }
 
 /// Starts pipelined commands together. [`can_share_request`] holds for each.
@@ -329,7 +353,7 @@ impl Footprint {
                 || command.name == "SET" && keys::set_reads(arguments),
             renews: kind == Kind::Renews,
             writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Renews),
-            is_global: command.keys == NONE && kind != Kind::Other,
+            is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
             keys: (first as usize, keys as usize, step as usize),
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::reply::Reply;
 use super::step::{Options, number, syntax};
-use crate::wire::Conditions;
+use crate::wire::{Condition, Conditions};
 
 /// When a value that a command writes expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,24 +141,40 @@ impl ExpiryOption {
     }
 }
 
-/// Reads the options of `SET`: the expiry, and whether the previous value is wanted.
-pub fn set_options(arguments: &[Bytes], now_ms: u64) -> Result<(Expiry, bool), Reply> {
-    let (mut chosen, mut get) = (None, false);
+/// The options of `SET`.
+pub struct SetOptions {
+    pub expiry: Expiry,
+    /// Whether the previous value is wanted.
+    pub get: bool,
+    pub condition: Option<Condition>,
+}
+
+/// Reads the options of `SET`.
+pub fn set_options(arguments: &[Bytes], now_ms: u64) -> Result<SetOptions, Reply> {
+    let (mut chosen, mut get, mut condition) = (None, false, None);
     let mut options = Options::from(arguments, 3);
     while let Some(option) = options.next() {
+        let mut require = |new: Condition| match condition.replace(new.clone()) {
+            Some(old) if old != new => Err(syntax()),
+            Some(_) | None => Ok(()),
+        };
         match option.as_str() {
             "GET" => get = true,
-            "NX" | "XX" | "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE" => {
-                return Err(Reply::error(
-                    "SET with a condition is not supported: two nodes could both find it met; write with RD.SET and the \
-                     context of a read",
-                ));
+            "NX" => require(Condition::Absent)?,
+            "XX" => require(Condition::Present)?,
+            "IFEQ" => require(Condition::Equals(options.value()?.clone()))?,
+            "IFNE" => require(Condition::Differs(options.value()?.clone()))?,
+            "IFDEQ" | "IFDNE" => {
+                return Err(Reply::error(format!(
+                    "{option} is not supported: values have no digest; compare the value with IFEQ or IFNE"
+                )));
             }
             "KEEPTTL" => ExpiryOption::Keep.choose(&mut chosen)?,
             option => ExpiryOption::timed(option, || options.value())?.choose(&mut chosen)?,
         }
     }
-    Ok((chosen.map_or(Ok(Expiry::Never), |it| it.expiry(&arguments[0], now_ms))?, get))
+    let expiry = chosen.map_or(Ok(Expiry::Never), |it| it.expiry(&arguments[0], now_ms))?;
+    Ok(SetOptions { expiry, get, condition })
 }
 
 /// Reads the options of `GETEX`.

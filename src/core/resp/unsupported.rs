@@ -6,10 +6,10 @@
 
 use super::reply::Reply;
 
-const CONDITIONS: &str = "SETNX MSETNX HSETNX RENAMENX WATCH UNWATCH";
+const CONDITIONS: &str = "MSETNX RENAMENX";
 const MOVES: &str = "COPY MOVE SWAPDB SMOVE SUNIONSTORE SINTERSTORE SINTERCARD SDIFFSTORE ZRANGESTORE ZUNION ZUNIONSTORE \
     ZINTER ZINTERSTORE ZINTERCARD ZDIFF ZDIFFSTORE LCS SORT SORT_RO";
-const POPS: &str = "SPOP ZPOPMIN ZPOPMAX ZMPOP BZPOPMIN BZPOPMAX BZMPOP HGETDEL";
+const POPS: &str = "ZMPOP BZPOPMIN BZPOPMAX BZMPOP HGETDEL";
 const PARTS: &str = "APPEND SETRANGE SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO PFADD PFMERGE PFCOUNT";
 const SCRIPTS: &str = "EVAL EVAL_RO EVALSHA EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO";
 const FIELD_TTLS: &str = "HGETEX HSETEX HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HTTL HPTTL HEXPIRETIME HPEXPIRETIME HPERSIST";
@@ -32,7 +32,7 @@ const NO_MESSAGES: &str =
 const REASONS: [(&[&str], &str); 14] = [
     (
         &[CONDITIONS],
-        "two nodes could both find the condition met; write with RD.SET and the context of a read, and look at its siblings",
+        "a condition can cover only one key; use SET with NX for each key, or a hash with WATCH",
     ),
     (
         &[MOVES],
@@ -40,7 +40,7 @@ const REASONS: [(&[&str], &str); 14] = [
     ),
     (
         &[POPS],
-        "two nodes could hand out the same member; read it, and then remove it with HDEL, SREM or ZREM",
+        "a pop takes members of one set, and does not wait; use ZPOPMIN or ZPOPMAX, or WATCH for a hash",
     ),
     (
         &[PARTS],

@@ -26,6 +26,8 @@ pub enum Feature {
     Relay,
     /// Keys may be counters, hashes, sets and sorted sets.
     Types,
+    /// Requests may have conditions, and may read at the level `serial`.
+    Serial,
 }
 
 impl Feature {
@@ -36,6 +38,7 @@ impl Feature {
         Feature::Copies,
         Feature::Relay,
         Feature::Types,
+        Feature::Serial,
     ];
 
     /// The protocol of the newest feature.
@@ -48,7 +51,8 @@ impl Feature {
             | Feature::RequestOptions
             | Feature::Copies
             | Feature::Relay
-            | Feature::Types => 7,
+            | Feature::Types
+            | Feature::Serial => 7,
         }
     }
 
@@ -62,6 +66,9 @@ impl Feature {
             Feature::Copies => "The number of copies cannot be changed.",
             Feature::Relay => "A write crosses to another zone once for each replica there.",
             Feature::Types => "Counters, hashes, sets and sorted sets are refused.",
+            Feature::Serial => {
+                "Conditional writes are refused, and GETDEL and GETSET may give one value to two clients."
+            }
         }
     }
 }

@@ -33,6 +33,8 @@ impl Token {
     #[inline]
     pub fn of_stored(key: &[u8]) -> Self {
         match crate::key::split_subkey(key) {
+            // The marks of a slot belong to no key, and are named by the slot's number.
+            Some(([], &[high, low], _)) => Slot(u16::from_be_bytes([high, low])).first_token(),
             Some((bucket, key, _)) => Token::of_names(bucket, key),
             None => Token::of_bytes(key),
         }

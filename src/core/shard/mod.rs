@@ -29,7 +29,7 @@
 //! - `relay` passes a write from another zone on to the replicas of this one.
 //! - `forward` passes a request on to a replica of its key.
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
-//! - `types` runs the commands on counters, hashes, sets and sorted sets.
+//! - `types` runs the commands on counters, hashes, sets and sorted sets, and serial operations.
 //! - `read_repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
 //! - `handoff` keeps outgoing slots until their new replicas have the data.
 //! - `actor_gc` retires actor IDs that are out of use.
@@ -210,6 +210,7 @@ impl<D: Disk> Shard<D> {
         let next = [
             wake,
             sweep,
+            self.next_sweep_of_marks(),
             self.next_fast_path_timer(),
             round,
             hints,

@@ -29,6 +29,10 @@ impl<D: Disk> Shard<D> {
         if let Some(options) = request.options_mut() {
             (options.by_policy, options.no_default_ttl) = (false, false);
         }
+        match request {
+            Request::Operation(operation) => operation.set_serial_terms(),
+            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {}
+        }
     }
 
     /// [`Shard::apply_policy`] for the fast path. Returns `false` if the request needs the slow

@@ -51,6 +51,7 @@ impl<D: Disk> Shard<D> {
                 Ready::Typed(typed) => self.begin_typed(typed.0, typed.1),
                 Ready::Surveyed(id, survey) => self.on_surveyed(id, survey),
                 Ready::GroupAnswered(id, response) => self.on_group_answered(id, *response),
+                Ready::NextInQueue(slot) => self.start_queued(slot),
             }
         }
     }
@@ -121,6 +122,10 @@ impl<D: Disk> Shard<D> {
                 self.puts.move_to_slow_path(core, id);
                 self.puts.on_local_failed(core, id);
             }
+            AfterFsync::SerialVoted(member, head) => {
+                self.after_fsync(AfterFsync::Voted(member, head), durable)
+            }
+            AfterFsync::SerialLocalAck(id) => self.after_fsync(AfterFsync::LocalAck(id), durable),
             AfterFsync::Answer(id) => core.on_answer_durable(id, durable),
             AfterFsync::FoldReport(id) => {
                 self.anti_entropy.folding.send_fold_report(core, id, durable)

@@ -415,6 +415,7 @@ impl<D: Disk> Shard<D> {
         self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
         self.sweep();
+        self.sweep_marks();
         let gets = &self.gets;
         let corrupt = self.compactor.step(&mut self.core, |victims| gets.needs_segments(victims));
         if let Some(hint) = corrupt {

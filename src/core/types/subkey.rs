@@ -4,10 +4,12 @@
 //! |---|---|
 //! | 128 + the length of the bucket's name, then the name | u8, bytes |
 //! | the key | u16 big-endian length, bytes |
-//! | section | u8: 0 TTL record, 1 string, 2 hash, 3 set, 4 sorted set |
+//! | section | u8: 0 TTL record, 1 string, 2 hash, 3 set, 4 sorted set, 5 marks |
 //! | the member's hash | u64 big-endian: see [`member_hash`] |
 //! | the member | u16 big-endian length, bytes; empty for a TTL record and a string |
 //! | only for a run: its first dot | actor and counter, u64 big-endian each |
+//!
+//! The marks of a slot have an empty bucket name, and the slot's number as their key.
 //!
 //! The first byte of a client's key is at most 64, so no subkey equals one. In the order of their
 //! bytes, the subkeys of a key are adjacent, and so are those of a section and of a cell.
@@ -20,9 +22,12 @@ use siphasher::sip::SipHasher13;
 use super::DataType;
 use crate::causality::{Actor, Dot};
 use crate::key::{self, Key, KeyError, SUBKEY_FLAG};
+use crate::ring::Slot;
 
 /// The maximum length of a member or of a hash's field, in bytes.
 pub const MEMBER_BYTES_MAX: usize = 4 * 1024;
+/// The number of [`Section::Marks`].
+const MARKS: u8 = 5;
 const HASH_KEY: [u8; 16] = *b"ringdove member1";
 
 /// The position of a member in its collection, which is also the cursor of a scan. It has 53 bits,
@@ -38,6 +43,8 @@ pub enum Section {
     TtlRecord,
     /// The members and runs of one type.
     Cells(DataType),
+    /// The marks of serial operations. They belong to a slot, and to none of its keys.
+    Marks,
 }
 
 impl Section {
@@ -45,6 +52,7 @@ impl Section {
         match self {
             Section::TtlRecord => 0,
             Section::Cells(data_type) => 1 + data_type as u8,
+            Section::Marks => MARKS,
         }
     }
 }
@@ -68,6 +76,18 @@ impl<'a> Subkey<'a> {
         Subkey { section: Section::TtlRecord, hash: 0, member: &[], run: None }
     }
 
+    /// The stored key of a slot's marks.
+    pub fn marks_of(slot: Slot) -> Key {
+        let marks = Subkey { section: Section::Marks, ..Subkey::ttl_record() };
+        marks.key(&Key::of_parts(b"", &slot.number().to_be_bytes()))
+    }
+
+    /// Whether a stored key is that of a slot's marks. No other has an empty bucket name.
+    #[inline]
+    pub fn is_marks(key: &Key) -> bool {
+        key.as_bytes().first() == Some(&SUBKEY_FLAG)
+    }
+
     /// The subkey of a member. A string has no such entry, because its plain entry serves as one.
     pub fn member(data_type: DataType, member: &'a [u8]) -> Self {
         Subkey { section: Section::Cells(data_type), hash: member_hash(member), member, run: None }
@@ -86,7 +106,7 @@ impl<'a> Subkey<'a> {
 
     /// Parses the bytes of a subkey. Returns `None` for all other bytes.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let (_, _, rest) = key::split_subkey(bytes)?;
+        let (bucket, name, rest) = key::split_subkey(bytes)?;
         let (&section, rest) = rest.split_first()?;
         let (hash, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
@@ -100,9 +120,20 @@ impl<'a> Subkey<'a> {
         };
         let section = match section.checked_sub(1) {
             None => Section::TtlRecord,
+            Some(_) if section == MARKS => Section::Marks,
             Some(number) => Section::Cells(*DataType::ALL.get(usize::from(number))?),
         };
+        let is_slot =
+            || name.try_into().is_ok_and(|it| Slot::new(u16::from_be_bytes(it)).is_some());
         let is_valid = match section {
+            Section::Marks => {
+                bucket.is_empty()
+                    && is_slot()
+                    && *hash == [0; 8]
+                    && member.is_empty()
+                    && run.is_none()
+            }
+            _ if bucket.is_empty() => false,
             Section::TtlRecord => member.is_empty() && run.is_none(),
             Section::Cells(DataType::String) => member.is_empty() && run.is_some(),
             Section::Cells(DataType::Set) => run.is_none(),
@@ -115,7 +146,8 @@ impl<'a> Subkey<'a> {
     /// Checks the bytes of any key that a store may hold: a client's key or a subkey.
     #[inline]
     pub fn check_stored(bytes: &[u8]) -> Result<(), KeyError> {
-        let is_valid = |(bucket, key, _)| key::check(bucket, key).is_ok();
+        let is_valid =
+            |(bucket, key, _): (&[u8], _, _)| bucket.is_empty() || key::check(bucket, key).is_ok();
         Key::check_bytes(bytes).or_else(|error| {
             let is_subkey = key::split_subkey(bytes).is_some_and(is_valid);
             if is_subkey && Subkey::parse(bytes).is_some() { Ok(()) } else { Err(error) }
@@ -153,7 +185,8 @@ impl<'a> Subkey<'a> {
     /// Whether a value with this dot makes the member exist. A run's values from other actors are
     /// the floors that resets have left.
     pub fn is_live(&self, dot: Dot) -> bool {
-        self.section != Section::TtlRecord && self.run.is_none_or(|run| run.actor == dot.actor)
+        matches!(self.section, Section::Cells(_))
+            && self.run.is_none_or(|run| run.actor == dot.actor)
     }
 }
 

@@ -1,7 +1,8 @@
 //! A write batch: all deltas that the commands of one request have made, for one key and its
 //! subkeys. Since protocol 7.
 //!
-//! Invariant: every delta of a batch belongs to its key. Not here: its bytes (`body`).
+//! Invariant: every delta of a batch belongs to its key, or to the marks of that key's slot. Not
+//! here: its bytes (`body`).
 
 use crate::causality::{Delta, DotSet, Value};
 use crate::key::Key;
@@ -23,15 +24,35 @@ pub struct WriteBatch {
     pub needs: DotSet,
     /// The deltas in the order in which they were made, each with its key or subkey.
     pub deltas: Vec<(Key, Delta<Value>)>,
+    /// For a step of a serial operation, the turn that the batch commits, or 0. Such a batch may
+    /// have no deltas, is never kept as hints, and is acknowledged only after a real fsync.
+    pub turn: Option<u64>,
+}
+
+/// A generous estimate of what one delta adds to the log besides its key and value.
+pub(crate) const RECORD_BYTES: u64 = 512;
+
+fn bytes_of(deltas: &[(Key, Delta<Value>)]) -> u64 {
+    let size = |(key, delta): &(Key, Delta<Value>)| {
+        key.as_bytes().len() + delta.values.iter().map(|(_, it)| it.bytes.len()).sum::<usize>()
+    };
+    deltas.iter().map(size).sum::<usize>() as u64
 }
 
 impl WriteBatch {
+    /// A step of a serial operation.
+    pub fn serial(key: Key, needs: DotSet, deltas: Vec<(Key, Delta<Value>)>, turn: u64) -> Self {
+        WriteBatch { key, owed_to: None, local: false, needs, deltas, turn: Some(turn) }
+    }
+
     /// The bytes of the keys and values.
     pub fn bytes(&self) -> u64 {
-        let size = |(key, delta): &(Key, Delta<Value>)| {
-            key.as_bytes().len() + delta.values.iter().map(|(_, it)| it.bytes.len()).sum::<usize>()
-        };
-        self.deltas.iter().map(size).sum::<usize>() as u64
+        bytes_of(&self.deltas)
+    }
+
+    /// A generous estimate of what these deltas add to the log.
+    pub(crate) fn log_bytes(deltas: &[(Key, Delta<Value>)]) -> u64 {
+        bytes_of(deltas) + RECORD_BYTES * deltas.len() as u64
     }
 
     /// Whether the batch adds a value or a member. The floors that a delete leaves do not count, so

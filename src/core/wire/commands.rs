@@ -39,6 +39,33 @@ pub struct Commands {
     /// refused, unless only one of them writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_transaction: bool,
+    /// Whether the commands are one serial operation. They then ask a majority of all replicas,
+    /// whatever the levels and options say, and are linearizable with other serial operations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_serial: bool,
+}
+
+/// What a key must be like for a conditional write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Condition {
+    /// The key does not exist, as any type.
+    Absent,
+    /// The key exists, as any type.
+    Present,
+    /// The key is this string.
+    Equals(Bytes),
+    /// The key does not exist, or is another string.
+    Differs(Bytes),
+}
+
+impl Condition {
+    fn size(&self) -> usize {
+        match self {
+            Condition::Absent | Condition::Present => 0,
+            Condition::Equals(value) | Condition::Differs(value) => value.len(),
+        }
+    }
 }
 
 /// When a key expires after a command.
@@ -163,6 +190,19 @@ pub enum Command {
     /// Deletes the writes that a `Snapshot` has read, and no later ones: `Count` of the members
     /// that it has removed whole.
     DeleteSeen { receipt: Box<Receipt> },
+    /// Like `Set` if the condition is met. Otherwise `Unmet`, which has the string with `get`.
+    SetIf { condition: Condition, value: Bytes, expiry: Expiry, get: bool },
+    /// Like `Delete` if the condition is met, and otherwise `Unmet`.
+    DeleteIf { condition: Condition },
+    /// Writes a field that a hash lacks: `Written`, or `Unmet`.
+    PutIfAbsent { field: Bytes, value: Bytes },
+    /// Removes random members of a set, or the first of a sorted set: `Members`.
+    Pop { data_type: DataType, count: u64, reverse: bool },
+    /// Tells a number that changes with the key's content and TTL: `Version`.
+    Version,
+    /// Gives `Version` if the key has this one. Otherwise it gives `Unmet`, and no later command of
+    /// the request runs.
+    Require { version: u64 },
 }
 
 /// A key's type, size and deadline.
@@ -204,6 +244,9 @@ pub enum CommandError {
     /// The context is not from this key and this cluster.
     #[error("the context is not one of this key")]
     BadContext,
+    /// A condition compares a value with siblings that differ.
+    #[error("the key has conflicting values")]
+    Siblings,
 }
 
 /// The result of one command.
@@ -229,6 +272,10 @@ pub enum CommandResult {
     Contributions(Vec<Contribution>),
     /// Some `members`, of which a string is one without a name, and the `receipt` for them.
     Snapshot { members: Vec<Member>, receipt: Box<Receipt> },
+    /// The condition was not met, so nothing was written. This is the string, if it was asked for.
+    Unmet(Option<Content>),
+    /// The key's version.
+    Version(u64),
     /// The command was not done.
     Error(CommandError),
 }
@@ -255,9 +302,10 @@ impl Results {
 }
 
 impl Commands {
-    /// Commands that see the writes of `read` replicas.
+    /// Commands that see the writes of `read` replicas. They are serial if one of them must be.
     pub fn new(commands: Vec<Command>, read: Level, writer: impl Into<String>) -> Self {
         Commands {
+            is_serial: commands.iter().any(Command::needs_exclusion),
             commands,
             read,
             writer: writer.into(),
@@ -283,6 +331,11 @@ impl Commands {
             || self.default_ttl_ms == Some(0)
         {
             return Err(Malformed("no command, a long writer's name, or a TTL of zero"));
+        }
+        if !self.is_serial && self.commands.iter().any(Command::needs_exclusion) {
+            return Err(Malformed(
+                "a command that needs exclusion, in a request that is not serial",
+            ));
         }
         match self.commands.iter().all(Command::fits_its_type) {
             true => Ok(()),
@@ -337,6 +390,8 @@ impl Command {
             Command::Get { expiry } => *expiry != Expiry::Kept,
             Command::Delete
             | Command::DeleteSeen { .. }
+            | Command::DeleteIf { .. }
+            | Command::Pop { .. }
             | Command::Expire { .. }
             | Command::Remove { .. }
             | Command::RemoveRange { .. } => true,
@@ -346,7 +401,28 @@ impl Command {
 
     /// Whether the command may need more memory and disk space for the key.
     pub fn adds(&self) -> bool {
-        matches!(self, Command::Set { .. } | Command::Increment { .. } | Command::Put { .. })
+        matches!(
+            self,
+            Command::Set { .. }
+                | Command::SetIf { .. }
+                | Command::Increment { .. }
+                | Command::Put { .. }
+                | Command::PutIfAbsent { .. }
+        )
+    }
+
+    /// Whether the command writes only if a condition is met.
+    pub fn has_condition(&self) -> bool {
+        matches!(
+            self,
+            Command::SetIf { .. } | Command::DeleteIf { .. } | Command::PutIfAbsent { .. }
+        )
+    }
+
+    /// Whether the command can only be part of a serial operation.
+    pub fn needs_exclusion(&self) -> bool {
+        self.has_condition()
+            || matches!(self, Command::Pop { .. } | Command::Version | Command::Require { .. })
     }
 
     /// The members that the command names.
@@ -354,6 +430,7 @@ impl Command {
         let (one, many, written): (Option<&Bytes>, &[Bytes], &[Member]) = match self {
             Command::Increment { member, .. }
             | Command::Rank { member, .. }
+            | Command::PutIfAbsent { field: member, .. }
             | Command::Explain { member, .. } => (Some(member), &[], &[]),
             Command::Remove { members, .. } | Command::Lookup { members, .. } => {
                 (None, members, &[])
@@ -366,7 +443,9 @@ impl Command {
 
     fn value_sizes(&self) -> impl Iterator<Item = usize> {
         let (own, written): (usize, &[Member]) = match self {
-            Command::Set { value, .. } => (value.len(), &[]),
+            Command::Set { value, .. } | Command::PutIfAbsent { value, .. } => (value.len(), &[]),
+            Command::SetIf { condition, value, .. } => (condition.size() + value.len(), &[]),
+            Command::DeleteIf { condition } => (condition.size(), &[]),
             Command::DeleteSeen { receipt } => (receipt.size(), &[]),
             Command::Put { members, .. } => (0, members),
             Command::Range { range, after, .. } => {
@@ -418,6 +497,7 @@ impl Command {
             | Command::Count { data_type }
             | Command::Scan { data_type, .. }
             | Command::Sample { data_type, .. } => *data_type != String,
+            Command::Pop { data_type, .. } => matches!(data_type, Set | SortedSet),
             Command::Explain { data_type, member } => *data_type != String || member.is_empty(),
             _ => true,
         }
@@ -459,7 +539,7 @@ impl CommandResult {
         let member = |(name, it): &Member| MEMBER_OVERHEAD + name.len() + it.size();
         COMMAND_OVERHEAD
             + match self {
-                CommandResult::Content(it) => content(it),
+                CommandResult::Content(it) | CommandResult::Unmet(it) => content(it),
                 CommandResult::Contents(all) => all.iter().map(content).sum(),
                 CommandResult::Members { members, .. } => members.iter().map(member).sum(),
                 CommandResult::Snapshot { members, receipt } => {

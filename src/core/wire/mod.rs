@@ -35,6 +35,7 @@ mod keys;
 mod kind;
 pub mod legacy;
 mod limits;
+mod mark;
 mod message;
 mod operation;
 mod options;
@@ -53,14 +54,15 @@ mod table;
 mod typed_keys;
 mod write;
 
+pub(crate) use batch::RECORD_BYTES;
 pub use batch::WriteBatch;
 pub use change_set::ChangeSet;
 pub use cluster::{ClusterAnswer, ClusterRequest, PolicyList};
 pub use codec::{Content, decode, encode, encode_for, split};
 pub(crate) use commands::MEMBER_OVERHEAD;
 pub use commands::{
-    COMMANDS_BYTES_MAX, Command, CommandError, CommandResult, Commands, Description, Expiry,
-    Increment, Member, Results, ScoreConditions, TRANSACTION_MEMBERS_MAX,
+    COMMANDS_BYTES_MAX, Command, CommandError, CommandResult, Commands, Condition, Description,
+    Expiry, Increment, Member, Results, ScoreConditions, TRANSACTION_MEMBERS_MAX,
 };
 pub use error::WireError;
 pub use explanation::*;
@@ -74,6 +76,7 @@ pub use handshake::*;
 pub use heartbeat::HEARTBEAT_ID;
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_DIGEST, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
+pub use mark::{Ballot, Mark};
 pub use message::*;
 pub use operation::{Action, Operation};
 pub use options::{FLAG_AVAILABLE, FLAG_BY_POLICY, FLAG_LOCAL, FLAG_NO_DEFAULT_TTL, Options};

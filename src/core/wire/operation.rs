@@ -74,6 +74,18 @@ impl Operation {
         Operation { options, ..self }
     }
 
+    /// Gives a serial operation the terms that it needs: a strict quorum of all replicas. No option
+    /// and no policy can weaken them.
+    pub(crate) fn set_serial_terms(&mut self) {
+        match &mut self.action {
+            Action::Commands(commands) if commands.is_serial => {
+                (commands.read, self.level) = (Level::Quorum, Level::Quorum);
+                (self.strict, self.options) = (true, Options::NONE);
+            }
+            Action::Commands(_) | Action::Renew(_) => {}
+        }
+    }
+
     /// A put without a value and without an operation ID that has the key, the level and the
     /// timeout of this operation. What the operation writes is replicated under these terms.
     pub(crate) fn to_put(&self) -> Put {

@@ -187,7 +187,10 @@ impl Request {
             Request::Put(write) => {
                 write.ttl.map(|_| protocol(PROTOCOL_TTLS, "delete expired values"))
             }
-            Request::Operation(operation) => match operation.action {
+            Request::Operation(operation) => match &operation.action {
+                Action::Commands(commands) if commands.is_serial => {
+                    Some(switch(Feature::Serial, "run conditional writes and serial reads"))
+                }
                 Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
                 Action::Commands(_) => {
                     Some(switch(Feature::Types, "run commands on counters and collections"))

@@ -14,9 +14,11 @@ use foldhash::HashMap;
 
 use super::call::{Call, Combine, PlanResult};
 use super::run::Run;
+use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, and_then};
+use crate::wire::Command;
 
 /// How a batch finds out about its commands. The table of commands provides it.
 #[derive(Clone, Copy)]
@@ -27,6 +29,8 @@ pub struct Handlers {
     pub begin: fn(&mut Settings, &Arguments) -> StepResult,
     /// Whether a command may write.
     pub writes: fn(&Arguments) -> bool,
+    /// Whether a command reads or writes any key.
+    pub has_keys: fn(&Arguments) -> bool,
 }
 
 /// The commands of a batch, and their replies so far.
@@ -101,6 +105,31 @@ impl Batch {
             }
         }
         self.finish()
+    }
+
+    /// Like [`Batch::advance`] for a transaction that runs only if a key has this version. The
+    /// check and the commands are one serial operation, so they must all be for that key.
+    pub fn advance_if(mut self, key: Key, version: u64, settings: &mut Settings) -> StepResult {
+        self.plan(settings);
+        let Part { mut calls, places } = self.parts.pop_front().unwrap_or_default();
+        if !self.parts.is_empty()
+            || calls.iter().any(|call| call.key != key)
+            || self.waiting.iter().any(self.handlers.has_keys)
+        {
+            return Err(Reply::error(
+                "after WATCH, a transaction may have only commands for the watched key, followed by \
+                 commands without keys; nothing was done; keep what must change together in one hash",
+            ));
+        }
+        calls.insert(0, Call::standard(key, Command::Require { version }));
+        Run::of_transaction(calls).then(settings, move |mut run, settings| {
+            if let Some((reply, _)) = run.failure.take_if(|_| run.done.is_empty()) {
+                return Ok(Step::Done(reply));
+            }
+            run.done.remove(0);
+            self.end_part(run, &places, settings);
+            self.advance(settings)
+        })
     }
 
     /// Translates the next commands, up to one that has no plan.

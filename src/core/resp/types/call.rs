@@ -33,6 +33,8 @@ pub(super) struct Call {
     pub key: Key,
     /// What is still to be asked: the command, or the rest of it.
     pub command: Command,
+    /// Whether the command must be serial here, although it need not be in general.
+    pub is_serial: bool,
     /// The result so far, except for the members that `output` has taken.
     result: Option<CommandResult>,
     output: Output,
@@ -62,6 +64,12 @@ impl Plan {
         Ok(Plan { calls, combine: Combine::Same })
     }
 
+    /// The same plan, as a serial operation if `is_serial`.
+    pub(super) fn serial_if(mut self, is_serial: bool) -> Self {
+        self.calls.iter_mut().for_each(|call| call.is_serial = is_serial);
+        self
+    }
+
     /// One command that lists members.
     pub(super) fn list(
         settings: &Settings,
@@ -70,7 +78,8 @@ impl Plan {
         layout: Layout,
     ) -> PlanResult {
         let output = Output::List(List::new(layout, settings.version));
-        let calls = vec![Call { key: settings.key(key)?, command, result: None, output }];
+        let calls =
+            vec![Call { key: settings.key(key)?, command, is_serial: false, result: None, output }];
         Ok(Plan { calls, combine: Combine::Same })
     }
 }
@@ -81,7 +90,13 @@ impl Call {
         command: Command,
         format: impl FnOnce(CommandResult, &Settings) -> Reply + Send + 'static,
     ) -> Self {
-        Call { key, command, result: None, output: Output::Whole(Box::new(format)) }
+        Call {
+            key,
+            command,
+            is_serial: false,
+            result: None,
+            output: Output::Whole(Box::new(format)),
+        }
     }
 
     pub fn standard(key: Key, command: Command) -> Self {
@@ -177,6 +192,10 @@ fn error_reply(error: CommandError, command: &Command) -> Reply {
     let is_field = matches!(command, Command::Increment { data_type: DataType::Hash, .. });
     Reply::error(match error {
         CommandError::WrongType(_) => return wrong_type(),
+        CommandError::Siblings => {
+            let advice = "read them with RD.GET, and replace them with RD.SET";
+            return Reply::Error(format!("CONFLICT {error}; {advice}"));
+        }
         CommandError::NotAnInteger if is_field => "hash value is not an integer",
         CommandError::NotAnInteger => "value is not an integer or out of range",
         CommandError::NotANumber if is_field => "hash value is not a float",

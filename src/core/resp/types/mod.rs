@@ -9,6 +9,7 @@
 pub mod algebra;
 pub mod batch;
 mod call;
+pub mod exclusive;
 mod list;
 pub mod members;
 pub mod rename;

@@ -38,7 +38,9 @@ impl Run {
     /// requests.
     pub fn of_transaction(calls: Vec<Call>) -> Self {
         let commands = || calls.iter().map(|call| &call.command);
-        let is_too_large = commands().filter(|it| it.writes()).count() > 1
+        // A write must not be separated from the version that it requires.
+        let must_share = |it: &&Command| it.writes() || matches!(it, Command::Require { .. });
+        let is_too_large = commands().filter(must_share).count() > 1
             && commands().map(Command::size).sum::<usize>() > COMMANDS_BYTES_MAX;
         let reason = FailureReason::TransactionTooLarge {
             limit_members: TRANSACTION_MEMBERS_MAX,
@@ -65,8 +67,13 @@ impl Run {
         let commands =
             Vec::from_iter([first].into_iter().chain(others).map(|it| it.command.clone()));
         let sent = commands.len();
+        let is_serial = self
+            .pending
+            .iter()
+            .take(sent)
+            .any(|call| call.is_serial || settings.reads_serially && !call.command.writes());
         Ok(Step::Ask(
-            request_of(settings, first.key.clone(), commands, self.is_transaction),
+            request_of(settings, first.key.clone(), commands, (self.is_transaction, is_serial)),
             Box::new(move |answer, settings| {
                 self.wrote |= answer.spec().wrote;
                 match results(answer) {
@@ -81,6 +88,11 @@ impl Run {
     }
 
     fn take(&mut self, result: CommandResult) {
+        let command = self.pending.front().map(|call| &call.command);
+        if matches!((command, &result), (Some(Command::Require { .. }), CommandResult::Unmet(_))) {
+            self.failure = Some((Reply::NullArray, self.pending.len()));
+            return;
+        }
         if self.pending.front_mut().is_some_and(|call| call.take(result)) {
             self.done.extend(self.pending.pop_front());
         }
@@ -89,22 +101,25 @@ impl Run {
 
 /// A request with commands for one key, at the connection's levels.
 pub fn request(settings: &Settings, key: Key, commands: Vec<Command>) -> Request {
-    request_of(settings, key, commands, false)
+    request_of(settings, key, commands, (false, false))
 }
 
 fn request_of(
     settings: &Settings,
     key: Key,
     commands: Vec<Command>,
-    is_transaction: bool,
+    (is_transaction, is_serial): (bool, bool),
 ) -> Request {
     let removes = commands.iter().any(|it| {
         matches!(it, Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. })
     });
     let commands = Commands::new(commands, settings.read.unwrap_or_default(), settings.writer());
-    let commands = Commands { is_transaction, ..commands };
+    let commands =
+        Commands { is_transaction, is_serial: is_serial || commands.is_serial, ..commands };
+    // A serial operation does not go in steps.
+    let takes_long = removes && !commands.is_serial;
     let operation = settings.operation(key, Action::Commands(commands));
-    Request::Operation(if removes {
+    Request::Operation(if takes_long {
         operation.with_timeout_ms(REMOVAL_TIMEOUT_MS)
     } else {
         operation

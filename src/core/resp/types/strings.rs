@@ -9,9 +9,12 @@ use super::call::{Call, Combine, Plan, PlanResult, content, standard};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, number, wrong_arity};
-use crate::resp::times::{Expiry, Unit, getex_option, set_options};
+use crate::resp::times::{Expiry, SetOptions, Unit, getex_option, set_options};
 use crate::types::{Content, DataType, Decimal, Score, parse_integer};
 use crate::wire::{self, Command, CommandResult, Conditions, Description, Increment};
+
+/// The largest value that `GETSET` writes in a serial operation, which must hold more besides.
+const EXCLUSIVE_BYTES_MAX: usize = 4 << 20;
 
 /// `INCR key`, `DECR key`, `INCRBY key increment` and `DECRBY key decrement`
 pub fn incr(settings: &Settings, arguments: &Arguments) -> PlanResult {
@@ -172,7 +175,9 @@ pub fn persist(settings: &Settings, arguments: &Arguments) -> PlanResult {
 
 /// `GETDEL key`
 pub fn getdel(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    Plan::standard(settings, &arguments[1], Command::Get { expiry: wire::Expiry::At(0) })
+    let plan =
+        Plan::standard(settings, &arguments[1], Command::Get { expiry: wire::Expiry::At(0) })?;
+    Ok(plan.serial_if(settings.takes_exclusively()))
 }
 
 /// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
@@ -204,15 +209,30 @@ fn set_one(settings: &Settings, pair: [&Bytes; 2], expiry: Expiry, get: bool) ->
     Ok(Plan { calls: vec![set_call(settings, pair, expiry, get)?], combine: Combine::Same })
 }
 
-/// `SET key value [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
+/// `SET key value [NX | XX | IFEQ value | IFNE value] [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
 pub fn set(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let (expiry, get) = set_options(arguments, settings.now_ms)?;
-    set_one(settings, [&arguments[1], &arguments[2]], expiry, get)
+    let SetOptions { expiry, get, condition } = set_options(arguments, settings.now_ms)?;
+    let Some(condition) = condition else {
+        return set_one(settings, [&arguments[1], &arguments[2]], expiry, get);
+    };
+    let (value, expiry) = (arguments[2].clone(), sent(expiry, settings));
+    let command = Command::SetIf { condition, value, expiry, get };
+    Plan::new(settings, &arguments[1], command, move |result, _| match result {
+        CommandResult::Unmet(string) => string.map_or(Reply::Null, Reply::from),
+        result if get => standard(result),
+        _ => Reply::OK,
+    })
 }
 
 /// `GETSET key value`
 pub fn getset(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    set_one(settings, [&arguments[1], &arguments[2]], Expiry::Never, true)
+    let plan = set_one(settings, [&arguments[1], &arguments[2]], Expiry::Never, true)?;
+    Ok(plan.serial_if(is_exclusive_getset(settings, arguments)))
+}
+
+/// Whether this `GETSET` is a serial operation.
+pub fn is_exclusive_getset(settings: &Settings, arguments: &Arguments) -> bool {
+    settings.takes_exclusively() && arguments[2].len() <= EXCLUSIVE_BYTES_MAX
 }
 
 /// `SETEX key seconds value` and `PSETEX key milliseconds value`

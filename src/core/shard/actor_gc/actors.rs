@@ -37,6 +37,11 @@ impl<D: Disk> Core<D> {
         self.view.as_ref().map(|view| Actor::new(view.me.0, self.actor_nonce))
     }
 
+    /// Whether this shard writes as this actor, in ordinary writes or in serial operations.
+    pub fn writes_as(&self, actor: Actor) -> bool {
+        self.actor().is_some_and(|own| own == actor || own.serial() == actor)
+    }
+
     /// How many dots this shard's actor has minted in a slot, whether or not its copy has them.
     pub fn minted(&self, slot: Slot) -> u64 {
         self.counters.last(slot)
@@ -89,7 +94,7 @@ impl<D: Disk> Core<D> {
     /// is in use.
     pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
-        let fenced = self.store.refuses(own) || self.store.retired().contains(own);
+        let fenced = self.is_retired(own) || self.is_retired(own.serial());
         self.discard_abandoned_runs(view);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
@@ -111,7 +116,21 @@ impl<D: Disk> Core<D> {
             self.store.stage_refused(own);
             self.staged();
         }
-        let new = Actor::new(view.me.0, self.rng.random::<u64>() & ((1 << Actor::NONCE_BITS) - 1));
+        self.replace_actor(own);
+    }
+
+    /// Changes to a new actor ID, and makes sure that no later process resumes the current one.
+    pub(in crate::shard) fn give_up_actor(&mut self) {
+        let own = self.actor().expect("nothing is written before there is a ring");
+        if self.store.poisoned().is_none() {
+            self.store.stage_refused(own);
+            self.staged();
+        }
+        self.replace_actor(own);
+    }
+
+    fn replace_actor(&mut self, own: Actor) {
+        let new = Actor::new(own.member(), self.rng.random());
         self.retire(own, new);
         // The node passes this on to its other shards, which use the same ID.
         self.effects.push(Effect::Retired(own, new));
@@ -127,7 +146,7 @@ impl<D: Disk> Core<D> {
     /// Notes whether a slot that is about to be dropped has runs of this shard's actor.
     pub(in crate::shard) fn note_abandoned_runs(&mut self, slot: Slot) {
         let is_own = |key: &Key| {
-            Subkey::of(key).and_then(|it| it.run).is_some_and(|run| Some(run.actor) == self.actor())
+            Subkey::of(key).and_then(|it| it.run).is_some_and(|run| self.writes_as(run.actor))
         };
         let has_own = self.store.has_collections(slot)
             && self.store.walk(slot, None).any(|((_, key), _)| is_own(&key));
@@ -175,6 +194,7 @@ impl<D: Disk> Core<D> {
         }
         self.slots_with_runs.clear();
         self.abandoned_runs.clear();
+        self.decided.clear();
         self.actor_nonce = new.nonce();
         self.metrics.retired += 1;
         log::info!("shard {}: actor ID {old} is retired; new writes use {new}", self.config.shard);

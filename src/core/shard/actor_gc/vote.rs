@@ -73,7 +73,7 @@ impl ActorVotes {
             return core.effects.push(Effect::Refused(not_yet.collect()));
         }
         // The ID in use is not fenced: once it was listed, its new writes would count as replaced.
-        let spared = |actor: Actor| core.actor() == Some(actor) && holds(Rule::OwnLifeSpared);
+        let spared = |actor: Actor| core.writes_as(actor) && holds(Rule::OwnLifeSpared);
         let known = |actor| core.store.refuses(actor) || core.store.retired().contains(actor);
         let new = actors.iter().copied().filter(|actor| !known(*actor) && !spared(*actor));
         for actor in new.collect::<Vec<_>>() {
@@ -109,7 +109,8 @@ impl ActorVotes {
         let from = self.at.take().unwrap_or(leading_slot(0));
         let others = |set: &DotSet| -> Vec<Actor> {
             let actors = set.by_actor().map(|(actor, _)| actor);
-            actors.filter(|actor| *actor != own && !retired.contains(*actor)).collect()
+            let in_use = [own, own.serial(), Actor::TURNS];
+            actors.filter(|actor| !in_use.contains(actor) && !retired.contains(*actor)).collect()
         };
         let mut looked = 0;
         for slot in core.store.slots().skip_while(|slot| *slot < from) {
@@ -159,7 +160,7 @@ impl ActorVotes {
 /// This shard's vote on listing an actor as retired. It holds once everything staged is durable.
 fn verdict<D: Disk>(core: &Core<D>, hints: &Hints, actor: Actor, strays: bool) -> Verdict {
     let own = core.actor();
-    if own == Some(actor) && holds(Rule::OwnLifeSpared) {
+    if core.writes_as(actor) && holds(Rule::OwnLifeSpared) {
         return Verdict::Mine;
     }
     let refused = core.store.refuses(actor) || core.store.retired().contains(actor);

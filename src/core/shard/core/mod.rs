@@ -16,6 +16,7 @@ pub(super) mod transitions;
 pub(super) mod unsynced;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -36,6 +37,7 @@ use crate::causality::Dot;
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Store, ValuePointer};
+use crate::types::Subkey;
 
 use dot_counters::DotCounters;
 use entry_counts::EntryCounts;
@@ -71,6 +73,10 @@ pub(super) struct Core<D: Disk> {
     pub(super) slots_with_runs: BTreeSet<Slot>,
     /// The dropped slots in which this shard's actor has runs.
     pub(super) abandoned_runs: BTreeSet<Slot>,
+    /// The slots that may have marks of serial operations, and when those last changed.
+    pub(super) marked: BTreeMap<Slot, Duration>,
+    /// The last dot of this shard's decisions in each slot, since the process started.
+    pub(super) decided: BTreeMap<Slot, Dot>,
     pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
     /// The dots of the values that neither this disk nor another replica can supply, by key.
@@ -87,6 +93,14 @@ pub(super) struct Core<D: Disk> {
     pub(super) replicas: ReplicaTable,
     /// A buffer for temporary use, which saves the fast path an allocation.
     pub(super) scratch: Vec<u8>,
+}
+
+/// The slots in which an earlier process has left marks.
+fn marked_slots<D: Disk>(store: &Store<D>) -> BTreeMap<Slot, Duration> {
+    let has_marks = |slot: &Slot| {
+        store.has_collections(*slot) && store.entry(*slot, &Subkey::marks_of(*slot)).is_some()
+    };
+    store.occupied().filter(has_marks).map(|slot| (slot, Duration::ZERO)).collect()
 }
 
 impl<D: Disk> Core<D> {
@@ -110,6 +124,8 @@ impl<D: Disk> Core<D> {
             orders: orders::Orders::default(),
             slots_with_runs: BTreeSet::new(),
             abandoned_runs: BTreeSet::new(),
+            marked: marked_slots(&store),
+            decided: BTreeMap::new(),
             transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: BTreeMap::new(),

@@ -57,6 +57,10 @@ pub(in crate::shard) enum AfterFsync {
     Voted(MemberNumber, Head),
     /// Count the local replica, or the local hints, for the write with this request ID.
     LocalAck(u64),
+    /// Like `Voted` and `LocalAck`, for a step of a serial operation. A vote that a power failure
+    /// takes back could decide a turn twice.
+    SerialVoted(MemberNumber, Head),
+    SerialLocalAck(u64),
     /// Send the deferred answer with this number.
     Answer(u64),
     /// Send a peer this replica's dots of retired actors.
@@ -80,6 +84,8 @@ impl AfterFsync {
             | AfterFsync::LocalAck(_)
             | AfterFsync::Answer(_) => true,
             AfterFsync::Stored(..)
+            | AfterFsync::SerialVoted(..)
+            | AfterFsync::SerialLocalAck(_)
             | AfterFsync::FoldReport(_)
             | AfterFsync::FenceVerdict(_)
             | AfterFsync::Clocks(_)
@@ -115,6 +121,8 @@ pub(in crate::shard) enum Ready {
     Surveyed(u64, Survey),
     /// The survey of the group with this ID has failed, or its batch has ended.
     GroupAnswered(u64, Box<Response>),
+    /// The first group of serial requests in this slot may begin.
+    NextInQueue(Slot),
 }
 
 /// A client's request to change a TTL.

@@ -82,7 +82,7 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
     for ((token, key), entries) in keys {
         if let Some(marker) = Subkey::of(key) {
             let data_type = match marker.section {
-                Section::TtlRecord => DataType::String,
+                Section::TtlRecord | Section::Marks => DataType::String,
                 Section::Cells(data_type) => data_type,
             };
             if token <= through && is_collection_live(copies, &entries) {

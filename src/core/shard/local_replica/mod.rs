@@ -14,6 +14,7 @@ mod capacity;
 mod durability;
 mod fast_path;
 mod recovery;
+mod turns;
 mod unreadable;
 pub(super) mod written;
 
@@ -24,6 +25,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
+use crate::types::Subkey;
 
 /// The live values of a key after a delta was applied.
 #[derive(Debug, Clone, Copy)]
@@ -106,7 +108,12 @@ impl<D: Disk> Core<D> {
         entry: Entry<Body>,
     ) {
         let after = entry.values().len();
-        if key.is_subkey() {
+        if Subkey::is_marks(key) {
+            match after {
+                0 => self.marked.remove(&slot),
+                _ => self.marked.insert(slot, self.now.elapsed),
+            };
+        } else if key.is_subkey() {
             self.orders.note_change(key);
         } else if is_worth_a_warning(self.config.siblings_warn, before, after) {
             log::warn!(

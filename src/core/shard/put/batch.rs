@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use super::plan::{Plan, plan_put};
 use super::{PutRequest, Puts};
+use crate::causality::{Actor, Delta, Dot, DotSet};
 use crate::key::Key;
 use crate::shard::core::Core;
 use crate::shard::fast_path_switch::is_enabled;
 use crate::shard::hints::Hints;
-use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::continuations::{AfterFsync, Ready};
 use crate::shard::in_flight::typed::TypedRequest;
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
@@ -58,6 +59,18 @@ impl BatchPlan {
     }
 }
 
+impl PutRequest {
+    /// Whether the write is a step of a serial operation.
+    pub(super) fn is_serial(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.turn.is_some())
+    }
+
+    /// The continuation that counts this node for the write, which has this ID.
+    pub(super) fn local_ack(&self, id: u64) -> AfterFsync {
+        if self.is_serial() { AfterFsync::SerialLocalAck(id) } else { AfterFsync::LocalAck(id) }
+    }
+}
+
 impl Puts {
     /// Sends a batch that is applied here already to the other replicas.
     pub(in crate::shard) fn write_batch<D: Disk>(
@@ -69,11 +82,15 @@ impl Puts {
         batch: WriteBatch,
     ) {
         let batch = WriteBatch { local: write.options.local, ..batch };
-        if is_enabled() && self.write_batch_fast(core, reply_to, &write, &plan, &batch) {
+        let may_be_fast = batch.turn.is_none() && is_enabled();
+        if may_be_fast && self.write_batch_fast(core, reply_to, &write, &plan, &batch) {
             return;
         }
-        // The first delta stands for the batch wherever a write needs a dot.
-        let earlier = batch.deltas.first().map(|(_, delta)| delta.clone());
+        // The first delta, or the turn, stands for the batch wherever a write needs a dot.
+        let earlier = match batch.turn {
+            Some(turn) => Some(Delta::delete(Dot::new(Actor::TURNS, turn), DotSet::EMPTY)),
+            None => batch.deltas.first().map(|(_, delta)| delta.clone()),
+        };
         let batch = Some(Box::new(batch));
         self.execute(core, hints, reply_to, write, Plan { earlier, batch, ..plan });
     }

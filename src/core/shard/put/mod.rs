@@ -45,7 +45,7 @@ use bytes::Bytes;
 
 use super::core::Core;
 use super::hints::Hints;
-use super::in_flight::continuations::{AfterFsync, Coordinator};
+use super::in_flight::continuations::Coordinator;
 use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
 use super::local_replica::LiveValues;
@@ -370,6 +370,7 @@ impl Puts {
         replicate(core, &view, id, &mut request, fanout);
         let bytes = (request.key.as_bytes().len() + delta_bytes(&request.delta)) as u64;
         let bytes = request.batch.as_ref().map_or(bytes, |batch| batch.bytes());
+        let local_ack = request.local_ack(id);
         self.waiting.insert(
             id,
             routes::first_timer(request.routes.as_deref(), hedge_at),
@@ -380,7 +381,7 @@ impl Puts {
         // reported any uncovered values.
         match key_to_check {
             Some(key) => check_uncovered(core, slot, key, dot, Coordinator::Own(id)),
-            None => core.when_synced(AfterFsync::LocalAck(id)),
+            None => core.when_synced(local_ack),
         }
     }
 

@@ -94,9 +94,10 @@ impl Puts {
         send_incoming(core, view, &put);
         // This keeps the write from being given up before the local replica is counted again.
         put.local_pending = true;
+        let local_ack = put.local_ack(id);
         self.advance(core, id, put);
         // Whether the local replica counts may have changed with the set.
-        core.when_synced(AfterFsync::LocalAck(id));
+        core.when_synced(local_ack);
     }
 
     /// Resends the first write of an overwrite, with the same dot, and counts only the new answers.

@@ -93,7 +93,8 @@ pub(super) fn send_hint<D: Disk>(
     owed_to: MemberNumber,
 ) {
     // Each replica counts once, by itself or through one hint, so another hint would add nothing.
-    if put.acks.covers(owed_to) {
+    // A hint of a serial operation would not count, and could not bring its turn.
+    if put.acks.covers(owed_to) || put.is_serial() {
         return;
     }
     // A fallback leaves the list when it is tried, so that it never stands in for two replicas.

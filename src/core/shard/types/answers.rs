@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::group::{Group, Job};
 use crate::causality::{DotSet, Meta, Value};
-use crate::ring::Token;
+use crate::ring::{Slot, Token};
 use crate::shard::Shard;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
@@ -57,11 +57,17 @@ fn counter_reply(
 }
 
 impl<D: Disk> Shard<D> {
+    /// Forgets a group. Its requests are the caller's to answer.
+    pub(super) fn end_group(&mut self, id: u64, slot: Slot) {
+        self.types.groups.remove(id);
+        self.types.behind.remove(&(slot, id));
+        self.leave_queue(id, slot);
+    }
+
     /// Ends a group, and all of its requests.
     pub(super) fn fail_group(&mut self, id: u64, group: Group, reason: &FailureReason) {
-        self.types.groups.remove(id);
-        self.types.behind.remove(&(group.token.slot(), id));
-        for job in group.jobs {
+        self.end_group(id, group.slot());
+        for job in group.finished.into_iter().chain(group.jobs) {
             self.fail_job(job, group.token, reason.clone());
         }
     }
@@ -69,10 +75,9 @@ impl<D: Disk> Shard<D> {
     /// Ends a group whose key this node no longer has. Its requests go on to the replicas, unless
     /// they have written something.
     pub(super) fn pass_on_group(&mut self, id: u64, group: Group) {
-        self.types.groups.remove(id);
-        self.types.behind.remove(&(group.token.slot(), id));
+        self.end_group(id, group.slot());
         self.types.surveys.remove(&(group.token, id));
-        for job in group.jobs {
+        for job in group.finished.into_iter().chain(group.jobs) {
             let (reply_to, deadline) = (job.request.reply_to, job.request.deadline);
             if job.request.has_written || matches!(job.request.form, ReplyForm::Sweep(_)) {
                 self.fail_job(job, group.token, FailureReason::NotAReplicaAfterRead);

@@ -94,6 +94,7 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) fn on_group_timer(&mut self, id: u64, group: Group) {
         match group.stage {
             Stage::Gathering => self.begin_survey(id, group),
+            Stage::Queued => self.on_queued_timer(id, group),
             Stage::Paused => self.run_group(id, group),
             Stage::CatchingUp(until) => {
                 let (now, clock) =
@@ -122,7 +123,7 @@ impl<D: Disk> Shard<D> {
             _ if !view.is_replica(group.token.slot()) => self.pass_on_group(id, group),
             // The replica that is ahead may have left the set, and may drop its copy.
             Stage::CatchingUp(_) => self.begin_survey(id, group),
-            Stage::Gathering | Stage::Surveying | Stage::Paused => {
+            Stage::Gathering | Stage::Queued | Stage::Surveying | Stage::Paused => {
                 self.types.groups.restore(id, group)
             }
         }

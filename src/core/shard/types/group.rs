@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::execution::Progress;
+use super::turn::TurnState;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -50,6 +51,8 @@ impl Job {
 pub(super) enum Stage {
     /// The end of the previous survey of its key. Meanwhile requests can join it.
     Gathering,
+    /// The end of the earlier serial groups of its slot. Meanwhile requests can join it.
+    Queued,
     /// The replicas' clocks.
     Surveying,
     /// The writes that other replicas have, at most until this time.
@@ -80,6 +83,8 @@ pub(in crate::shard) struct Group {
     pub(super) had: DotSet,
     /// If the group has no requests and only finds out that a clock is stable, that clock.
     pub(super) stabilises: Option<DotSet>,
+    /// If the requests are serial, how far they have got.
+    pub(super) turn: Option<Box<TurnState>>,
 }
 
 impl Group {
@@ -98,7 +103,13 @@ impl Group {
             asks_majority: false,
             had: DotSet::EMPTY,
             stabilises: None,
+            turn: None,
         }
+    }
+
+    /// The state of a group of serial requests.
+    pub(super) fn state(&mut self) -> &mut TurnState {
+        self.turn.as_mut().expect("the requests are serial")
     }
 
     /// The slot of the group's key.

@@ -14,6 +14,8 @@
 //! The requests for a key that arrive during a survey form a *group*, which shares the next survey
 //! and one batch. So a hot key costs two round trips and one fsync for many requests.
 //!
+//! Serial requests form groups too, but agree with a majority on what they write (`serial`).
+//!
 //! Invariant: a request's survey begins after the request has arrived, and once a request has
 //! written anything it is never refused. Not here: how the types are stored (`crate::types`).
 
@@ -23,10 +25,13 @@ mod execution;
 mod group;
 mod replica;
 mod run;
+mod serial;
 mod survey;
 mod sweep;
+mod turn;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use super::in_flight::waiting::Waiting;
 use crate::causality::DotSet;
@@ -48,4 +53,7 @@ pub(super) struct Types {
     /// For some slots, a clock that all replicas of the set with this epoch have on their disks.
     stable: BTreeMap<Slot, (Epoch, DotSet)>,
     pub(super) sweeper: Sweeper,
+    /// The groups of serial requests in each slot. Only the first one runs.
+    queues: BTreeMap<Slot, VecDeque<u64>>,
+    next_sweep_of_marks: Duration,
 }

@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use super::catch_up::PULL_INTERVAL;
-use super::run::RECORD_BYTES;
-use crate::causality::DotSet;
+use crate::causality::{Delta, DotSet, Value};
+use crate::key::Key;
 use crate::ring::{MemberNumber, Scope, Token};
 use crate::shard::Shard;
 use crate::shard::in_flight::continuations::AfterFsync;
@@ -27,6 +27,7 @@ const IN_FLIGHT_WAIT: Duration = Duration::from_millis(10);
 pub(in crate::shard) struct HeldAck {
     coordinator: MemberNumber,
     head: Head,
+    vote: AfterFsync,
     needs: DotSet,
     /// When the replica gives up, and declines the batch.
     deadline: Duration,
@@ -42,29 +43,41 @@ impl<D: Disk> Shard<D> {
         if let Some(decline) = self.reason_to_decline(head, &batch) {
             return self.core.send(from, head, PeerMessage::Declined(decline));
         }
-        if batch.deltas.len() > 1 {
-            self.core.store.keep_together(batch.bytes() + RECORD_BYTES * batch.deltas.len() as u64);
-        }
-        // The frame's own token is not verified.
-        let token = Token::of(&batch.key);
-        for (key, delta) in batch.deltas {
-            let at = (token, key);
-            if !self.core.apply_fast(&at, &delta) {
-                self.core.apply(head.slot, &at.1, delta);
+        let vote = match batch.turn {
+            Some(turn) => {
+                self.core.commit(head.slot, batch.deltas, turn);
+                AfterFsync::SerialVoted(from, head)
             }
-        }
+            None => {
+                // The frame's own token is not verified.
+                self.apply_batch(Token::of(&batch.key), batch.deltas);
+                AfterFsync::Voted(from, head)
+            }
+        };
         self.on_clock_grown(head.slot);
         // A replica that is still copying has no vote, and gets the earlier writes at its own pace.
         if batch.needs.is_within(self.core.store.clock(head.slot))
             || self.core.has_no_vote(head.slot, head.scope)
         {
-            return self.core.when_synced(AfterFsync::Voted(from, head));
+            return self.core.when_synced(vote);
         }
         let (id, now) = (self.core.ids.draw(), self.core.now.elapsed);
         let deadline = now + self.core.config.timeout_default;
-        let held = HeldAck { coordinator: from, head, needs: batch.needs, deadline };
+        let held = HeldAck { coordinator: from, head, vote, needs: batch.needs, deadline };
         self.types.held_acks.insert(id, now + IN_FLIGHT_WAIT, 0, held);
         self.types.behind.insert((head.slot, id));
+    }
+
+    fn apply_batch(&mut self, token: Token, deltas: Vec<(Key, Delta<Value>)>) {
+        if deltas.len() > 1 {
+            self.core.store.keep_together(WriteBatch::log_bytes(&deltas));
+        }
+        for (key, delta) in deltas {
+            let at = (token, key);
+            if !self.core.apply_fast(&at, &delta) {
+                self.core.apply(token.slot(), &at.1, delta);
+            }
+        }
     }
 
     /// Applies a batch of one value on the fast path. Returns `false`, and changes nothing, if the
@@ -122,7 +135,7 @@ impl<D: Disk> Shard<D> {
             return self.types.held_acks.restore(id, held);
         }
         self.forget_held(id, &held);
-        self.core.when_synced(AfterFsync::Voted(held.coordinator, held.head));
+        self.core.when_synced(held.vote);
     }
 
     fn forget_held(&mut self, id: u64, held: &HeldAck) {

@@ -15,16 +15,15 @@ use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{
-    Command, FailureCode, FailureReason, Level, Options, Outcome, Response, WriteBatch,
+    Command, FailureCode, FailureReason, Level, Options, Outcome, RECORD_BYTES, Response,
+    WriteBatch,
 };
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
-const STEP_PAUSE: Duration = Duration::from_micros(100);
-/// A generous estimate of what one member adds to the log besides its key and value.
-pub(super) const RECORD_BYTES: u64 = 512;
+pub(super) const STEP_PAUSE: Duration = Duration::from_micros(100);
 
-/// How a request's turn has ended.
-enum Turn {
+/// How a request's part of a round has ended.
+enum Ending {
     Finished,
     /// The request has more to do after the batch, or after a pause.
     Paused,
@@ -64,6 +63,9 @@ impl<D: Disk> Shard<D> {
         {
             self.core.retire_if_dots_are_lost();
         }
+        if group.turn.is_some() {
+            return self.continue_turn(id, group);
+        }
         let needs = if group.terms.write.is_some() || group.survey.is_majority {
             self.core.store.clock(slot).clone()
         } else {
@@ -74,11 +76,11 @@ impl<D: Disk> Shard<D> {
         while round.steps <= self.core.config.members_per_step / 2
             && let Some(mut job) = group.jobs.pop_front()
         {
-            match self.take_turn(&group, &mut job, &mut round) {
-                Turn::Finished => group.finished.push(job),
-                Turn::Failed(reason) => self.fail_job(job, token, reason),
-                unfinished @ (Turn::Paused | Turn::NeedsMajority) => {
-                    round.needs_majority = matches!(unfinished, Turn::NeedsMajority);
+            match self.run_job(&group, &mut job, &mut round) {
+                Ending::Finished => group.finished.push(job),
+                Ending::Failed(reason) => self.fail_job(job, token, reason),
+                unfinished @ (Ending::Paused | Ending::NeedsMajority) => {
+                    round.needs_majority = matches!(unfinished, Ending::NeedsMajority);
                     group.jobs.push_front(job);
                     break;
                 }
@@ -116,6 +118,7 @@ impl<D: Disk> Shard<D> {
             local: false,
             needs,
             deltas: round.draft.deltas,
+            turn: None,
         };
         group.stage = Stage::Writing;
         self.types.groups.rearm(id, self.timer_after(&group));
@@ -171,11 +174,15 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Runs one request as far as it gets in this round.
-    fn take_turn(&mut self, group: &Group, job: &mut Job, round: &mut Round) -> Turn {
+    fn run_job(&mut self, group: &Group, job: &mut Job, round: &mut Round) -> Ending {
         if !job.has_begun && job.request.deadline <= self.core.now.elapsed {
             let (answered, needed) = group.survey.answered;
             let (answered, needed) = (answered.min(needed.saturating_sub(1)).into(), needed.into());
-            return Turn::Failed(FailureReason::TooFewAnswers { answered, needed, catching_up: 0 });
+            return Ending::Failed(FailureReason::TooFewAnswers {
+                answered,
+                needed,
+                catching_up: 0,
+            });
         }
         let (key, now_ms) = ((group.token, &group.key), group.survey.began_ms);
         let has_expired = !job.has_deleted_expired && {
@@ -184,7 +191,7 @@ impl<D: Disk> Shard<D> {
                 .has_expired()
             {
                 Ok(has_expired) => has_expired,
-                Err(stop) => return self.turn_after(stop),
+                Err(stop) => return self.ending_after(stop),
             }
         };
         let writes = group.terms.write.is_some();
@@ -196,7 +203,7 @@ impl<D: Disk> Shard<D> {
             && !group.asks_majority
             && self.reaches_majority(group)
         {
-            return Turn::NeedsMajority;
+            return Ending::NeedsMajority;
         }
         let sweeps_runs = matches!(&job.request.form, ReplyForm::Sweep(runs) if !runs.is_empty());
         // Without a majority, only a command that changes data may delete what seems expired.
@@ -213,9 +220,9 @@ impl<D: Disk> Shard<D> {
                 .and_then(|()| self.make_room(group, job))
             {
                 Ok(()) => {}
-                Err(reason) if writes || sweeps_runs => return Turn::Failed(reason),
+                Err(reason) if writes || sweeps_runs => return Ending::Failed(reason),
                 Err(_) if group.terms.options.available => (deletes, job.is_short) = (false, true),
-                Err(_) => return Turn::Failed(FailureReason::ExpiryNotConfirmed),
+                Err(_) => return Ending::Failed(FailureReason::ExpiryNotConfirmed),
             }
         }
         // A request that would not fit beside the others begins the next batch, and so stays whole.
@@ -223,7 +230,7 @@ impl<D: Disk> Shard<D> {
         if !round.draft.deltas.is_empty()
             && round.draft.bytes() + size > self.core.config.frame_values_max / 2
         {
-            return Turn::Paused;
+            return Ending::Paused;
         }
         let epoch = self.core.replica_set_epoch(group.token.slot());
         let stable =
@@ -261,14 +268,14 @@ impl<D: Disk> Shard<D> {
             job.context =
                 self.core.local_entry(slot, &group.key).context(self.core.store.clock(slot));
         }
-        ended.map_or_else(|stop| self.turn_after(stop), |()| Turn::Finished)
+        ended.map_or_else(|stop| self.ending_after(stop), |()| Ending::Finished)
     }
 
-    fn turn_after(&self, stop: Stop) -> Turn {
+    fn ending_after(&self, stop: Stop) -> Ending {
         match stop {
-            Stop::Pause => Turn::Paused,
-            Stop::Unreadable(dot) => Turn::Failed(FailureReason::CorruptValue { dot }),
-            Stop::TooLarge => Turn::Failed(FailureReason::TransactionTooLarge {
+            Stop::Pause => Ending::Paused,
+            Stop::Unreadable(dot) => Ending::Failed(FailureReason::CorruptValue { dot }),
+            Stop::TooLarge => Ending::Failed(FailureReason::TransactionTooLarge {
                 limit_members: self.core.config.members_per_transaction,
                 limit_bytes: self.core.config.frame_values_max as usize,
             }),
@@ -297,6 +304,22 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) fn on_group_answered(&mut self, id: u64, response: Response) {
         let Some(mut group) = self.types.groups.take(id) else { return };
         match (group.stage, response) {
+            (Stage::Writing, Response::PutReply(reply)) if group.turn.is_some() => {
+                self.on_turn_written(id, group, &reply);
+            }
+            // The advice to use a lower level is of no use to a serial operation.
+            (Stage::Surveying, Response::Failure(reason)) if group.turn.is_some() => {
+                let reason = match reason {
+                    FailureReason::TooFewReplicasForRead { needed, reachable, .. } => {
+                        FailureReason::NoMajority { needed, reachable }
+                    }
+                    _ if reason.code() == FailureCode::LevelNotMet => {
+                        FailureReason::SerialNotDecided
+                    }
+                    _ => reason,
+                };
+                self.fail_group(id, group, &reason);
+            }
             (Stage::Surveying, Response::Failure(reason)) => {
                 self.end_survey(group.token, id);
                 // The local copy is catching up and cannot tell what the key has, but it can write.

@@ -17,7 +17,7 @@ use crate::wire::{Get, Level, Options, Read};
 /// The longest wait for the previous survey of a key. A slow one must not delay all that follow.
 const GATHER_MAX: Duration = Duration::from_millis(5);
 /// The most requests in a group.
-const GROUP_MAX: usize = 256;
+pub(super) const GROUP_MAX: usize = 256;
 /// How long after its deadline a group's timer fires while its read or write has a timer of its
 /// own.
 pub(super) const TIMER_GRACE: Duration = Duration::from_secs(1);
@@ -28,6 +28,9 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) fn begin_typed(&mut self, request: TypedRequest, survey: Option<Survey>) {
         let token = Token::of(&request.key);
         let bytes = (request.key.as_bytes().len() + request.commands.size()) as u64;
+        if request.commands.is_serial {
+            return self.begin_serial(request, token.slot(), bytes);
+        }
         let of_token =
             self.types.surveys.range_mut((token, 0)..=(token, u64::MAX)).map(|(_, open)| open);
         let mut alike =
@@ -89,10 +92,10 @@ impl<D: Disk> Shard<D> {
             forwarded: false,
         };
         let floor = group.stabilises.clone().unwrap_or_default();
-        self.types.surveys.insert(
-            (token, id),
-            OpenSurvey { key: group.key.clone(), terms: group.terms, next: None },
-        );
+        if group.turn.is_none() {
+            let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
+            self.types.surveys.insert((token, id), open);
+        }
         group.stage = Stage::Surveying;
         self.types.groups.rearm(id, self.timer_after(&group));
         self.types.groups.restore(id, group);

@@ -134,7 +134,7 @@ impl<D: Disk> Shard<D> {
             let has_ended = |key: &&Key| {
                 let actor =
                     Subkey::of(key).and_then(|it| it.run).expect("the subkey of a run").actor;
-                self.core.actor() == Some(actor)
+                self.core.can_end_runs_of(actor, token.slot())
                     || clock.covers_all_of(actor)
                     || !holds(Rule::FloorStays)
             };

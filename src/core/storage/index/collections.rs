@@ -52,6 +52,16 @@ impl Collection {
         self.cells[data_type as usize]
     }
 
+    /// The number of live values of members and runs.
+    pub fn values(&self) -> u64 {
+        self.values
+    }
+
+    /// The deadlines that those values carry, each with its value's dot.
+    pub fn deadlines(&self) -> &BTreeSet<(u64, Dot)> {
+        &self.deadlines
+    }
+
     /// Whether the key has a member or an increment.
     pub fn is_live(&self) -> bool {
         self.values > 0
@@ -232,7 +242,7 @@ impl Collections {
                 let cells = &mut summary.cells[data_type as usize];
                 *cells = if live > 0 { *cells + 1 } else { *cells - 1 };
             }
-            Section::Cells(_) => {}
+            Section::Cells(_) | Section::Marks => {}
         }
         if summary.entries == 0 {
             self.summaries.remove(parent);

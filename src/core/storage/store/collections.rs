@@ -37,7 +37,9 @@ impl<D: Disk> Store<D> {
         slot: Slot,
         from: Token,
     ) -> impl Iterator<Item = (&Position, &Collection)> {
-        self.index.collections(slot).into_iter().flat_map(move |it| it.summaries_from(from))
+        let all = self.index.collections(slot).into_iter();
+        // The marks of the slot belong to no key.
+        all.flat_map(move |it| it.summaries_from(from)).filter(|(at, _)| !at.1.parts().0.is_empty())
     }
 
     /// The subkeys of one key with their entries, in order, from a subkey or a position on.

@@ -1,13 +1,42 @@
-//! The body of a write batch.
+//! The body of a write batch, and the bytes of a mark, which may hold the deltas of one.
+
+use bytes::Bytes;
 
 use super::parts::WriteParts;
 use super::{Body, BodyReader};
+use crate::causality::{Actor, Delta, Dot, Value};
 use crate::fields::{Malformed, WriteFields};
-use crate::ring::MemberNumber;
-use crate::wire::{FLAG_LOCAL, WriteBatch};
+use crate::key::Key;
+use crate::ring::{MemberNumber, Token};
+use crate::types::Subkey;
+use crate::wire::{Ballot, FLAG_LOCAL, Mark, WriteBatch};
 
 /// The fewest bytes of a key and its delta.
 const DELTA_BYTES: usize = 4 + 4;
+
+fn put_deltas(out: &mut Vec<u8>, deltas: &[(Key, Delta<Value>)]) {
+    out.put_varint(deltas.len() as u64);
+    for (key, delta) in deltas {
+        out.put_key(key);
+        out.put_delta(delta);
+    }
+}
+
+/// Reads deltas, each of which must belong to `key` or be for the entry `also`.
+fn take_deltas(
+    fields: &mut BodyReader<'_>,
+    key: &Key,
+    also: Option<Key>,
+) -> Result<Vec<(Key, Delta<Value>)>, Malformed> {
+    let count = fields.reader.count(DELTA_BYTES)?;
+    let deltas: Vec<_> = (0..count)
+        .map(|_| Ok((fields.key()?, fields.delta()?)))
+        .collect::<Result<_, Malformed>>()?;
+    match deltas.iter().all(|(it, _)| it.parts() == key.parts() || Some(it) == also.as_ref()) {
+        true => Ok(deltas),
+        false => Err(Malformed("a delta of another key")),
+    }
+}
 
 impl WriteBatch {
     /// Appends the body of the batch's frame.
@@ -19,9 +48,9 @@ impl WriteBatch {
 /// | field | form |
 /// |---|---|
 /// | key | key |
-/// | owed_to | flag, then the member's number u16 where it is 1 |
+/// | purpose | 0; or 1 and `owed_to` as u16; or 2 and `turn` as a varint |
 /// | needs | set |
-/// | deltas | count of at least 1, then for each its key or subkey, and the delta |
+/// | deltas | count, at least 1 without a `turn`; for each its key or subkey, and the delta |
 impl Body for WriteBatch {
     fn flags(&self) -> u8 {
         if self.local { FLAG_LOCAL } else { 0 }
@@ -33,28 +62,72 @@ impl Body for WriteBatch {
 
     fn put(&self, out: &mut Vec<u8>) {
         out.put_key(&self.key);
-        out.put_flag(self.owed_to.is_some());
-        self.owed_to.iter().for_each(|member| out.put_u16_le(member.0));
-        self.needs.encode(out);
-        out.put_varint(self.deltas.len() as u64);
-        for (key, delta) in &self.deltas {
-            out.put_key(key);
-            out.put_delta(delta);
+        match (self.owed_to, self.turn) {
+            (None, None) => out.put_byte(0),
+            (Some(member), _) => {
+                out.put_byte(1);
+                out.put_u16_le(member.0);
+            }
+            (None, Some(turn)) => {
+                out.put_byte(2);
+                out.put_varint(turn);
+            }
         }
+        self.needs.encode(out);
+        put_deltas(out, &self.deltas);
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let key = fields.client_key()?;
-        let owed_to =
-            if fields.flag()? { Some(MemberNumber(fields.reader.u16_le()?)) } else { None };
+        let (owed_to, turn) = match fields.reader.byte()? {
+            0 => (None, None),
+            1 => (Some(MemberNumber(fields.reader.u16_le()?)), None),
+            2 => (None, Some(take_turn(fields)?)),
+            _ => return Err(Malformed("a batch of an unknown purpose")),
+        };
         let needs = fields.set()?;
-        let count = fields.reader.count(DELTA_BYTES)?;
-        let deltas: Vec<_> = (0..count)
-            .map(|_| Ok((fields.key()?, fields.delta()?)))
-            .collect::<Result<_, Malformed>>()?;
-        if deltas.is_empty() || deltas.iter().any(|(other, _)| other.parts() != key.parts()) {
-            return Err(Malformed("a batch without deltas, or with those of another key"));
+        let marks = turn.map(|_| Subkey::marks_of(Token::of(&key).slot()));
+        let deltas = take_deltas(fields, &key, marks)?;
+        if deltas.is_empty() && turn.is_none() {
+            return Err(Malformed("a batch without deltas"));
         }
-        Ok(WriteBatch { key, owed_to, local: false, needs, deltas })
+        Ok(WriteBatch { key, owed_to, local: false, needs, deltas, turn })
+    }
+}
+
+/// Reads the number of a turn, which leaves room for counting on.
+fn take_turn(fields: &mut BodyReader<'_>) -> Result<u64, Malformed> {
+    Some(fields.reader.varint()?).filter(|it| *it < 1 << 62).ok_or(Malformed("too high a turn"))
+}
+
+/// | field | form |
+/// |---|---|
+/// | turn | varint |
+/// | ballot | its number as a varint, then the claim's actor as u64 and its counter as a varint |
+/// | key | key |
+/// | decision | flag, then where it is 1 the deltas as in a batch |
+impl Mark {
+    /// The bytes of the mark's value.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::new();
+        out.put_varint(self.turn);
+        out.put_varint(self.ballot.number);
+        out.put_u64_le(self.ballot.claim.actor.bits());
+        out.put_varint(self.ballot.claim.counter);
+        out.put_key(&self.key);
+        out.put_flag(self.decision.is_some());
+        self.decision.iter().for_each(|deltas| put_deltas(&mut out, deltas));
+        out.into()
+    }
+
+    /// Reads what [`Mark::encode`] wrote. The decision must be resolved before it is applied.
+    pub fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
+        let mut fields = BodyReader::new(bytes);
+        let (turn, number) = (take_turn(&mut fields)?, fields.reader.varint()?);
+        let claim = Dot::new(Actor::from_bits(fields.reader.u64_le()?), fields.reader.varint()?);
+        let key = fields.client_key()?;
+        let decision = fields.flag()?.then(|| take_deltas(&mut fields, &key, None)).transpose()?;
+        fields.reader.finish()?;
+        Ok(Mark { turn, ballot: Ballot { number, claim }, key, decision })
     }
 }

@@ -61,6 +61,24 @@ pub enum FailureReason {
         /// The most bytes of its batch.
         limit_bytes: usize,
     },
+    /// A serial operation would read or write too much at once.
+    #[non_exhaustive]
+    SerialTooLarge {
+        /// The most members that it may visit.
+        limit_members: usize,
+        /// The most bytes that it may write.
+        limit_bytes: usize,
+    },
+    /// A serial operation needs a majority of the key's replicas, and too few are reachable.
+    #[non_exhaustive]
+    NoMajority {
+        /// The number of replicas that are a majority.
+        needed: usize,
+        /// The number of replicas that are up.
+        reachable: usize,
+    },
+    /// No majority has agreed on a serial operation before its deadline.
+    SerialNotDecided,
     /// A plain read has found a collection.
     #[non_exhaustive]
     WrongType {
@@ -327,6 +345,7 @@ impl FailureReason {
             | Self::ValueTooLarge { .. }
             | Self::MemberTooLong { .. }
             | Self::TransactionTooLarge { .. }
+            | Self::SerialTooLarge { .. }
             | Self::WrongType { .. }
             | Self::LevelTooHigh { .. }
             | Self::StrictLocalWrite
@@ -346,6 +365,8 @@ impl FailureReason {
             | Self::TooFewAnswers { .. }
             | Self::ForwardedReadTimedOut
             | Self::ExpiryNotConfirmed
+            | Self::NoMajority { .. }
+            | Self::SerialNotDecided
             | Self::NoHintsWhileLeaving => FailureCode::LevelNotMet,
             Self::FloorNotReached
             | Self::FloorNotOnAllReplicas

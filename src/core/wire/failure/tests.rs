@@ -106,6 +106,9 @@ fn examples() -> Vec<FailureReason> {
         MemberTooLong { bytes: 5_000, limit_bytes: 4_096 },
         WrongType { data_type: crate::types::DataType::SortedSet },
         TransactionTooLarge { limit_members: 16_384, limit_bytes: 8 << 20 },
+        SerialTooLarge { limit_members: 16_384, limit_bytes: 4 << 20 },
+        NoMajority { needed: 2, reachable: 1 },
+        SerialNotDecided,
     ]
 }
 

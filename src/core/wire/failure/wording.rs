@@ -99,6 +99,26 @@ impl FailureReason {
                 NOT_DONE,
                 "send its commands in several transactions, or in a pipeline without MULTI",
             ),
+            Self::SerialTooLarge { limit_members, limit_bytes } => full(
+                format!(
+                    "a serial operation may visit at most {limit_members} members, and write {} MiB",
+                    limit_bytes >> 20
+                ),
+                NOT_DONE,
+                "use a smaller key for the condition, or write without one",
+            ),
+            Self::NoMajority { needed, reachable } => full(
+                format!(
+                    "a serial operation needs {needed} replicas, and {reachable} can be reached"
+                ),
+                NOT_DONE,
+                "wait until more nodes are up",
+            ),
+            Self::SerialNotDecided => full(
+                "no majority of the replicas agreed on the serial operation in time",
+                NOT_DONE,
+                "try again",
+            ),
             Self::WrongType { data_type } => full(
                 format!("the key is a {data_type}, which has no single value"),
                 NOT_DONE,

@@ -6,7 +6,7 @@ use super::{Execution, Stop};
 use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::Key;
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
-use crate::storage::{Collection, Disk, ValuePointer};
+use crate::storage::{Disk, ValuePointer};
 use crate::types::{Cell, Content, DataType, Run, Section, Subkey};
 use crate::wire::CommandError;
 
@@ -32,18 +32,6 @@ pub(super) struct FoundCell {
 }
 
 impl<D: Disk> Execution<'_, D> {
-    pub(super) fn clock(&self) -> &DotSet {
-        self.core.store.clock(self.token.slot())
-    }
-
-    pub(super) fn collection(&self) -> Option<&Collection> {
-        self.core.store.collection(self.token, self.key)
-    }
-
-    pub(super) fn entry(&self, key: &Key) -> Entry<ValuePointer> {
-        self.core.store.entry_at(self.token, key).unwrap_or_default()
-    }
-
     /// Whether a value of the plain entry, or of a subkey, is shown.
     pub(super) fn shows(&self, key: &Key, dot: Dot) -> bool {
         let hides_all = self.hidden.rest.as_ref().is_some_and(|rest| rest.deadline.is_none());
@@ -87,7 +75,8 @@ impl<D: Disk> Execution<'_, D> {
         for (dot, pointer) in entry.values() {
             if wanted(self, *dot) {
                 self.steps = self.steps.saturating_sub((pointer.len / BYTES_PER_STEP) as usize);
-                let value = self.core.store.read_now(*pointer);
+                let changed = self.scratch().and_then(|it| it.value(*pointer)).cloned();
+                let value = changed.map_or_else(|| self.core.store.read_now(*pointer), Ok);
                 values.push((*dot, value.map_err(|_| self.unreadable(key, *dot))?));
             }
         }
@@ -114,8 +103,7 @@ impl<D: Disk> Execution<'_, D> {
         let first = subkey.key(self.key);
         let in_cell =
             |(key, _): &(&Key, _)| Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey));
-        let mut entries =
-            self.core.store.subkeys(self.token, &first).take_while(in_cell).peekable();
+        let mut entries = self.subkeys(&first).take_while(in_cell).peekable();
         let own = entries.next_if(|(key, _)| **key == first).map(|(_, entry)| entry);
         let runs = entries.filter(|(_, entry)| !entry.values().is_empty());
         let runs = runs.map(|(key, entry)| (key.clone(), entry)).collect();
@@ -164,7 +152,7 @@ impl<D: Disk> Execution<'_, D> {
 
     /// The cells from a subkey or a position on, in order, void ones included.
     pub(super) fn cells_from<'s>(&'s self, from: &Key) -> Box<dyn Iterator<Item = FoundCell> + 's> {
-        let mut entries = self.core.store.subkeys(self.token, from).peekable();
+        let mut entries = self.subkeys(from).peekable();
         let is_live = |key: &Key, entry: &Entry<_>| entry.dots().any(|dot| self.shows(key, dot));
         Box::new(std::iter::from_fn(move || {
             let (first, entry, subkey, data_type) = entries.find_map(|(key, entry)| {
@@ -209,6 +197,10 @@ impl<D: Disk> Execution<'_, D> {
     pub(super) fn context_of(&self, key: &Key, entry: &Entry<ValuePointer>) -> DotSet {
         if key.is_subkey() && entry.is_empty() {
             DotSet::EMPTY
+        } else if self.scratch().is_some() {
+            // A decision has also seen the dots above a gap. One may be that of the plain delete
+            // that has made room for it, whose second write would otherwise remove it.
+            entry.covered(self.clock())
         } else {
             entry.context(self.clock())
         }
@@ -228,14 +220,14 @@ impl<D: Disk> Execution<'_, D> {
         let (writer, ttl_ms) =
             (self.request.writer.clone(), deadline.map(|at| at.saturating_sub(stamp)));
         let meta = Meta { operation: 0, stamp, writer, ttl_ms, context: context.clone() };
-        let dot = self.core.mint(self.token.slot());
+        let dot = self.mint();
         self.apply(key, Delta::put(dot, Value { meta: meta.clone(), bytes }, context));
         (dot, meta)
     }
 
     /// Deletes the values that `context` covers.
     pub(super) fn delete_covered(&mut self, key: Key, context: DotSet) {
-        let dot = self.core.mint(self.token.slot());
+        let dot = self.mint();
         self.apply(key, Delta::delete(dot, context));
     }
 
@@ -253,7 +245,9 @@ impl<D: Disk> Execution<'_, D> {
         self.draft.bytes +=
             key.as_bytes().len() as u64 + contexts + delta.values.iter().map(value).sum::<u64>();
         let at = (self.token, key);
-        if !self.core.apply_fast(&at, &delta) {
+        if self.scratch().is_some() {
+            self.apply_to_scratch(&at.1, delta.clone());
+        } else if !self.core.apply_fast(&at, &delta) {
             self.core.apply(self.token.slot(), &at.1, delta.clone());
         }
         self.draft.deltas.push((at.1, delta));

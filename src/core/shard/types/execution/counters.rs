@@ -88,7 +88,7 @@ impl<D: Disk> Execution<'_, D> {
         amount: Amount,
         deadline: Option<u64>,
     ) {
-        let actor = self.core.next_dot(self.token.slot()).actor;
+        let actor = self.next_dot().actor;
         // A floor may still be on its way to a void run, and would swallow what is added to it.
         let may_continue = |run: &Run| {
             run.id.actor == actor && (run.latest.is_some() || !holds(Rule::VoidRunEnds))
@@ -106,7 +106,7 @@ impl<D: Disk> Execution<'_, D> {
                 (cell.runs[at].id, key.clone(), self.context_of(key, entry))
             }
             None => {
-                let id = self.core.next_dot(self.token.slot());
+                let id = self.next_dot();
                 self.core.slots_with_runs.insert(self.token.slot());
                 (
                     id,
@@ -151,7 +151,7 @@ impl<D: Disk> Execution<'_, D> {
         });
         state.inherited = taken.fold(Amount::ZERO, |sum, amount| sum + amount);
         state.inherited_actors = actors;
-        state.inherited_since = self.core.next_dot(self.token.slot()).counter;
+        state.inherited_since = self.next_dot().counter;
     }
 
     /// Deletes the runs that another has taken over, once all replicas know of that. The heir may
@@ -178,7 +178,12 @@ impl<D: Disk> Execution<'_, D> {
     /// Whether no other replica can add to a run any more: it is this actor's, or its actor is
     /// folded.
     pub(super) fn has_ended(&self, id: Dot) -> bool {
-        self.core.actor() == Some(id.actor) || self.clock().covers_all_of(id.actor)
+        let is_own = match self.scratch() {
+            // Ordinary increments of this node go on while the decision is made.
+            Some(_) => self.next_dot().actor == id.actor,
+            None => self.core.can_end_runs_of(id.actor, self.token.slot()),
+        };
+        is_own || self.clock().covers_all_of(id.actor)
     }
 
     /// Removes all that is known of a run, and what the first `voided` retired actors have counted.

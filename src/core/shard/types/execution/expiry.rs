@@ -52,10 +52,7 @@ impl<D: Disk> Execution<'_, D> {
         };
         let plain = self.entry(self.key);
         let shown = plain.dots().filter(|dot| self.shows(self.key, *dot));
-        Ok(shown
-            .map(|dot| self.core.store.expires(self.token, dot))
-            .chain(of_subkeys)
-            .reduce(later))
+        Ok(shown.map(|dot| self.expires(dot)).chain(of_subkeys).reduce(later))
     }
 
     /// The deadline that a new member or increment carries: that of its key.
@@ -74,7 +71,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     fn expired_plain_values(&self) -> Vec<Dot> {
-        let expired = |dot: &Dot| self.is_past(self.core.store.expires(self.token, *dot));
+        let expired = |dot: &Dot| self.is_past(self.expires(*dot));
         self.entry(self.key).dots().filter(expired).collect()
     }
 
@@ -115,7 +112,7 @@ impl<D: Disk> Execution<'_, D> {
                 .iter()
                 .find(|(other, _)| *other == dot)
                 .map_or(0, |(_, value)| value.meta.stamp);
-            (dot, ttl_records.deadline_of(dot, stamp, self.core.store.expires(self.token, dot)))
+            (dot, ttl_records.deadline_of(dot, stamp, self.expires(dot)))
         };
         Ok(entry.dots().filter(|dot| subkey.is_live(*dot)).map(deadline).collect())
     }
@@ -123,7 +120,7 @@ impl<D: Disk> Execution<'_, D> {
     /// Up to `limit` entries of members and runs, from a subkey on.
     fn entries_from(&self, from: Option<&Key>, limit: usize) -> Vec<(Key, Entry<ValuePointer>)> {
         let first = Subkey::position(self.key, Section::TtlRecord, u64::MAX);
-        let entries = self.core.store.subkeys(self.token, from.unwrap_or(&first));
+        let entries = self.subkeys(from.unwrap_or(&first));
         entries.take(limit).map(|(key, entry)| (key.clone(), entry)).collect()
     }
 

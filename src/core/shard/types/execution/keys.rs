@@ -144,10 +144,9 @@ impl<D: Disk> Execution<'_, D> {
             self.write(key, began, deadline, context);
         }
         let (plain, bases) = (self.entry(self.key), self.clock().bases());
-        let renewals =
-            plain.dots().map(|dot| plain.renewals().next(dot, deadline, &bases, self.now_ms));
-        let renewals =
-            Vec::from_iter(renewals.map(|renewal| (self.core.mint(self.token.slot()), renewal)));
+        let now_ms = self.now_ms;
+        let renewals = plain.dots().map(|dot| plain.renewals().next(dot, deadline, &bases, now_ms));
+        let renewals = Vec::from_iter(renewals.map(|renewal| (self.mint(), renewal)));
         if !renewals.is_empty() {
             self.apply(self.key.clone(), Delta::renew(renewals.into_iter().collect()));
         }

@@ -4,21 +4,25 @@
 //! see it. Values are read synchronously. Work that would hold up other keys for long stops after a
 //! bounded number of steps, and goes on from its [`Progress`] when it is called again.
 //!
+//! The commands of a serial request run on a scratch copy instead (`scratch`), and all at once.
+//!
 //! Invariant: a command that fails has written nothing. Not here: bringing the copy up to date
 //! before, and replicating the batch afterwards (`types`).
 
 mod cells;
 mod counters;
+mod exclusive;
 mod expiry;
 mod keys;
 mod members;
+mod scratch;
 mod snapshot;
 mod sorted;
 mod transaction;
 
 use std::collections::BTreeSet;
 
-use crate::causality::{Delta, Dot, DotSet, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::core::Core;
@@ -73,9 +77,16 @@ pub(super) struct Draft {
     pub(super) deltas: Vec<(Key, Delta<Value>)>,
     /// An upper bound of their bytes in a frame.
     bytes: u64,
+    /// What the deltas have changed, if they are not applied to the store.
+    scratch: Option<Box<scratch::Scratch>>,
 }
 
 impl Draft {
+    /// An empty draft of a decision by `actor`, in a slot with this clock.
+    pub(super) fn on_scratch(actor: Actor, clock: DotSet) -> Self {
+        Draft { scratch: Some(Box::new(scratch::Scratch::new(actor, clock))), ..Draft::default() }
+    }
+
     /// An upper bound of the batch's bytes in a frame.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
@@ -118,6 +129,8 @@ pub(super) struct Execution<'a, D: Disk> {
     stable: Option<&'a DotSet>,
     /// Whether a counter could be made smaller with a newer `stable`.
     wants_stable: bool,
+    /// Whether a serial request has paused to build the order of a sorted set.
+    is_building_order: bool,
 }
 
 impl<'a, D: Disk> Execution<'a, D> {
@@ -143,6 +156,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             hidden,
             stable,
             wants_stable,
+            is_building_order: false,
         }
     }
 
@@ -198,6 +212,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             command,
             Command::Get { .. }
                 | Command::Set { get: true, .. }
+                | Command::SetIf { get: true, .. }
                 | Command::Snapshot { data_type: DataType::String, .. }
         );
         let plain = returns_string.then(|| self.entry(self.key));
@@ -254,6 +269,19 @@ impl<'a, D: Disk> Execution<'a, D> {
                 self.with_order(|order| CommandResult::Count(order.span(range, false).len() as u64))
             }
             Command::RemoveRange { ref range } => self.remove_range(range, progress),
+            Command::SetIf { ref condition, ref value, expiry, get } => {
+                self.set_if(condition, (value, expiry, get), progress)
+            }
+            Command::DeleteIf { ref condition } => self.delete_if(condition, progress),
+            Command::PutIfAbsent { ref field, ref value } => {
+                self.put_if_absent(field, value, progress)
+            }
+            Command::Pop { data_type, count, reverse } => self.pop(data_type, count, reverse),
+            Command::Version => self.version().map(CommandResult::Version),
+            Command::Require { version } => Ok(match self.version()? == version {
+                true => CommandResult::Version(version),
+                false => CommandResult::Unmet(None),
+            }),
             Command::Explain { data_type, ref member } => {
                 self.check_type(data_type)?;
                 let cell = self.cell(data_type, member)?;

@@ -119,7 +119,7 @@ impl<D: Disk> Execution<'_, D> {
         if state == run.state {
             return Ok(());
         }
-        if self.core.next_dot(self.token.slot()).actor == run.id.actor {
+        if self.next_dot().actor == run.id.actor {
             // Each value of the run's own actor is a total, so its floor goes into the latest.
             let deadline = self.deadline_for_write()?;
             self.write(key.clone(), state.encode(), deadline, self.context_of(key, entry));

@@ -21,7 +21,9 @@ impl<D: Disk> Execution<'_, D> {
     /// Goes on building an order, and brings it up to date.
     fn refresh(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
         if let Some(from) = cached.unbuilt_from {
-            if from > 0 {
+            // A serial request cannot go on after a pause, so it builds nothing but the order.
+            self.is_building_order = self.scratch().is_some();
+            if from > 0 || self.is_building_order {
                 self.shorten_step();
             }
             // One cell more than there are steps, so that the loop pauses unless it is the end.
@@ -31,6 +33,9 @@ impl<D: Disk> Execution<'_, D> {
                 self.update_score(&mut cached.order, &cell.member)?;
             }
             cached.unbuilt_from = None;
+            if self.is_building_order {
+                return Err(Stop::Pause);
+            }
         }
         while let Some(member) = cached.changed.first().cloned() {
             self.step(0)?;

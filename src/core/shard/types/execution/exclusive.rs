@@ -1,0 +1,165 @@
+//! The commands that need exclusion: conditional writes, versions and pops. They run only in serial
+//! requests, on a scratch copy.
+
+use std::hash::Hasher;
+
+use bytes::Bytes;
+use siphasher::sip::SipHasher24;
+
+use super::{Execution, Progress, Stop};
+use crate::storage::Disk;
+use crate::types::{Content, DataType, Section, Subkey};
+use crate::wire::{Command, CommandError, CommandResult, Condition, Expiry, ScoreConditions};
+
+impl<D: Disk> Execution<'_, D> {
+    /// Runs all commands of a serial request at once, after deleting what has expired. It pauses
+    /// only to build an order, and must then begin again.
+    pub(in crate::shard::types) fn run_serially(&mut self) -> Result<Vec<CommandResult>, Stop> {
+        self.steps_given = self.core.config.members_per_transaction;
+        self.steps = self.steps_given;
+        self.run_whole().map_err(|stop| match stop {
+            Stop::Pause if !self.is_building_order => Stop::TooLarge,
+            other => other,
+        })
+    }
+
+    fn run_whole(&mut self) -> Result<Vec<CommandResult>, Stop> {
+        if self.has_expired()? {
+            self.delete_expired(&mut Progress::default())?;
+        }
+        let (commands, mut results) = (&self.request.commands, Vec::new());
+        for command in commands {
+            if !results.is_empty() && !self.has_room_for_answer_of(command) {
+                return Err(Stop::TooLarge);
+            }
+            let result = match self.run_one(command, &mut Progress::default()) {
+                Err(Stop::Error(error)) => CommandResult::Error(error),
+                other => other?,
+            };
+            // The rest of a result comes from a later state, which only a single read can bear.
+            if command.rest(&result).is_some() && commands.len() > 1 {
+                return Err(Stop::TooLarge);
+            }
+            let ends =
+                matches!((command, &result), (Command::Require { .. }, CommandResult::Unmet(_)));
+            self.answer_bytes += result.size();
+            results.push(result);
+            if ends {
+                break;
+            }
+        }
+        Ok(results)
+    }
+
+    fn is_met(&mut self, condition: &Condition) -> Result<bool, Stop> {
+        Ok(match condition {
+            Condition::Absent => self.data_type().is_none(),
+            Condition::Present => self.data_type().is_some(),
+            Condition::Equals(value) => self.only_string()?.as_ref() == Some(value),
+            Condition::Differs(value) => self.only_string()?.as_ref() != Some(value),
+        })
+    }
+
+    /// The key's string, if it has one. Siblings that differ cannot be compared with a value.
+    fn only_string(&mut self) -> Result<Option<Bytes>, Stop> {
+        self.check_type(DataType::String)?;
+        let cell = self.cell(DataType::String, b"")?;
+        if cell.values.windows(2).any(|pair| pair[0].1.bytes != pair[1].1.bytes) {
+            return Err(CommandError::Siblings.into());
+        }
+        Ok(cell.content(self.core.store.retired()).map(Content::into_bytes))
+    }
+
+    pub(super) fn set_if(
+        &mut self,
+        condition: &Condition,
+        (value, expiry, get): (&Bytes, Expiry, bool),
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        if self.is_met(condition)? {
+            return self.set(value, expiry, get, progress);
+        }
+        if get {
+            self.check_type(DataType::String)?;
+        }
+        Ok(CommandResult::Unmet(if get { self.content(DataType::String, b"")? } else { None }))
+    }
+
+    pub(super) fn delete_if(
+        &mut self,
+        condition: &Condition,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        if self.is_met(condition)? { self.delete(progress) } else { Ok(CommandResult::Unmet(None)) }
+    }
+
+    pub(super) fn put_if_absent(
+        &mut self,
+        field: &Bytes,
+        value: &Bytes,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
+        self.check_type(DataType::Hash)?;
+        if self.is_live(&self.stored_cell(DataType::Hash, field)) {
+            return Ok(CommandResult::Unmet(None));
+        }
+        let member = (field.clone(), Content::Bytes(value.clone()));
+        self.put(DataType::Hash, &[member], ScoreConditions::default(), progress)
+    }
+
+    /// A hash of the dots of all that the key shows, and of its TTL.
+    pub(super) fn version(&mut self) -> Result<u64, Stop> {
+        let plain = self.entry(self.key);
+        let renewals = plain.dots().flat_map(|dot| plain.renewals().of(dot).map(|(dot, _)| *dot));
+        let mut dots = Vec::from_iter(plain.dots().chain(renewals));
+        let (first, mut visited) = (Subkey::position(self.key, Section::TtlRecord, 0), 0);
+        for (key, entry) in self.subkeys(&first).take(self.steps + 1) {
+            let is_ttl = Subkey::of(key).is_some_and(|it| it.section == Section::TtlRecord);
+            dots.extend(entry.dots().filter(|dot| is_ttl || self.shows(key, *dot)));
+            visited += 1;
+        }
+        // Visiting costs far less than writing, so the steps stay for the other commands.
+        if visited > self.steps {
+            return Err(Stop::TooLarge);
+        }
+        let mut hasher = SipHasher24::new();
+        for dot in dots {
+            hasher.write(&dot.actor.bits().to_le_bytes());
+            hasher.write(&dot.counter.to_le_bytes());
+        }
+        Ok(hasher.finish())
+    }
+
+    pub(super) fn pop(
+        &mut self,
+        data_type: DataType,
+        count: u64,
+        reverse: bool,
+    ) -> Result<CommandResult, Stop> {
+        self.check_type(data_type)?;
+        let count = count.min(self.member_count(data_type));
+        if count > self.steps as u64 {
+            return Err(Stop::TooLarge);
+        }
+        let members = if data_type == DataType::SortedSet {
+            let mut found = self.with_order(|order| {
+                let first = if reverse { order.len() - count as usize } else { 0 };
+                order.members(first..first + count as usize)
+            })?;
+            if reverse {
+                found.reverse();
+            }
+            Vec::from_iter(found.into_iter().map(|(score, name)| (name, Content::Score(score))))
+        } else {
+            match self.sample(data_type, count, true, false)? {
+                CommandResult::Members { members, .. } => members,
+                _ => unreachable!("a sample lists members"),
+            }
+        };
+        for (name, _) in &members {
+            self.remove_member(data_type, name)?;
+        }
+        self.delete_unused_ttl_records(false)?;
+        Ok(CommandResult::Members { members, next: None })
+    }
+}

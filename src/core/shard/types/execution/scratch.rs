@@ -1,0 +1,250 @@
+//! A scratch copy of a key: changes that later commands see, and the store does not.
+//!
+//! It holds only the entries that have changed, so it costs the same for a key of any size.
+//!
+//! Invariant: commands give the same results on a scratch copy as on the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Execution;
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use crate::key::Key;
+use crate::storage::{Collection, Disk, ValuePointer};
+use crate::types::{DataType, Section, Subkey};
+
+/// The segment in the pointers to the values of a scratch copy. No log gets that far.
+const NO_SEGMENT: u32 = u32::MAX;
+
+/// The differences between a scratch copy and the store.
+#[derive(Debug)]
+pub(super) struct Scratch {
+    /// The next dot.
+    next: Dot,
+    pub(super) clock: DotSet,
+    entries: BTreeMap<Key, Entry<ValuePointer>>,
+    /// The new values. A pointer's offset is the index here.
+    values: Vec<Value>,
+    deadlines: BTreeMap<Dot, Option<u64>>,
+    changes: SummaryChanges,
+}
+
+/// How the summary of the key's subkeys differs from that of the store.
+#[derive(Debug, Default)]
+pub(super) struct SummaryChanges {
+    entries: i64,
+    cells: [i64; DataType::ALL.len()],
+    values: i64,
+    has_ttl_record: Option<bool>,
+    added: BTreeSet<(u64, Dot)>,
+    removed: BTreeSet<(u64, Dot)>,
+}
+
+/// The summary of a key's subkeys, as commands see it. [`Collection`] describes its methods.
+#[derive(Clone, Copy)]
+pub(super) struct Summary<'a> {
+    stored: Option<&'a Collection>,
+    changes: Option<&'a SummaryChanges>,
+}
+
+impl Summary<'_> {
+    fn count(
+        self,
+        stored: impl Fn(&Collection) -> u64,
+        by: impl Fn(&SummaryChanges) -> i64,
+    ) -> u64 {
+        self.stored.map_or(0, stored).saturating_add_signed(self.changes.map_or(0, by))
+    }
+
+    pub(super) fn entries(self) -> u64 {
+        self.count(Collection::entries, |it| it.entries)
+    }
+
+    pub(super) fn members(self, data_type: DataType) -> u64 {
+        self.count(|it| it.members(data_type), |it| it.cells[data_type as usize])
+    }
+
+    pub(super) fn is_live(self) -> bool {
+        self.count(Collection::values, |it| it.values) > 0
+    }
+
+    pub(super) fn has_ttl_record(self) -> bool {
+        let changed = self.changes.and_then(|it| it.has_ttl_record);
+        changed.unwrap_or_else(|| self.stored.is_some_and(Collection::has_ttl_record))
+    }
+
+    /// The first of these stored deadlines that is not removed.
+    fn first_kept<'d>(self, mut stored: impl Iterator<Item = &'d (u64, Dot)>) -> Option<u64> {
+        let is_kept = |it: &&(u64, Dot)| self.changes.is_none_or(|all| !all.removed.contains(it));
+        stored.find(is_kept).map(|(at, _)| *at)
+    }
+
+    pub(super) fn earliest_deadline(self) -> Option<u64> {
+        let stored = self.stored.and_then(|it| self.first_kept(it.deadlines().iter()));
+        let added = self.changes.and_then(|it| it.added.first()).map(|(at, _)| *at);
+        stored.into_iter().chain(added).min()
+    }
+
+    pub(super) fn latest_deadline(self) -> Option<u64> {
+        let stored = self.stored.and_then(|it| self.first_kept(it.deadlines().iter().rev()));
+        let added = self.changes.and_then(|it| it.added.last()).map(|(at, _)| *at);
+        let with_deadline = self.count(
+            |it| it.deadlines().len() as u64,
+            |it| it.added.len() as i64 - it.removed.len() as i64,
+        );
+        stored
+            .max(added)
+            .filter(|_| with_deadline == self.count(Collection::values, |it| it.values))
+    }
+}
+
+impl Scratch {
+    /// An unchanged copy, whose writes get the dots of `actor` that follow those in `clock`.
+    pub(super) fn new(actor: Actor, clock: DotSet) -> Self {
+        Scratch {
+            next: Dot::new(actor, clock.highest(actor) + 1),
+            clock,
+            entries: BTreeMap::new(),
+            values: Vec::new(),
+            deadlines: BTreeMap::new(),
+            changes: SummaryChanges::default(),
+        }
+    }
+
+    /// The value at a pointer, unless it is in the store.
+    pub(super) fn value(&self, pointer: ValuePointer) -> Option<&Value> {
+        (pointer.segment == NO_SEGMENT).then(|| &self.values[pointer.offset as usize])
+    }
+}
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn scratch(&self) -> Option<&Scratch> {
+        self.draft.scratch.as_deref()
+    }
+
+    pub(super) fn clock(&self) -> &DotSet {
+        self.scratch().map_or_else(|| self.core.store.clock(self.token.slot()), |it| &it.clock)
+    }
+
+    /// The summary of the key's subkeys, if it has any.
+    pub(super) fn collection(&self) -> Option<Summary<'_>> {
+        let stored = self.core.store.collection(self.token, self.key);
+        let summary = Summary { stored, changes: self.scratch().map(|it| &it.changes) };
+        (summary.entries() > 0).then_some(summary)
+    }
+
+    pub(super) fn entry(&self, key: &Key) -> Entry<ValuePointer> {
+        let changed = self.scratch().and_then(|it| it.entries.get(key)).cloned();
+        changed.or_else(|| self.core.store.entry_at(self.token, key)).unwrap_or_default()
+    }
+
+    /// The key's subkeys with their entries, in order, from a subkey or a position on.
+    pub(super) fn subkeys<'s>(
+        &'s self,
+        from: &Key,
+    ) -> impl Iterator<Item = (&'s Key, Entry<ValuePointer>)> + use<'s, D> {
+        let mut stored = self.core.store.subkeys(self.token, from).peekable();
+        // The plain key sorts before all subkeys.
+        let changed = self.scratch().map(|it| it.entries.range(from.clone()..));
+        let mut changed = changed.into_iter().flatten().peekable();
+        std::iter::from_fn(move || {
+            loop {
+                let Some(&(next, entry)) = changed.peek() else { return stored.next() };
+                if let Some(before) = stored.next_if(|(key, _)| *key < next) {
+                    return Some(before);
+                }
+                stored.next_if(|(key, _)| *key == next);
+                changed.next();
+                if !entry.is_empty() {
+                    return Some((next, entry.clone()));
+                }
+            }
+        })
+    }
+
+    /// When a value expires. For a plain value that includes its renewals.
+    pub(super) fn expires(&self, dot: Dot) -> Option<u64> {
+        let stored = || self.core.store.expires(self.token, dot);
+        let Some(scratch) = self.scratch() else { return stored() };
+        let own = scratch.deadlines.get(&dot).copied().unwrap_or_else(stored);
+        scratch.entries.get(self.key).map_or(own, |plain| plain.renewals().deadline(dot, own))
+    }
+
+    /// The dot of the next write.
+    pub(super) fn next_dot(&self) -> Dot {
+        self.scratch().map_or_else(|| self.core.next_dot(self.token.slot()), |it| it.next)
+    }
+
+    pub(super) fn mint(&mut self) -> Dot {
+        let Some(scratch) = &mut self.draft.scratch else {
+            return self.core.mint(self.token.slot());
+        };
+        scratch.next.counter += 1;
+        Dot::new(scratch.next.actor, scratch.next.counter - 1)
+    }
+
+    /// Makes changes again that an earlier scratch copy had.
+    pub(in crate::shard::types) fn replay(&mut self, deltas: Vec<(Key, Delta<Value>)>) {
+        for (key, delta) in deltas {
+            delta.dots().for_each(|_| _ = self.mint());
+            self.apply(key, delta);
+        }
+    }
+
+    /// Applies a delta to the scratch copy.
+    pub(super) fn apply_to_scratch(&mut self, key: &Key, delta: Delta<Value>) {
+        let before = self.entry(key);
+        let subkey = Subkey::of(key);
+        let was_live = subkey.is_some_and(|it| self.has_live_cell(&it));
+        let deadlines = |it: &Self, entry: &Entry<ValuePointer>| {
+            let live = entry.dots().filter(|dot| subkey.is_some_and(|it| it.is_live(*dot)));
+            Vec::from_iter(live.map(|dot| (it.expires(dot), dot)))
+        };
+        let live_before = deadlines(self, &before);
+
+        let scratch = self.draft.scratch.as_mut().expect("the commands run on a scratch copy");
+        let delta = delta.map(|dot, value| {
+            let (offset, len) = (scratch.values.len() as u32, value.bytes.len() as u32);
+            scratch.deadlines.insert(dot, value.meta.expires_at());
+            scratch.values.push(value);
+            ValuePointer { segment: NO_SEGMENT, offset, len }
+        });
+        let mut entry = before.clone();
+        entry.apply(&mut scratch.clock, delta);
+        scratch.entries.insert(key.clone(), entry.clone());
+
+        let Some(subkey) = subkey else { return };
+        self.core.orders.note_change(key);
+        let (is_live, live) = (self.has_live_cell(&subkey), deadlines(self, &entry));
+        let changes = &mut self.draft.scratch.as_mut().expect("it was there above").changes;
+        changes.entries += i64::from(before.is_empty()) - i64::from(entry.is_empty());
+        changes.values += live.len() as i64 - live_before.len() as i64;
+        match subkey.section {
+            Section::Cells(data_type) => {
+                changes.cells[data_type as usize] += i64::from(is_live) - i64::from(was_live);
+            }
+            Section::TtlRecord => changes.has_ttl_record = Some(!entry.values().is_empty()),
+            Section::Marks => unreachable!("commands write no marks"),
+        }
+        let timed =
+            |all: Vec<(Option<u64>, Dot)>| all.into_iter().filter_map(|(at, dot)| Some((at?, dot)));
+        for gone in timed(live_before) {
+            if !changes.added.remove(&gone) {
+                changes.removed.insert(gone);
+            }
+        }
+        for new in timed(live) {
+            if !changes.removed.remove(&new) {
+                changes.added.insert(new);
+            }
+        }
+    }
+
+    /// Whether any entry in the cell of a subkey makes its member exist.
+    fn has_live_cell(&self, subkey: &Subkey<'_>) -> bool {
+        let first = Subkey { run: None, ..*subkey }.key(self.key);
+        let entries =
+            self.subkeys(&first).filter_map(|(key, entry)| Some((Subkey::of(key)?, entry)));
+        let mut of_cell = entries.take_while(|(other, _)| other.is_in_cell_of(subkey));
+        of_cell.any(|(other, entry)| entry.dots().any(|dot| other.is_live(dot)))
+    }
+}

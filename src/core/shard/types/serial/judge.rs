@@ -1,0 +1,122 @@
+//! Runs the requests of a group on a scratch copy of their key, which gives a decision.
+//!
+//! Invariant: nothing here changes the store, and a request is in a decision whole or not at all.
+
+use super::rounds::NO_TURN;
+use crate::causality::{Actor, Delta, Value};
+use crate::key::Key;
+use crate::shard::Shard;
+use crate::shard::types::execution::{Draft, Execution, Stop};
+use crate::shard::types::group::{Group, Job};
+use crate::storage::Disk;
+use crate::wire::{Command, FailureReason};
+
+impl<D: Disk> Shard<D> {
+    /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those
+    /// requests are then finished. If none is although some are left, an order is being built.
+    pub(super) fn judge(&mut self, group: &mut Group) -> Vec<(Key, Delta<Value>)> {
+        let actor = self.core.next_dot(group.slot()).actor.serial();
+        let (mut draft, mut steps) = (self.draft_of(group, actor, Vec::new()), 0);
+        while steps <= self.core.config.members_per_step / 2
+            && let Some(mut job) = group.jobs.pop_front()
+        {
+            let before = draft.deltas.len();
+            let ended = self.run_on_scratch(group, &mut job, &mut draft);
+            if let Ok(taken) = ended {
+                steps += taken.max(1);
+                job.request.has_written =
+                    draft.deltas.len() > before && job.request.commands.writes();
+                group.finished.push(job);
+                continue;
+            }
+            let mut kept = self.close(draft);
+            kept.truncate(before);
+            draft = self.draft_of(group, actor, kept);
+            match ended {
+                // It may fit into a decision of its own.
+                Err(Some(FailureReason::SerialTooLarge { .. })) if before > 0 => {}
+                Err(Some(reason)) => {
+                    self.fail_job(job, group.token, reason);
+                    continue;
+                }
+                Err(None) | Ok(_) => {}
+            }
+            group.jobs.push_front(job);
+            break;
+        }
+        self.close(draft)
+    }
+
+    /// A scratch copy of the group's key to which `actor` has made these changes.
+    fn draft_of(&mut self, group: &Group, actor: Actor, deltas: Vec<(Key, Delta<Value>)>) -> Draft {
+        let mut draft = Draft::on_scratch(actor, self.core.store.clock(group.slot()).clone());
+        if let Some(job) = group.finished.first() {
+            let (key, commands) = ((group.token, &group.key), &job.request.commands);
+            Execution::new(&mut self.core, key, commands, (0, None), &mut draft).replay(deltas);
+        }
+        draft
+    }
+
+    /// Ends the work on a scratch copy, and returns its deltas.
+    fn close(&mut self, draft: Draft) -> Vec<(Key, Delta<Value>)> {
+        // The order of a sorted set has followed the scratch copy, and must return to the store.
+        draft.deltas.iter().for_each(|(key, _)| self.core.orders.note_change(key));
+        draft.deltas
+    }
+
+    /// Runs one request, and returns its steps. An error without a reason means "not yet".
+    fn run_on_scratch(
+        &mut self,
+        group: &Group,
+        job: &mut Job,
+        draft: &mut Draft,
+    ) -> Result<usize, Option<FailureReason>> {
+        if job.request.deadline <= self.core.now.elapsed {
+            return Err(Some(NO_TURN));
+        }
+        let config = &self.core.config;
+        // The proposal must fit into a frame, and so must a page of anti-entropy with it.
+        let limit_bytes = config.frame_values_max as usize / 2;
+        let too_large = FailureReason::SerialTooLarge {
+            limit_members: config.members_per_transaction,
+            limit_bytes,
+        };
+        let (slot, commands, before) = (group.slot(), &job.request.commands, draft.deltas.len());
+        let epoch = self.core.replica_set_epoch(slot);
+        let stable = self.types.stable.get(&slot).filter(|it| it.0 == epoch).map(|it| &it.1);
+        let (key, time) = ((group.token, &group.key), (group.survey.began_ms, stable));
+        let mut execution = Execution::new(&mut self.core, key, commands, time, draft);
+        let results = execution.run_serially();
+        let (steps, wants_stable) = (execution.steps_taken(), execution.wants_stable());
+        job.results = results.map_err(|stop| match stop {
+            Stop::Pause => None,
+            Stop::Unreadable(dot) => Some(FailureReason::CorruptValue { dot }),
+            Stop::TooLarge => Some(too_large.clone()),
+            Stop::Error(_) => unreachable!("the error of a command is its result"),
+        })?;
+        if draft.bytes() > limit_bytes as u64 {
+            return Err(Some(too_large));
+        }
+        if draft.deltas.len() > before && commands.commands.iter().any(Command::adds) {
+            // The values are logged twice: in the proposal, and in the commit.
+            self.core.check_disk(2 * draft.bytes(), true)?;
+            self.core.check_key_memory(&group.key)?;
+            if draft.deltas[before..].iter().any(|(key, _)| key.is_subkey()) {
+                self.core.check_member_memory()?;
+            }
+        }
+        if wants_stable {
+            self.stabilise(group.token, &group.key);
+        }
+        Ok(steps)
+    }
+}
+
+/// Makes the finished requests of a group wait again, because their decision has no effect.
+pub(super) fn requeue(group: &mut Group) {
+    for mut job in std::mem::take(&mut group.finished).into_iter().rev() {
+        job.request.has_written = false;
+        group.jobs.push_front(Job::new(job.request));
+    }
+    group.state().own = None;
+}

@@ -1,0 +1,131 @@
+//! Reads and deletes the marks of a slot, and finishes the turns that their coordinators have left.
+//!
+//! Invariant: the marks of a turn are deleted only after a majority has that turn, and by a delete
+//! whose context names the turn. So a copy that lacks a proposal because of this delete can tell.
+
+use std::time::Duration;
+
+use crate::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
+use crate::key::Key;
+use crate::ring::Slot;
+use crate::rules::{Rule, holds};
+use crate::shard::Shard;
+use crate::shard::core::Core;
+use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
+use crate::shard::put::BatchPlan;
+use crate::shard::replies::ReplyTo;
+use crate::storage::Disk;
+use crate::types::Subkey;
+use crate::wire::{FailureReason, Level, Mark, Options, WriteBatch};
+
+/// Marks that have not changed for this long have been left by their coordinator.
+const LEFT_AFTER: Duration = Duration::from_secs(2);
+/// The interval at which such marks are looked for.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// The most slots whose turns one sweep begins to finish.
+const SWEPT_SLOTS_MAX: usize = 32;
+
+impl<D: Disk> Core<D> {
+    /// The last turn that the local copy of a slot has, or 0.
+    pub(super) fn last_turn(&self, slot: Slot) -> u64 {
+        self.store.clock(slot).highest(Actor::TURNS)
+    }
+
+    /// All dots that the local entry of a slot's marks covers.
+    pub(super) fn covered_by_marks(&self, slot: Slot) -> DotSet {
+        self.local_entry(slot, &Subkey::marks_of(slot)).covered(self.store.clock(slot))
+    }
+
+    /// The local marks of a slot. A mark that no replica can read is `None`.
+    pub(super) fn marks(&mut self, slot: Slot) -> Result<Vec<(Dot, Option<Mark>)>, FailureReason> {
+        let key = Subkey::marks_of(slot);
+        let mut marks = Vec::new();
+        for &(dot, pointer) in self.local_entry(slot, &key).values() {
+            match self.store.read_now(pointer) {
+                Ok(value) => marks.push((dot, Mark::decode(&value.bytes).ok())),
+                Err(_) if self.unreadable.get(&key).is_some_and(|lost| lost.contains(&dot)) => {
+                    marks.push((dot, None));
+                }
+                Err(_) => {
+                    self.report_corrupt(slot, &key);
+                    return Err(FailureReason::CorruptValue { dot });
+                }
+            }
+        }
+        Ok(marks)
+    }
+
+    /// Adds a mark to the local copy, and returns its delta.
+    pub(super) fn add_mark(&mut self, slot: Slot, mark: &Mark) -> (Key, Delta<Value>) {
+        let meta = Meta { stamp: self.now.wall_ms, ..Meta::default() };
+        let value = Value { meta, bytes: mark.encode() };
+        let (key, delta) =
+            (Subkey::marks_of(slot), Delta::put(self.mint(slot), value, DotSet::EMPTY));
+        self.apply(slot, &key, delta.clone());
+        (key, delta)
+    }
+}
+
+impl<D: Disk> Shard<D> {
+    /// Deletes the marks up to a turn that a majority has, and these `orphans`. No request waits
+    /// for that.
+    pub(super) fn tidy(&mut self, key: &Key, slot: Slot, turn: u64, orphans: &[Dot]) {
+        // Marks that stay are found by a later sweep.
+        let Ok(marks) = self.core.marks(slot) else { return };
+        let is_over = |(dot, mark): &(Dot, Option<Mark>)| {
+            orphans.contains(dot) || mark.as_ref().is_none_or(|mark| mark.turn <= turn)
+        };
+        let mut context = DotSet::from_iter(marks.into_iter().filter(is_over).map(|(dot, _)| dot));
+        let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(slot));
+        if context.is_empty() || !is_replica {
+            return;
+        }
+        let terms = (Level::One, true);
+        let Ok(plan) = BatchPlan::of(&self.core, &self.hints, key, terms, Options::NONE, 0) else {
+            return;
+        };
+        context.union(&DotSet::up_to(Dot::new(Actor::TURNS, turn)));
+        let (marks, delta) = (Subkey::marks_of(slot), Delta::delete(self.core.mint(slot), context));
+        self.core.apply(slot, &marks, delta.clone());
+        let batch = WriteBatch::serial(key.clone(), DotSet::EMPTY, vec![(marks, delta)], 0);
+        self.puts.write_batch(&mut self.core, &mut self.hints, ReplyTo::Sweeper, plan, batch);
+    }
+
+    /// When marks that have been left are next looked for, if there are any marks.
+    pub(in crate::shard) fn next_sweep_of_marks(&self) -> Option<Duration> {
+        let has_work = !self.core.marked.is_empty() && self.core.store.poisoned().is_none();
+        (has_work && holds(Rule::SweepMarks)).then_some(self.types.next_sweep_of_marks)
+    }
+
+    /// Reads the keys of marks that have been left, serially. That finishes or deletes the marks.
+    pub(in crate::shard) fn sweep_marks(&mut self) {
+        let now = self.core.now.elapsed;
+        if self.next_sweep_of_marks().is_none_or(|due| due > now) {
+            return;
+        }
+        self.types.next_sweep_of_marks = now + SWEEP_INTERVAL;
+        let is_left = |(slot, changed): &(&Slot, &Duration)| {
+            **changed + LEFT_AFTER <= now && !self.types.queues.contains_key(*slot)
+        };
+        let left = self.core.marked.iter().filter(is_left).map(|(slot, _)| *slot);
+        for slot in Vec::from_iter(left.take(SWEPT_SLOTS_MAX)) {
+            // The other slots come first the next time.
+            self.core.marked.insert(slot, now);
+            let marks = self.core.marks(slot);
+            if marks.as_ref().is_ok_and(Vec::is_empty) {
+                self.core.marked.remove(&slot);
+            }
+            let key = marks.into_iter().flatten().find_map(|(_, mark)| Some(mark?.key));
+            let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(slot));
+            if let Some(key) = key.filter(|_| is_replica) {
+                let (to, terms) = (
+                    (ReplyTo::Sweeper, ReplyForm::Sweep(Vec::new())),
+                    (Level::Quorum, Options::NONE),
+                );
+                let deadline = now + self.core.config.timeout_default;
+                let read = TypedRequest::reading(to, key, Vec::new(), terms, deadline);
+                self.begin_serial(read, slot, 0);
+            }
+        }
+    }
+}

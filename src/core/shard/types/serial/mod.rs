@@ -1,0 +1,130 @@
+//! Serial operations: commands that exclude each other, although no node is a leader.
+//!
+//! The serial operations of a slot take *turns*. For each turn a majority agrees on a *decision*:
+//! the deltas that some commands make. The agreement is Disk Paxos, and its only tools are strict
+//! quorum writes and quorum reads. Replicas keep no other state for it than ordinary values
+//! ([`Mark`](crate::wire::Mark)s) and the number of the last turn in the slot's clock.
+//!
+//! ```text
+//! claim ─▶ survey ─▶ judge or adopt ─▶ propose ─▶ survey ─▶ commit ─▶ answers, and tidy
+//!   ▲         │ beaten                              │ beaten
+//!   └─────────┴─────────────────────────────────────┘
+//! ```
+//!
+//! 1. The coordinator writes a *claim* of the next turn, with a ballot, and reads a majority.
+//! 2. If it finds proposals for the turn, it *adopts* the decision with the highest ballot.
+//!    Otherwise it *judges*: it runs its commands on a scratch copy of the key (`judge`).
+//! 3. It writes the decision as a *proposal*, and reads a majority. Unless that shows a higher
+//!    ballot, the turn is decided.
+//! 4. It *commits* the deltas to the key, and adds the turn to the clock. Then it answers, and
+//!    deletes the marks.
+//!
+//! Of two coordinators that each write and then read, at least one sees the other. So either the
+//! higher claim beats the lower proposal, or it finds and adopts it.
+//!
+//! The dots of a decision belong to a second actor ID of the node that has judged
+//! ([`Actor::serial`](crate::causality::Actor::serial)), and follow those that the slot's clock has
+//! of it. So a commit can be repeated by anyone, and a proposal that loses leaves no gap. If a
+//! majority loses its data and a turn is decided twice, the two decisions are merely concurrent.
+//!
+//! Invariant: a copy that has a turn in its clock has that turn's deltas, and a majority has all
+//! earlier ones. This file has the queue: one group of each slot runs at a time.
+
+mod judge;
+mod marks;
+mod rounds;
+
+use std::time::Duration;
+
+use super::group::{Group, Job, Stage};
+use super::survey::GROUP_MAX;
+use crate::ring::Slot;
+use crate::shard::Shard;
+use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::typed::{Terms, TypedRequest};
+use crate::storage::Disk;
+use crate::wire::{Level, Options};
+
+/// How many groups at the end of a queue are searched for one that a request can join.
+const GROUPS_SEARCHED: usize = 8;
+
+impl<D: Disk> Shard<D> {
+    /// Takes on a serial request for a key of which this node is a replica.
+    pub(super) fn begin_serial(&mut self, request: TypedRequest, slot: Slot, bytes: u64) {
+        let queued = self.types.queues.get(&slot).into_iter().flatten().rev().copied();
+        // The requests that wait for one key share a turn, so a hot key costs few of them.
+        for id in Vec::from_iter(queued.take(GROUPS_SEARCHED)) {
+            let Some(mut group) = self.types.groups.take(id) else { continue };
+            if group.stage == Stage::Queued
+                && group.key == request.key
+                && group.jobs.len() < GROUP_MAX
+            {
+                group.deadline = group.deadline.max(request.deadline);
+                group.jobs.push_back(Job::new(request));
+                self.types.groups.grow(id, bytes);
+                return self.types.groups.restore(id, group);
+            }
+            self.types.groups.restore(id, group);
+        }
+        let (id, deadline) = (self.core.ids.draw(), request.deadline);
+        let terms = Terms {
+            read: Level::Quorum,
+            write: Some((Level::Quorum, true)),
+            options: Options::NONE,
+        };
+        let mut group = Group::new(request.key.clone(), terms, deadline);
+        (group.stage, group.turn) = (Stage::Queued, Some(Box::default()));
+        group.jobs.push_back(Job::new(request));
+        self.types.groups.insert(id, deadline, bytes, group);
+        let queue = self.types.queues.entry(slot).or_default();
+        queue.push_back(id);
+        if queue.len() == 1 {
+            self.core.ready.push_back(Ready::NextInQueue(slot));
+        }
+    }
+
+    /// Starts the first group of a slot's queue, unless it runs already.
+    pub(in crate::shard) fn start_queued(&mut self, slot: Slot) {
+        let Some(&id) = self.types.queues.get(&slot).and_then(|queue| queue.front()) else {
+            return;
+        };
+        match self.types.groups.take(id) {
+            Some(group) if group.stage == Stage::Queued => self.begin_turn(id, group),
+            Some(group) => self.types.groups.restore(id, group),
+            None => {}
+        }
+    }
+
+    /// Fails the requests of a queued group whose time is over.
+    pub(super) fn on_queued_timer(&mut self, id: u64, mut group: Group) {
+        let now = self.core.now.elapsed;
+        for job in std::mem::take(&mut group.jobs) {
+            match job.request.deadline > now {
+                true => group.jobs.push_back(job),
+                false => self.fail_job(job, group.token, rounds::NO_TURN),
+            }
+        }
+        match group.jobs.iter().map(|job| job.request.deadline).min() {
+            Some(next) => self.rest(id, group, Stage::Queued, next),
+            None => self.end_group(id, group.slot()),
+        }
+    }
+
+    /// Lets a group wait for its timer.
+    fn rest(&mut self, id: u64, group: Group, stage: Stage, until: Duration) {
+        self.types.groups.rearm(id, until);
+        self.types.groups.restore(id, Group { stage, ..group });
+    }
+
+    /// Takes a group that has ended out of its slot's queue, if it is in it.
+    pub(super) fn leave_queue(&mut self, id: u64, slot: Slot) {
+        let Some(queue) = self.types.queues.get_mut(&slot) else { return };
+        let Some(place) = queue.iter().position(|other| *other == id) else { return };
+        queue.remove(place);
+        if queue.is_empty() {
+            self.types.queues.remove(&slot);
+        } else if place == 0 {
+            self.core.ready.push_back(Ready::NextInQueue(slot));
+        }
+    }
+}

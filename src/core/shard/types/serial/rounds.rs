@@ -1,0 +1,418 @@
+//! The rounds in which a group decides a turn. `serial` describes the protocol.
+//!
+//! Invariant: a request is refused only while no proposal has its writes, or after that proposal is
+//! known to have lost. Otherwise its outcome is unknown, so it never takes effect twice.
+
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::judge::requeue;
+use crate::causality::{Actor, Delta, Dot, Resolve, Value};
+use crate::key::Key;
+use crate::ring::{MemberNumber, Token};
+use crate::rules::{Rule, holds};
+use crate::shard::Shard;
+use crate::shard::in_flight::typed::timeout_ms;
+use crate::shard::put::BatchPlan;
+use crate::shard::replies::ReplyTo;
+use crate::shard::types::group::{Group, Stage};
+use crate::shard::types::run::STEP_PAUSE;
+use crate::shard::types::turn::Phase;
+use crate::storage::Disk;
+use crate::wire::{
+    Ballot, Command, FailureReason, Level, Mark, Options, Outcome, PutReply, StoreReason,
+    WriteBatch,
+};
+
+/// The failure of a request that has not been in a decision before its deadline.
+pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
+/// The least time that a coordinator gives a rival to finish its turn.
+const PATIENCE_MIN: Duration = Duration::from_millis(25);
+/// It also gives it the time of this many writes, because a turn takes five round trips.
+const PATIENCE_WRITES: u32 = 8;
+/// After this many losses a coordinator claims the next turn even if a rival is there first.
+const LOSSES_MAX: u32 = 6;
+/// The pause before a decision that cannot be committed yet is looked at again.
+const BLOCKED_PAUSE: Duration = Duration::from_millis(200);
+
+/// The steps below give their group back with the reason for which it must fail.
+type Failed = (Group, FailureReason);
+
+impl<D: Disk> Shard<D> {
+    /// Begins to get a turn for the requests of a group, or ends the group if it has none left.
+    pub(super) fn begin_turn(&mut self, id: u64, mut group: Group) {
+        if !self.core.view.as_ref().is_some_and(|view| view.is_replica(group.slot())) {
+            return self.pass_on_group(id, group);
+        }
+        group.survey.began_ms = self.core.now.wall_ms;
+        // Reads and unmet conditions need no claim. The local copy says what to expect.
+        let is_conditional = |it: &Command| !it.writes() || it.has_condition();
+        let may_look = group.finished.is_empty()
+            && group
+                .jobs
+                .iter()
+                .all(|job| job.request.commands.commands.iter().all(is_conditional))
+            && self.writes_nothing(&mut group);
+        if may_look {
+            requeue(&mut group);
+        }
+        if group.jobs.is_empty() && group.finished.is_empty() {
+            return self.end_group(id, group.slot());
+        }
+        match may_look {
+            true => self.survey_in(id, group, Phase::Looking),
+            false => self.in_turn(id, group, Self::claim),
+        }
+    }
+
+    /// Runs the group's requests, and leaves them finished if they write nothing.
+    fn writes_nothing(&mut self, group: &mut Group) -> bool {
+        let writes_nothing = self.judge(group).is_empty();
+        if !writes_nothing {
+            requeue(group);
+        }
+        writes_nothing
+    }
+
+    /// Continues a group whose survey or pause has ended. The local copy has all that the survey
+    /// has found.
+    pub(in crate::shard::types) fn continue_turn(&mut self, id: u64, group: Group) {
+        self.types.behind.remove(&(group.slot(), id));
+        self.in_turn(id, group, Self::next_step);
+    }
+
+    /// Takes a step with the local marks, and fails the group if that is impossible.
+    fn in_turn(
+        &mut self,
+        id: u64,
+        mut group: Group,
+        step: fn(&mut Self, u64, Group, Vec<(Dot, Mark)>) -> Result<(), Box<Failed>>,
+    ) {
+        let slot = group.slot();
+        // A decision that another coordinator has committed is no longer in doubt.
+        let has_lost =
+            |own: &Mark| own.first_dot().is_some_and(|dot| self.has_lost(&group, own, dot));
+        if group.turn.as_ref().is_some_and(|it| it.own.as_ref().is_some_and(has_lost)) {
+            requeue(&mut group);
+        }
+        let marks = match self.core.now.elapsed < group.deadline {
+            true => self.core.marks(slot),
+            false => Err(NO_TURN),
+        };
+        let taken = match marks {
+            Ok(marks) => {
+                let marks = marks.into_iter().filter_map(|(dot, mark)| Some((dot, mark?)));
+                step(self, id, group, marks.collect())
+            }
+            Err(reason) => Err(Box::new((group, reason))),
+        };
+        if let Err(failed) = taken {
+            self.fail_group(id, failed.0, &failed.1);
+        }
+    }
+
+    /// Whether the local copy has the decision of a turn, whichever that was.
+    fn knows_decision(&self, group: &Group, turn: u64) -> bool {
+        let surveyed = group.turn.as_ref().map_or(0, |it| it.surveyed_turn);
+        // A majority had the decision before a later turn began, so the survey has brought it.
+        self.core.last_turn(group.slot()) == turn || surveyed > turn
+    }
+
+    /// Whether another decision has won the turn of the proposal `own`, which begins with `dot`.
+    fn has_lost(&self, group: &Group, own: &Mark, dot: Dot) -> bool {
+        let is_committed = self.core.store.clock(group.slot()).contains(dot);
+        self.knows_decision(group, own.turn) && !(is_committed && holds(Rule::SerialOnce))
+    }
+
+    fn next_step(
+        &mut self,
+        id: u64,
+        mut group: Group,
+        marks: Vec<(Dot, Mark)>,
+    ) -> Result<(), Box<Failed>> {
+        let (slot, now) = (group.slot(), self.core.now.elapsed);
+        let (last, covered) = (self.core.last_turn(slot), self.core.covered_by_marks(slot));
+        let phase = std::mem::take(&mut group.state().phase);
+        if let Phase::Waiting(turn, until) = phase {
+            if last < turn && now < until {
+                self.wait(id, group, turn, until);
+                return Ok(());
+            }
+            return self.claim_after(id, group, marks, turn);
+        }
+        // Marks may have been deleted during the survey, of a turn that this copy lacks. A majority
+        // has that turn then, so the next survey brings it.
+        if covered.highest(Actor::TURNS) > last && covered != group.state().surveyed {
+            self.survey_in(id, group, phase);
+            return Ok(());
+        }
+        match phase {
+            Phase::Looking => {
+                let is_open = marks.iter().any(|(_, it)| it.turn > last) && holds(Rule::SerialOpen);
+                if is_open || group.state().own.is_some() || !self.writes_nothing(&mut group) {
+                    return self.claim(id, group, marks);
+                }
+                if group.finished.is_empty() {
+                    self.pause(id, group, Phase::Waiting(0, now), STEP_PAUSE);
+                } else if holds(Rule::SerialConfirm) {
+                    group.state().surveyed_turn = last;
+                    let key = group.key.clone();
+                    return self.write(id, group, Phase::Confirming, |_| (key, Vec::new(), 0));
+                } else {
+                    self.finish_turn(id, group, last);
+                }
+                Ok(())
+            }
+            Phase::Claiming(mine) | Phase::Proposing(mine) if is_beaten(&mine, last, &marks) => {
+                // A decision that writes nothing can be made again, whether or not it has won.
+                if group.state().own.as_ref().is_some_and(|own| own.first_dot().is_none()) {
+                    requeue(&mut group);
+                }
+                group.state().losses += 1;
+                self.claim(id, group, marks)
+            }
+            Phase::Claiming(claim) => self.propose(id, group, claim, marks),
+            Phase::Proposing(decided) => self.commit(id, group, decided),
+            Phase::Confirming | Phase::Committing(_) | Phase::Waiting(..) => {
+                unreachable!("no survey follows these")
+            }
+        }
+    }
+
+    fn survey_in(&mut self, id: u64, mut group: Group, phase: Phase) {
+        let (slot, state) = (group.slot(), group.state());
+        (state.phase, state.surveyed_turn) = (phase, self.core.last_turn(slot));
+        state.surveyed = self.core.covered_by_marks(slot);
+        self.begin_survey(id, group);
+    }
+
+    fn pause(&mut self, id: u64, mut group: Group, phase: Phase, pause: Duration) {
+        group.state().phase = phase;
+        self.rest(id, group, Stage::Paused, self.core.now.elapsed + pause);
+    }
+
+    /// Lets a group wait until a turn is over, or until this time.
+    fn wait(&mut self, id: u64, mut group: Group, turn: u64, until: Duration) {
+        group.state().phase = Phase::Waiting(turn, until);
+        self.types.behind.insert((group.slot(), id));
+        let until = until.min(group.deadline);
+        self.rest(id, group, Stage::Paused, until);
+    }
+
+    fn claim(&mut self, id: u64, group: Group, marks: Vec<(Dot, Mark)>) -> Result<(), Box<Failed>> {
+        self.claim_after(id, group, marks, 0)
+    }
+
+    /// Claims the next turn, or first gives a rival time to finish it. The group has `waited` for
+    /// that turn already.
+    fn claim_after(
+        &mut self,
+        id: u64,
+        mut group: Group,
+        marks: Vec<(Dot, Mark)>,
+        waited: u64,
+    ) -> Result<(), Box<Failed>> {
+        let slot = group.slot();
+        let turn = self.core.last_turn(slot) + 1;
+        if let Some(own) = group.state().own.clone().filter(|own| own.turn < turn) {
+            let clock = self.core.store.clock(slot);
+            return match own.first_dot() {
+                // Another coordinator has committed it, but perhaps not to a majority.
+                Some(dot) if clock.names(dot) => {
+                    group.state().is_own = true;
+                    self.commit(id, group, own)
+                }
+                // The clock no longer tells the single dots of a retired actor.
+                Some(dot) if clock.contains(dot) => Err(Box::new((group, NO_TURN))),
+                Some(_) | None => {
+                    self.survey_in(id, group, Phase::Looking);
+                    Ok(())
+                }
+            };
+        }
+        let rivals = || marks.iter().map(|(_, it)| it).filter(|it| it.turn == turn);
+        let is_at_work = |it: &Mark| {
+            let member = MemberNumber(it.ballot.claim.actor.member());
+            !self.core.is_me(member) && self.core.is_up(member)
+        };
+        let state = group.state();
+        let is_overdue = waited == turn || waited > 0 && state.losses >= LOSSES_MAX;
+        if rivals().any(is_at_work) && !is_overdue {
+            // The random part keeps two coordinators from beating each other for ever.
+            let patience = PATIENCE_MIN.max(state.write_took * PATIENCE_WRITES);
+            let patience = (patience * (1 + state.losses.min(LOSSES_MAX)))
+                .mul_f64(self.core.rng.random_range(1.0..2.0));
+            state.losses += u32::from(waited > 0);
+            self.wait(id, group, turn, self.core.now.elapsed + patience);
+            return Ok(());
+        }
+        // Of those that claim at once, the one that has waited longest wins.
+        let highest = rivals().map(|it| it.ballot.number).max().unwrap_or(0);
+        let number = highest.saturating_add(1 + u64::from(state.losses));
+        let ballot = Ballot { number, claim: self.core.next_dot(slot) };
+        let claim = Mark { turn, ballot, key: group.key.clone(), decision: None };
+        self.write(id, group, Phase::Claiming(claim.clone()), |shard| {
+            (claim.key.clone(), vec![shard.core.add_mark(slot, &claim)], 0)
+        })
+    }
+
+    /// Proposes the decision of the highest ballot so far, or else that of the group's requests.
+    fn propose(
+        &mut self,
+        id: u64,
+        mut group: Group,
+        claim: Mark,
+        marks: Vec<(Dot, Mark)>,
+    ) -> Result<(), Box<Failed>> {
+        let (slot, later) = (group.slot(), marks.iter().filter(|(_, it)| it.turn > claim.turn));
+        let later = Vec::from_iter(later.map(|(dot, _)| *dot));
+        let proposals = marks.into_iter().map(|(_, it)| it);
+        let proposals = proposals.filter(|it| it.turn == claim.turn && it.decision.is_some());
+        // Nobody has committed a decision whose actor is folded without it, and nobody can.
+        let clock = self.core.store.clock(slot);
+        let is_void = |it: &Mark| it.first_dot().is_some_and(|it| clock.covers_all_of(it.actor));
+        let found = proposals.max_by_key(|it| it.ballot);
+        let found = found.filter(|it| !is_void(it) && holds(Rule::SerialAdopt));
+        let own = group.state().own.as_ref().map(Mark::first_dot);
+        let proposal = match found {
+            Some(mut found) => {
+                if found.resolve(self.core.store.retired()).is_err() || self.is_fenced(&found) {
+                    // A newer ring lets this node read the decision, or makes it void.
+                    self.pause(id, group, Phase::Waiting(0, Duration::ZERO), BLOCKED_PAUSE);
+                    return Ok(());
+                }
+                group.state().is_own = own.is_some_and(|own| own == found.first_dot());
+                Mark { ballot: claim.ballot, ..found }
+            }
+            // The local copy has lost the group's proposal, which others may still have.
+            None if own.is_some() && holds(Rule::SerialAdopt) => {
+                return Err(Box::new((group, NO_TURN)));
+            }
+            None => {
+                requeue(&mut group);
+                self.core.retire_if_decisions_are_lost(slot);
+                let decision = self.judge(&mut group);
+                if group.finished.is_empty() && !group.jobs.is_empty() {
+                    self.pause(id, group, Phase::Claiming(claim), STEP_PAUSE);
+                    return Ok(());
+                }
+                let (proposal, state) = (Mark { decision: Some(decision), ..claim }, group.state());
+                (state.own, state.is_own, state.orphans) = (Some(proposal.clone()), true, later);
+                proposal
+            }
+        };
+        let is_new = own.is_none() && group.state().is_own;
+        let written = self.write(id, group, Phase::Proposing(proposal.clone()), |shard| {
+            (proposal.key.clone(), vec![shard.core.add_mark(slot, &proposal)], 0)
+        });
+        // A proposal that has never been written cannot win.
+        written.map_err(|mut failed| {
+            if is_new {
+                requeue(&mut failed.0);
+            }
+            failed
+        })
+    }
+
+    /// Whether a decision has dots of an actor that is being retired, which no node accepts.
+    fn is_fenced(&self, proposal: &Mark) -> bool {
+        let slot = Token::of(&proposal.key).slot();
+        let mut deltas = proposal.decision.iter().flatten();
+        deltas.any(|(key, delta)| self.core.is_fenced(slot, key, delta, StoreReason::Write))
+    }
+
+    /// Writes the decision of a turn to its key.
+    fn commit(&mut self, id: u64, group: Group, decided: Mark) -> Result<(), Box<Failed>> {
+        if self.is_fenced(&decided) {
+            return Err(Box::new((group, NO_TURN)));
+        }
+        let (slot, Mark { turn, key, decision, .. }) = (group.slot(), decided);
+        self.write(id, group, Phase::Committing(turn), |shard| {
+            let deltas = decision.expect("a proposal has a decision");
+            shard.core.commit(slot, deltas.clone(), turn);
+            (key, deltas, turn)
+        })
+    }
+
+    /// Writes a batch to a majority, if one can be reached. `apply` then changes the local copy,
+    /// and returns the batch's key, its deltas and the turn that it commits.
+    fn write(
+        &mut self,
+        id: u64,
+        mut group: Group,
+        phase: Phase,
+        apply: impl FnOnce(&mut Self) -> (Key, Vec<(Key, Delta<Value>)>, u64),
+    ) -> Result<(), Box<Failed>> {
+        let (now, terms) = (self.core.now.elapsed, (Level::Quorum, true));
+        let timeout_ms = timeout_ms(now, group.deadline);
+        let plan =
+            BatchPlan::of(&self.core, &self.hints, &group.key, terms, Options::NONE, timeout_ms);
+        let plan = match plan {
+            Ok(plan) => plan,
+            Err(FailureReason::TooFewReplicasForWrite { needed, reachable, .. }) => {
+                return Err(Box::new((group, FailureReason::NoMajority { needed, reachable })));
+            }
+            Err(reason) => return Err(Box::new((group, reason))),
+        };
+        // A majority gets all that the coordinator has seen, so that no later read shows less.
+        let needs = self.core.store.clock(group.slot()).clone();
+        let (key, deltas, turn) = apply(self);
+        let state = group.state();
+        (state.phase, state.write_began) = (phase, now);
+        let until = self.timer_after(&group);
+        self.rest(id, group, Stage::Writing, until);
+        let batch = WriteBatch::serial(key, needs, deltas, turn);
+        self.puts.write_batch(&mut self.core, &mut self.hints, ReplyTo::Group(id), plan, batch);
+        Ok(())
+    }
+
+    /// Continues a group whose batch has ended.
+    pub(in crate::shard::types) fn on_turn_written(
+        &mut self,
+        id: u64,
+        mut group: Group,
+        reply: &PutReply,
+    ) {
+        if reply.outcome == Outcome::Unknown {
+            return self.fail_group(id, group, &NO_TURN);
+        }
+        let (key, slot, state) = (group.key.clone(), group.slot(), group.state());
+        state.write_took = self.core.now.elapsed - state.write_began;
+        match std::mem::take(&mut state.phase) {
+            phase @ (Phase::Claiming(_) | Phase::Proposing(_)) => self.survey_in(id, group, phase),
+            Phase::Confirming => {
+                let turn = state.surveyed_turn;
+                self.finish_turn(id, group, turn);
+            }
+            Phase::Committing(turn) if state.is_own => self.finish_turn(id, group, turn),
+            Phase::Committing(turn) => {
+                self.tidy(&key, slot, turn, &[]);
+                self.begin_turn(id, group);
+            }
+            Phase::Looking | Phase::Waiting(..) => unreachable!("these write nothing"),
+        }
+    }
+
+    /// Answers the finished requests of a group. A majority has this turn, and all that they have
+    /// read and written.
+    fn finish_turn(&mut self, id: u64, mut group: Group, turn: u64) {
+        let (key, slot) = (group.key.clone(), group.slot());
+        let state = std::mem::take(group.state());
+        if let Some(own) = &state.own {
+            self.core.note_decided(slot, own);
+        }
+        self.answer_finished(&mut group, None);
+        self.tidy(&key, slot, turn, &state.orphans);
+        self.begin_turn(id, group);
+    }
+}
+
+/// Whether a claim or a proposal cannot go on. `last` is the last turn in the clock.
+fn is_beaten(mine: &Mark, last: u64, marks: &[(Dot, Mark)]) -> bool {
+    let mut of_turn = marks.iter().map(|(_, it)| it).filter(|it| it.turn == mine.turn);
+    let is_higher = |it: &Mark| it.ballot > mine.ballot && holds(Rule::SerialHigher);
+    // The own claim is missing only after the local copy has lost data, or after the turn.
+    let is_over = last >= mine.turn || !of_turn.clone().any(|it| it.ballot == mine.ballot);
+    is_over && holds(Rule::SerialOver) || of_turn.any(is_higher)
+}

@@ -1,0 +1,50 @@
+//! How far a group of serial requests has got with the turn that it wants to decide.
+//!
+//! Not here: the protocol (`serial`).
+
+use std::time::Duration;
+
+use crate::causality::{Dot, DotSet};
+use crate::wire::Mark;
+
+/// The step of the protocol that a group is in.
+#[derive(Debug, Default)]
+pub(super) enum Phase {
+    /// It reads a majority, and has no claim.
+    #[default]
+    Looking,
+    /// It makes sure that a majority has what it has read, because its requests write nothing.
+    Confirming,
+    /// It leaves this turn to another coordinator, at most until this time.
+    Waiting(u64, Duration),
+    /// It writes this claim, and then reads a majority.
+    Claiming(Mark),
+    /// It writes this proposal, and then reads a majority.
+    Proposing(Mark),
+    /// It writes the decision of this turn to the key.
+    Committing(u64),
+}
+
+/// The state of a group of serial requests.
+#[derive(Debug, Default)]
+pub(super) struct TurnState {
+    pub(super) phase: Phase,
+    /// The group's own proposal, from when it is written until it is known to have lost. The
+    /// group's finished requests have the results that go with it.
+    pub(super) own: Option<Mark>,
+    /// Whether the current proposal or commit is that of `own`.
+    pub(super) is_own: bool,
+    /// The last turn in the local clock when the latest survey began.
+    pub(super) surveyed_turn: u64,
+    /// All dots that the entry of the marks covered at that time.
+    pub(super) surveyed: DotSet,
+    /// The marks of later turns that were there when `own` was judged. If `own` wins, they are from
+    /// before a loss of data.
+    pub(super) orphans: Vec<Dot>,
+    /// How often the group has had to give way. It then waits longer, and gets a higher ballot.
+    pub(super) losses: u32,
+    /// When the latest write began.
+    pub(super) write_began: Duration,
+    /// How long the latest finished write took.
+    pub(super) write_took: Duration,
+}
