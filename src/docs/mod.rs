@@ -25,6 +25,7 @@ macro_rules! pages {
 pages! {
     getting_started: "getting-started.md",
     consistency: "consistency.md",
+    conditions: "conditions.md",
     conflicts: "conflicts.md",
     console: "console.md",
     data_types: "data-types.md",

@@ -87,6 +87,7 @@ pages! {
     conflicts_runs: "src/docs/conflicts.md",
     console_runs: "src/docs/console.md",
     #[ignore = "needs redis-cli"]
+    conditions_run: "src/docs/conditions.md",
     data_types_run: "src/docs/data-types.md",
     expiry_runs: "src/docs/expiry.md",
     #[ignore = "needs curl"]

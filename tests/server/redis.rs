@@ -4,6 +4,7 @@ mod differential;
 mod discovery;
 mod pipelines;
 mod renewals;
+mod serial;
 mod several_keys;
 mod stepped;
 mod types;
@@ -101,6 +102,7 @@ impl Redis {
                 assert_eq!(bytes.split_off(bytes.len() - 2), b"\r\n");
                 Reply::Bulk(bytes)
             }
+            "*" if len() < 0 => Reply::Null,
             "*" => Reply::Array((0..len()).map(|_| self.reply()).collect()),
             "%" => Reply::Array((0..2 * len()).map(|_| self.reply()).collect()),
             other => panic!("a reply of the kind {other:?}"),
@@ -190,7 +192,7 @@ fn commands_do_what_they_do_in_redis() {
         ("GET", "ERR wrong number of arguments for 'get' command"),
         ("SET a 1 EX", "ERR syntax error"),
         ("SET a 1 EX 0", "ERR invalid expire time"),
-        ("SET a 1 NX", "ERR SET with a condition is not supported"),
+        ("SET a 1 NX XX", "ERR syntax error"),
         ("SELECT 256", "ERR DB index is out of range"),
         ("INCR a", "ERR value is not an integer"),
         ("HSET a b c", "WRONGTYPE"),

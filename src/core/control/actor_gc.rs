@@ -368,8 +368,10 @@ impl ActorGc {
         // Each shard of a member may use an actor ID of its own. A shard of this node omits its own
         // ID from its report, but not those of the node's other shards.
         let unused = |(number, actors): (&MemberNumber, &BTreeSet<Actor>)| {
+            // An actor ID and that of its serial operations are in use together, and count as one.
+            let pairs = BTreeSet::from_iter(actors.iter().map(|it| it.serial().min(*it))).len();
             let in_use = if is_away(&members.ring, *number) {
-                actors.len()
+                pairs
             } else if *number == members.me {
                 usize::from(core.me.config.shards) - 1
             } else if is_gone(&members.ring, *number) {
@@ -377,7 +379,7 @@ impl ActorGc {
             } else {
                 shards(number)
             };
-            actors.len().saturating_sub(in_use)
+            pairs.saturating_sub(in_use)
         };
         by_member.iter().map(unused).sum()
     }

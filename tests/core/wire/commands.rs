@@ -13,9 +13,9 @@ use ringdove::ring::MemberNumber;
 use ringdove::types::DataType::{self, Hash, Set, SortedSet};
 use ringdove::types::{Amount, Bound, Content, Decimal, MEMBER_BYTES_MAX, Range, Score, Subkey};
 use ringdove::wire::{
-    Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
-    FailureReason, Get, Increment, Level, Member, Message, Operation, Payload, Receipt, Request,
-    Response, Results, ScoreConditions, SeenRun, WriteBatch,
+    Action, Ballot, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
+    FailureReason, Get, Increment, Level, Mark, Member, Message, Operation, Payload, Receipt,
+    Request, Response, Results, ScoreConditions, SeenRun, WriteBatch,
 };
 
 use super::random::{bytes, delta, dot, key, level, set, value};
@@ -253,8 +253,9 @@ fn stored_key(parent: Key) -> impl Strategy<Value = Key> {
 fn write_batch() -> impl Strategy<Value = WriteBatch> {
     let deltas = key()
         .prop_flat_map(|key| (Just(key.clone()), vec((stored_key(key), delta(value())), 1..4)));
-    (deltas, any::<(Option<u16>, bool)>(), set()).prop_map(
-        |((key, deltas), (owed_to, local), needs)| WriteBatch {
+    (deltas, any::<(Option<u16>, bool)>(), set(), option::of(0..1u64 << 62)).prop_map(
+        |((key, deltas), (owed_to, local), needs, turn)| WriteBatch {
+            turn: turn.filter(|_| owed_to.is_none()),
             key,
             owed_to: owed_to.map(MemberNumber),
             local,
@@ -271,6 +272,13 @@ proptest! {
         results.is_short = is_short;
         let sent = Spoken::Response(framed(Response::Results(results)));
         prop_assert_eq!(read(&sent.encode()), Ok(Some(sent)));
+    }
+
+    #[test]
+    fn a_mark_comes_back(batch in write_batch(), claim in dot(), number: u64, is_proposal: bool) {
+        let (turn, ballot) = (batch.turn.unwrap_or(1), Ballot { number, claim });
+        let mark = Mark { turn, ballot, key: batch.key, decision: is_proposal.then_some(batch.deltas) };
+        prop_assert_eq!(Mark::decode(&mark.encode()), Ok(mark));
     }
 
     #[test]
@@ -334,7 +342,7 @@ fn a_batch_has_deltas_and_only_those_of_its_key() {
         (cart(), delete(other)),
         (member.key(&cart()), delete(member.key(&cart()))),
     ] {
-        let batch = WriteBatch { key, owed_to: None, local: false, needs: DotSet::EMPTY, deltas };
+        let batch = WriteBatch { turn: None, ..WriteBatch::serial(key, DotSet::EMPTY, deltas, 0) };
         assert_refused(&Spoken::Payload(framed(Payload::WriteBatch(batch))));
     }
 }

@@ -16,7 +16,7 @@ def check(thread: int) -> None:
     pipeline.mset(dict.fromkeys(keys, "old"))
     expected: list[object] = [True]
     for key in keys:
-        pipeline.getset(key, "new").expire(key, 1000).get(key).delete(key).expire(key, 1000)
+        pipeline.set(key, "new", get=True).expire(key, 1000).get(key).delete(key).expire(key, 1000)
         expected += [b"old", True, b"new", 1, False]
     pipeline.exists(*keys)
     assert pipeline.execute() == [*expected, 0]

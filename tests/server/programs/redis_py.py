@@ -36,12 +36,26 @@ def check(protocol: int) -> None:
     assert store.zadd("board", {"ann": 1.5, "bob": 1}) == 2
     assert store.zincrby("board", 1, "bob") == 2 and store.zrevrank("board", "bob") == 0
     assert store.rename("cart", "order") and store.hlen("order") == 2
+    assert store.spop("tags") is not None and store.scard("tags") == 99
+    assert store.zpopmax("board") in ([(b"bob", 2.0)], [[b"bob", 2.0]], [b"bob", 2.0])
+    assert store.set("name", "ann", nx=True, ex=100) and not store.set("name", "bob", nx=True)
+    with store.pipeline() as watched:
+        watched.watch("name")  # type: ignore[no-untyped-call]
+        store.set("name", "cy")
+        watched.multi()
+        watched.delete("name")
+        try:
+            watched.execute()
+        except redis.WatchError:
+            assert store.getdel("name") == b"cy"
+        else:
+            raise AssertionError("the key has changed")
     try:
-        store.spop("tags")
+        store.lpush("list", "a")
     except redis.ResponseError as error:
         assert "not supported" in str(error)
     else:
-        raise AssertionError("two nodes could hand out the same member")
+        raise AssertionError("there are no lists")
     assert store.delete(*store.scan_iter("*")) > 100
     store.close()
 

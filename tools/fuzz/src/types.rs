@@ -1,4 +1,4 @@
-//! The stored forms of counters and collections, and the numbers that clients send for them. Every
+//! The stored forms of counters, collections and marks, and the numbers that clients send. Every
 //! parser gets the whole input.
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use ringdove::types::{
     Amount, Cell, Content, DataType, Decimal, Precedence, Run, RunState, Score, Subkey, TtlRecord,
     TtlRecords, encode_member, parse_integer,
 };
+use ringdove::wire::Mark;
 
 use crate::memory;
 
@@ -17,6 +18,9 @@ pub(crate) fn check(bytes: &[u8]) {
     check_numbers(bytes);
     let value = value(Bytes::copy_from_slice(bytes));
     check_run(&value);
+    if let Ok(mark) = Mark::decode(&value.bytes) {
+        assert_eq!(Mark::decode(&mark.encode()), Ok(mark));
+    }
     check_member(&value);
     // A TTL record that has no end passes its beginning on to the next.
     let ttl_record = TtlRecord::of_value(&value);

@@ -167,6 +167,10 @@ pub(crate) struct Call {
     pub(crate) deed: Deed,
     /// Whether it is a plain get, overwrite or renewal instead of commands.
     pub(crate) is_plain: bool,
+    /// Whether its commands are a serial operation.
+    pub(crate) is_serial: bool,
+    /// Whether it writes its cell only if that is absent. If not, its deed becomes a read.
+    pub(crate) is_conditional: bool,
     /// The level of its read and of its write.
     pub(crate) level: Level,
     pub(crate) strict: bool,
@@ -204,6 +208,8 @@ impl Call {
             node,
             deed: Deed::Read,
             is_plain: false,
+            is_serial: false,
+            is_conditional: false,
             level: Level::All,
             strict: true,
             options: Options::NONE,
@@ -257,6 +263,8 @@ impl fmt::Display for Call {
         write!(f, "c{id} ({deed:?} of key {key} at n{} level {level}", self.node + 1)?;
         let flags = [
             (self.is_plain, "plain"),
+            (self.is_serial, "serial"),
+            (self.is_conditional, "if absent"),
             (self.strict, "strict"),
             (self.options.local, "local"),
             (self.options.available, "available"),

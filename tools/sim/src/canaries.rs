@@ -205,6 +205,17 @@ const SITES: &[Rule] = &[
     Rule::RelayIsFenced,
 ];
 
+/// The rules of serial operations.
+const SERIAL: &[Rule] = &[
+    Rule::SerialHigher,
+    Rule::SerialOver,
+    Rule::SerialAdopt,
+    Rule::SerialOpen,
+    Rule::SerialConfirm,
+    Rule::SerialOnce,
+    Rule::SweepMarks,
+];
+
 /// Rules that random histories hardly ever need. They get only a third of the runs.
 const RARELY_NEEDED: &[Rule] = &[
     Rule::Attempts,
@@ -260,6 +271,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
             _ if MOVES.contains(&rule) => Profile::Ring,
             _ if RENEWALS.contains(&rule) => Profile::Renewals,
             _ if TYPES.contains(&rule) => Profile::Types,
+            _ if SERIAL.contains(&rule) => Profile::Serial,
             _ if ZONES.contains(&rule) => Profile::Zones,
             _ if SITES.contains(&rule) => Profile::Sites,
             0 => Profile::Still,

@@ -178,6 +178,8 @@ counts! {
     ok_calls "ok calls",
     /// Calls with an unknown outcome.
     unknown_calls "unknown calls",
+    /// Serial calls that were put in a linear order.
+    ordered_calls "serial calls in order",
     /// Pairs of an increment or a member and a read that had to know of it, and showed it.
     additions_read "additions held to a later read",
     /// Stages of directed histories.

@@ -94,6 +94,16 @@ fn histories_with_counters_and_collections_keep_every_promise() {
 }
 
 #[test]
+fn serial_operations_are_linearizable() {
+    let counts = clean(0..300, profile(Profile::Serial)).counts;
+    let done = [counts.ordered_calls, counts.unknown_calls];
+    assert!(
+        !count::all() || done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} calls were put in order, and were unknown"
+    );
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

@@ -335,9 +335,10 @@ impl Node {
 
     /// The actor IDs that the shards of the running process write under, or will.
     pub(crate) fn actors(&self) -> impl Iterator<Item = Actor> + '_ {
-        self.process.iter().flat_map(|process| {
+        let actors = self.process.iter().flat_map(|process| {
             process.shards.iter().map(|running| running.shard.actor().unwrap_or(process.actor))
-        })
+        });
+        actors.flat_map(|actor| [actor, actor.serial()])
     }
 
     /// Whether the node is a replica of a slot, according to its own ring.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
+use ringdove::types::Subkey;
 use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
 
 use crate::calls::TypedKey;
@@ -100,6 +101,7 @@ impl Observer {
         value.encode(&mut bytes);
         self.event(slot, dot, Event::Value { key: key.clone(), crc: crc32c::crc32c(&bytes) });
         match history.by_operation(value.meta.operation) {
+            None if *key == Subkey::marks_of(slot) => {}
             None if self.typed_keys.iter().any(|it| it.key() == key.key()) => {}
             Some(op) => self.minted(history, slot, dot, op),
             None => {

@@ -67,6 +67,24 @@ pub fn every_command() -> Vec<Command> {
         Command::put_beside(Set, vec![(tea(), Content::EMPTY)]),
         Command::Snapshot { data_type: Hash, cursor: 7 },
         Command::DeleteSeen { receipt: receipt() },
+        Command::SetIf {
+            condition: Condition::Absent,
+            value: tea(),
+            expiry: Expiry::In(900),
+            get: false,
+        },
+        Command::SetIf {
+            condition: Condition::Differs(pie()),
+            value: tea(),
+            expiry: Expiry::Kept,
+            get: true,
+        },
+        Command::DeleteIf { condition: Condition::Present },
+        Command::DeleteIf { condition: Condition::Equals(tea()) },
+        Command::PutIfAbsent { field: tea(), value: pie() },
+        Command::Pop { data_type: SortedSet, count: 2, reverse: true },
+        Command::Version,
+        Command::Require { version: 7 },
     ]
 }
 
@@ -77,7 +95,7 @@ fn receipt() -> Box<Receipt> {
 }
 
 /// Every reason why a command is not done.
-pub const COMMAND_ERRORS: [CommandError; 7] = [
+pub const COMMAND_ERRORS: [CommandError; 8] = [
     CommandError::WrongType(DataType::SortedSet),
     CommandError::NotAnInteger,
     CommandError::NotANumber,
@@ -85,6 +103,7 @@ pub const COMMAND_ERRORS: [CommandError; 7] = [
     CommandError::UndefinedScore,
     CommandError::SampleTooLarge(2_048),
     CommandError::BadContext,
+    CommandError::Siblings,
 ];
 
 /// A description, which other crates cannot construct.
@@ -122,6 +141,8 @@ pub(super) fn results() -> Sample {
         CommandResult::Rank(Some((4, Score::MIN))),
         CommandResult::Contributions(contributions()),
         CommandResult::Snapshot { members: vec![("pie".into(), tea())], receipt: receipt() },
+        CommandResult::Unmet(Some(tea())),
+        CommandResult::Version(7),
     ];
     all.extend(COMMAND_ERRORS.map(CommandResult::Error));
     let spoken = Spoken::Response(framed(Response::Results(Results::new(all, true))));
@@ -137,7 +158,7 @@ pub(super) fn write_batch(owed_to: Option<MemberNumber>) -> Sample {
         (run, Delta::delete(dot(2, 5), set(&[dot(1, 2)]))),
     ];
     let (local, needs) = (owed_to.is_some(), set(&[dot(1, 1), dot(1, 2)]));
-    let batch = WriteBatch { key: key(), owed_to, local, needs, deltas };
+    let batch = WriteBatch { key: key(), owed_to, local, needs, deltas, turn: None };
     let subkey = |section| {
         [
             ("length of the subkey", 1),

@@ -22,6 +22,14 @@ const FORMS: &[(u32, &str)] = &[
     (8, "SET $key $value"),
     (14, "SET $key $value GET? $expiry|$expiry|KEEPTTL GET?"),
     (3, "SET $key $value $expiry|KEEPTTL|PERSIST|GET $expiry|KEEPTTL|EX,$seconds"),
+    (6, "SET $key $value NX|XX|NX|XX|NX,XX GET? $expiry|KEEPTTL?"),
+    (2, "SETNX $key $value"),
+    (2, "HSETNX $hash $member $value"),
+    // No set is this large, so chance decides only the order of the reply.
+    (1, "SPOP $set 1000|1000|0|-1|x"),
+    (1, "SPOP nothing"),
+    (3, "ZPOPMIN|ZPOPMAX $sorted 0|1|2|100|-1|x?"),
+    (1, "UNWATCH"),
     (4, "MGET $keys"),
     (5, "MSET $pairs"),
     (3, "SETEX $key $seconds $value"),
@@ -146,8 +154,17 @@ impl Generator {
         match self.rng.random_range(0..20) {
             0 => vec![self.command(CONNECTION_FORMS)],
             1 => self.transaction(),
+            2 if self.rng.random_ratio(1, 3) => self.watched_transaction(),
             _ => vec![self.command(FORMS)],
         }
+    }
+
+    /// A transaction on one key, which may have been written after `WATCH`.
+    fn watched_transaction(&mut self) -> Vec<Command> {
+        let between = self.pick(&["GET n1", "SET n1 $integer", "SET n2 1", "UNWATCH", "WATCH n1"]);
+        let queued = ["INCR|GET|GETDEL|TYPE n1", "SET n1 $integer NX|XX|GET?", "PING"];
+        let forms = [&["WATCH n1", between, "MULTI"][..], &queued, &["EXEC|EXEC|DISCARD"]];
+        forms.concat().into_iter().map(|form| self.expand(form)).collect()
     }
 
     fn transaction(&mut self) -> Vec<Command> {

@@ -1,14 +1,14 @@
 //! Where the replies of a node may differ from those of Redis, and why.
 //!
 //! What a node refuses on purpose is not sent: the commands under "Not supported" in `redis.md`,
-//! conditions of `SET`, empty keys, and keys and values beyond the limits.
+//! `WATCH` with several keys, empty keys, and keys and values beyond the limits.
 
 use std::time::Duration;
 
 use super::{Command, Raw, name_of};
 
 /// The beginnings of the command forms that never get an argument too few or too many.
-pub const ALWAYS_WELL_FORMED: [&str; 4] = [
+pub const ALWAYS_WELL_FORMED: [&str; 5] = [
     // Redis lacks these commands, so it cannot tell what is wrong with them.
     "RD.",
     // Redis 7.0 lacks the option `WITHSCORE`, and so has another arity.
@@ -17,7 +17,12 @@ pub const ALWAYS_WELL_FORMED: [&str; 4] = [
     "HELLO",
     // Redis has an error of its own for this, which also ends a transaction.
     "EXEC",
+    // Without its count, each server would take another member.
+    "SPOP",
 ];
+
+/// The commands that Redis 7.0 lacks. `serial.rs` covers them.
+pub const NEWER_COMMANDS: [&str; 2] = ["DELIFEQ", "DELEX"];
 
 /// The commands by which clients find a live node. A standalone Redis refuses them or means
 /// something else by them, so they are not compared. `discovery.rs` and the tests of
@@ -59,7 +64,7 @@ const DIFFERENCES: &[Difference] = &[
         sorted(case.ours) == sorted(case.theirs)
     }),
     (
-        &["HKEYS", "HVALS", "SMEMBERS", "SINTER", "SUNION", "SDIFF"],
+        &["HKEYS", "HVALS", "SMEMBERS", "SPOP", "SINTER", "SUNION", "SDIFF"],
         "members come in the order of their hashes",
         |case| same_type(case) && sorted(case.ours) == sorted(case.theirs),
     ),

@@ -40,6 +40,7 @@ mod phantom;
 mod regular;
 mod residue;
 mod resurrection;
+pub(crate) mod serial;
 mod session;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,8 +11,8 @@ use ringdove::ring::Epoch;
 use ringdove::shard::Origin;
 use ringdove::types::{Content, DataType, Range};
 use ringdove::wire::{
-    Action, Basis, Command, Commands, Conditions, Expiry, Frame, Get, Level, Operation, Options,
-    Put, Renew, Request, Write,
+    Action, Basis, Command, Commands, Condition, Conditions, Expiry, Frame, Get, Level, Operation,
+    Options, Put, Renew, Request, Write,
 };
 
 use crate::calls::{Call, CallId, Calls, Deed, TypedKey};
@@ -29,6 +29,8 @@ pub(crate) const DRIVER: u16 = 1;
 const TTL_MS: (u64, u64) = (50, 4_000);
 /// How likely a change of the TTL takes it away.
 const PERSISTS: f64 = 0.1;
+/// How likely a serial write of a string or a field has a condition.
+const CONDITIONAL: f64 = 0.6;
 
 /// The clients that send commands.
 #[derive(Debug)]
@@ -104,7 +106,12 @@ impl Callers {
             level: Level::Quorum,
             ..Call::read(id, key, node, cluster.now)
         };
-        if let Some(stage) = self.stage {
+        if mix.is_serial {
+            let has_condition = |cell| matches!(types[cell], DataType::String | DataType::Hash);
+            call.is_serial = true;
+            call.is_conditional = matches!(deed, Deed::Write { cell, .. } if has_condition(cell))
+                && self.rng.chance(CONDITIONAL);
+        } else if let Some(stage) = self.stage {
             call.level = if stage.target == Target::NodeAlone { Level::One } else { Level::Quorum };
             // A stage has no faults but those that it began with.
             call.is_connected = cluster.network.cut_pairs().is_empty()
@@ -202,7 +209,8 @@ impl Callers {
         }
         let call = &mut cluster.calls.all[id];
         call.outcome = outcome;
-        if outcome != Outcome::Unknown || is_over && !call.is_forwarded {
+        // Another node may finish the turn of a serial call.
+        if outcome != Outcome::Unknown || is_over && !call.is_forwarded && !call.is_serial {
             call.ended = cluster.now;
         }
         cluster.counts.ok_calls += u64::from(outcome == Outcome::Ok);
@@ -255,7 +263,9 @@ fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> 
         _ => {
             let mut commands = reads(key);
             commands.push(command(call, key, wall_ms));
-            operation(Action::Commands(Commands::new(commands, level, writer.clone())))
+            let mut commands = Commands::new(commands, level, writer.clone());
+            commands.is_serial = call.is_serial;
+            operation(Action::Commands(commands))
         }
     };
     request.with_options(call.options)
@@ -286,6 +296,13 @@ fn command(call: &Call, key: &TypedKey, wall_ms: impl Fn(Duration) -> u64) -> Co
         (Deed::Read, _) => Command::all(data_type, true),
         (Deed::Increment { cell, amount }, _) => {
             Command::increment(data_type, member(key, cell), key.increment(cell, amount))
+        }
+        (Deed::Write { amount, .. }, DataType::String) if call.is_conditional => {
+            let (condition, value) = (Condition::Absent, key.text(amount).into());
+            Command::SetIf { condition, value, expiry: Expiry::Never, get: false }
+        }
+        (Deed::Write { cell, amount }, DataType::Hash) if call.is_conditional => {
+            Command::PutIfAbsent { field: member(key, cell), value: key.text(amount).into() }
         }
         (Deed::Write { amount, .. }, DataType::String) => {
             Command::Set { value: key.text(amount).into(), expiry: Expiry::Never, get: false }

@@ -190,6 +190,11 @@ fn record_results(
             key.is_mixed() && !takes_any_type
         }
         (_, CommandResult::Error(_)) => false,
+        (Deed::Write { cell, .. }, CommandResult::Unmet(None)) => {
+            call.deed = Deed::Read;
+            call.is_conditional && contents[cell].is_some()
+        }
+        (Deed::Write { cell, .. }, _) if call.is_conditional && contents[cell].is_some() => false,
         (Deed::Increment { cell, amount }, CommandResult::Content(Some(sum))) => {
             let mut sum = summands(calls, call, cell, sum)?;
             let before = contents[cell].as_ref().and_then(|it| key.summands(cell, it));

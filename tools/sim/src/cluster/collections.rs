@@ -74,11 +74,17 @@ impl Cluster {
 
     /// Describes something that a node has yet to delete in the background, if there is anything.
     pub(crate) fn unswept(&self) -> Option<String> {
-        self.typed_copies().find_map(|(_, node, shard)| {
+        self.typed_copies().find_map(|(key, node, shard)| {
+            let marks = shard.store().entry(key.at.slot, &Subkey::marks_of(key.at.slot));
+            if marks.is_some_and(|it| !it.values().is_empty()) {
+                return Some(format!("n{} keeps the marks of a turn", node.number));
+            }
             if let Some((at, (_, key))) = shard.store().due_collections(None).next() {
                 return Some(format!("n{} has yet to expire {key} at {at}", node.number));
             }
-            let is_own = |key: &Key| run_of(key).map(|run| run.actor) == shard.actor();
+            let own = shard.actor().map(|actor| [actor, actor.serial()]);
+            let is_own =
+                |key: &Key| run_of(key).zip(own).is_some_and(|(it, own)| own.contains(&it.actor));
             let mut void = shard.store().void_runs(None).map(|(_, key)| key);
             let left = void.find(|key| is_own(key) || !self.may_keep_void_run(key))?;
             Some(format!("n{} keeps the void run {left:?}", node.number))

@@ -1,4 +1,4 @@
-//! What the clients of counters and collections do, in the profile `types`.
+//! What the clients of counters and collections do, in the profiles `types` and `serial`.
 
 use std::time::Duration;
 
@@ -25,6 +25,9 @@ const FAULTS_OF: [Profile; 12] = [
     Profile::Sites,
 ];
 
+/// The slowest fsync of serial operations in a run without faults.
+const CALM_FSYNC_MICROS: u64 = 20_000;
+
 /// What sets a history apart from the ordinary ones of the profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Variant {
@@ -36,6 +39,8 @@ enum Variant {
     /// Keys have TTLs, and the nodes' clocks differ.
     Skew,
     Directed(Plot),
+    /// All calls are serial operations.
+    Serial,
 }
 
 impl Variant {
@@ -74,6 +79,8 @@ pub(crate) struct CommandMix {
     pub(crate) levels: Vec<Level>,
     /// Whether all writes use strict quorums of the whole cluster, whatever the level of reads.
     pub(crate) is_strict: bool,
+    /// Whether all calls are serial operations.
+    pub(crate) is_serial: bool,
     /// How likely a call is a plain get, overwrite or renewal, where one has the same meaning.
     pub(crate) plain: f64,
     /// Whether `members_per_step` is so small that a request takes several steps.
@@ -88,9 +95,9 @@ pub(crate) struct CommandMix {
 
 impl Mix {
     /// Draws the mix of another profile, and adds commands to it.
-    pub(super) fn draw_with_commands(seed: u64, nodes: Option<usize>) -> Mix {
+    pub(super) fn draw_with_commands(seed: u64, nodes: Option<usize>, is_serial: bool) -> Mix {
         let rng = &mut SimRng::new(seed, "commands mix");
-        let variant = Variant::of(seed);
+        let variant = if is_serial { Variant::Serial } else { Variant::of(seed) };
         let (faults_of, mut mix) = match (variant, rng.pick(&FAULTS_OF)) {
             // The stages bring all the faults.
             (Variant::Directed(_), _) => {
@@ -108,6 +115,7 @@ impl Mix {
             // A key gets another type only while a replica has nothing of it.
             Variant::SeveralTypes => (2.0, ttls),
             Variant::Skew => (resets, 1.5),
+            Variant::Serial => (resets, 0.0),
             Variant::Ordinary | Variant::Fractions | Variant::Directed(_) => (resets, ttls),
         };
         if ttls > 0.0 {
@@ -120,7 +128,7 @@ impl Mix {
                 mix.retirement.get_or_insert(Duration::from_secs(1));
             }
         }
-        let is_stepped = rng.chance(0.3);
+        let is_stepped = rng.chance(0.3) && !is_serial;
         if is_stepped {
             mix.config.members_per_step = rng.pick(&[2, 3, 5]);
         }
@@ -140,6 +148,7 @@ impl Mix {
                 _ => vec![Level::One, Level::Quorum, Level::Quorum, Level::All],
             },
             is_strict: rng.chance(0.4),
+            is_serial,
             plain: rng.pick(&[0.0, 0.4]),
             is_stepped,
             places: 0,
@@ -151,6 +160,16 @@ impl Mix {
         }
         match variant {
             Variant::Ordinary | Variant::Fractions => {}
+            Variant::Serial => {
+                // Coordinators must meet each other, and reads must meet open turns.
+                (commands.sessions, commands.plain) = (rng.pick(&[2, 3, 6]), 0.0);
+                commands.deeds[0] = rng.pick(&[2.0, 10.0]);
+                // Without faults no call may fail, so a timeout must last for many turns.
+                if faults_of == Profile::Calm {
+                    let (least, most) = mix.disks.sync;
+                    mix.disks.sync = (least.min(CALM_FSYNC_MICROS), most.min(CALM_FSYNC_MICROS));
+                }
+            }
             Variant::SeveralTypes => {
                 commands.members = commands.members.min(2);
                 commands.types.iter_mut().for_each(|types| *types = draw_several_types(rng));

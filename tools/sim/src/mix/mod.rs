@@ -66,6 +66,8 @@ pub enum Profile {
     Led,
     /// Commands on counters, hashes, sets and sorted sets, under the faults of another profile.
     Types,
+    /// Like `types`, but the commands are serial operations, and some have conditions.
+    Serial,
 }
 
 /// How the network behaves apart from splits.
@@ -145,8 +147,8 @@ pub(crate) struct Mix {
 impl Mix {
     /// Draws the mix of a seed.
     pub(crate) fn draw(seed: u64, nodes: Option<usize>, profile: Profile) -> Mix {
-        if profile == Profile::Types {
-            return Mix::draw_with_commands(seed, nodes);
+        if matches!(profile, Profile::Types | Profile::Serial) {
+            return Mix::draw_with_commands(seed, nodes, profile == Profile::Serial);
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
         let rng = &mut SimRng::new(seed, "mix");
@@ -265,7 +267,8 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let rng = &mut SimRng::new(seed, "closing mix");
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
-        Profile::Mixed | Profile::Still | Profile::Lanes | Profile::Types => 0.3,
+        Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
+        Profile::Types | Profile::Serial => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -284,7 +287,8 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Ring | Profile::Led | Profile::Sites => true,
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
-        Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits | Profile::Types => false,
+        Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
+        Profile::Types | Profile::Serial => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -339,7 +343,8 @@ impl Conditions {
             | Profile::Closings
             | Profile::Ring
             | Profile::Led
-            | Profile::Types => rng.chance(0.6),
+            | Profile::Types
+            | Profile::Serial => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

@@ -210,7 +210,7 @@ impl RetirementPlan {
         let Some(start) = cluster.nodes[node].process.as_ref().map(|process| process.start) else {
             return;
         };
-        self.in_use.remove(&old);
+        self.in_use.retain(|actor| ![old, old.serial()].contains(actor));
         for other in (0..cluster.nodes[node].disks.len()).filter(|other| *other != shard) {
             let wait = self.rng.around(BETWEEN_SHARDS);
             cluster.schedule_in(wait, SimEvent::Retire { node, start, shard: other, old, new });
@@ -253,7 +253,7 @@ impl World {
     /// proposed for retirement again.
     pub(crate) fn on_retired(&mut self, node: usize, shard: usize, (old, new): (Actor, Actor)) {
         self.step(node, shard, Event::Retire(old, new));
-        self.actor_gc.in_use.remove(&old);
+        self.actor_gc.in_use.retain(|actor| ![old, old.serial()].contains(actor));
     }
 
     /// Whether a clock contains an actor ID in use that its member was not asked about yet. Asking
@@ -305,7 +305,7 @@ pub(crate) fn unfolded_actor(
     history: &History,
     dumps: &[Dump],
 ) -> Option<String> {
-    let live: BTreeSet<Actor> = nodes.iter().flat_map(|node| node.actors()).collect();
+    let live = BTreeSet::from_iter(nodes.iter().flat_map(Node::actors).chain([Actor::TURNS]));
     let listed = ring.dead.count();
     for dump in dumps {
         let out_of_use = |clock: &DotSet| {

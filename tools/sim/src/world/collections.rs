@@ -11,6 +11,7 @@ use ringdove::types::DataType;
 
 use crate::calls::{Call, Deed};
 use crate::checkers::commands::{Circumstances, check};
+use crate::checkers::serial;
 use crate::history::Outcome;
 use crate::world::World;
 
@@ -62,6 +63,12 @@ impl World {
         if let Some(mix) = &cluster.mix.commands {
             let run = Circumstances { mix, disks_kept, inherits };
             cluster.violations.extend(check(&cluster.calls, run, &mut cluster.counts).err());
+            if mix.is_serial && disks_kept {
+                match serial::check(&cluster.calls) {
+                    Ok(ordered) => cluster.counts.ordered_calls += ordered,
+                    Err(violation) => cluster.violations.push(violation),
+                }
+            }
         }
     }
 

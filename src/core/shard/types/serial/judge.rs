@@ -2,7 +2,6 @@
 //!
 //! Invariant: nothing here changes the store, and a request is in a decision whole or not at all.
 
-use super::rounds::NO_TURN;
 use crate::causality::{Actor, Delta, Value};
 use crate::key::Key;
 use crate::shard::Shard;
@@ -10,6 +9,9 @@ use crate::shard::types::execution::{Draft, Execution, Stop};
 use crate::shard::types::group::{Group, Job};
 use crate::storage::Disk;
 use crate::wire::{Command, FailureReason};
+
+/// The failure of a request that has not been in a decision before its deadline.
+pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
 
 impl<D: Disk> Shard<D> {
     /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those

@@ -101,7 +101,7 @@ impl<D: Disk> Shard<D> {
         for job in std::mem::take(&mut group.jobs) {
             match job.request.deadline > now {
                 true => group.jobs.push_back(job),
-                false => self.fail_job(job, group.token, rounds::NO_TURN),
+                false => self.fail_job(job, group.token, judge::NO_TURN),
             }
         }
         match group.jobs.iter().map(|job| job.request.deadline).min() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::judge::requeue;
+use super::judge::{NO_TURN, requeue};
 use crate::causality::{Actor, Delta, Dot, Resolve, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
@@ -25,8 +25,6 @@ use crate::wire::{
     WriteBatch,
 };
 
-/// The failure of a request that has not been in a decision before its deadline.
-pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
 /// The least time that a coordinator gives a rival to finish its turn.
 const PATIENCE_MIN: Duration = Duration::from_millis(25);
 /// It also gives it the time of this many writes, because a turn takes five round trips.
