@@ -3,6 +3,7 @@
 mod differential;
 mod discovery;
 mod pipelines;
+mod pubsub;
 mod renewals;
 mod serial;
 mod several_keys;
@@ -103,7 +104,7 @@ impl Redis {
                 Reply::Bulk(bytes)
             }
             "*" if len() < 0 => Reply::Null,
-            "*" => Reply::Array((0..len()).map(|_| self.reply()).collect()),
+            "*" | ">" => Reply::Array((0..len()).map(|_| self.reply()).collect()),
             "%" => Reply::Array((0..2 * len()).map(|_| self.reply()).collect()),
             other => panic!("a reply of the kind {other:?}"),
         }

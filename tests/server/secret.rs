@@ -1,6 +1,7 @@
 //! Clusters with a secret: which callers are accepted, what each token allows, and what is visible
 //! on the wire.
 
+mod channels;
 mod files;
 mod rights;
 mod streams;

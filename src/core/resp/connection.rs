@@ -21,7 +21,7 @@ pub fn ping(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         return Err(wrong_arity("ping"));
     }
     let said = arguments.get(1).cloned().map(Reply::Bulk);
-    if settings.discovery.subscriptions.restrict(settings.version) {
+    if settings.channels.subscriptions.restrict(settings.version) {
         let said = said.unwrap_or_else(|| Reply::text(""));
         return Ok(Step::Done(Reply::Array(vec![Reply::text("pong"), said])));
     }
@@ -57,10 +57,11 @@ pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
 /// `RESET`
 pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     let (login, now_ms) = (settings.login.clone(), settings.now_ms);
-    let mut discovery = std::mem::take(&mut settings.discovery);
-    discovery.subscriptions = Default::default();
-    *settings =
-        Settings { login, now_ms, discovery, ..Settings::new(settings.id, settings.operation) };
+    let discovery = std::mem::take(&mut settings.discovery);
+    let mut channels = std::mem::take(&mut settings.channels);
+    channels.subscriptions.clear();
+    let new = Settings::new(settings.id, settings.operation);
+    *settings = Settings { login, now_ms, discovery, channels, ..new };
     Ok(Step::Done(Reply::Simple("RESET")))
 }
 

@@ -6,15 +6,17 @@
 //! `connection` or `info`. `running` sends the handler's requests and collects the answers, and
 //! `reply` encodes the result.
 //! `failover` has the commands by which clients find another node, which `discovery` chooses.
+//! `pubsub` has the commands that publish and subscribe, and `channels` their state.
 //!
 //! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
 //! rely on. A key with siblings reads as its newest value. The other values are kept until a write
 //! replaces them, and the commands that begin with `RD.` show them. A command whose guarantees
 //! cannot be met is refused with the reason.
 //!
-//! Invariant: nothing here waits, and nothing here decides about data: every command becomes the
-//! same requests that other clients send. Not here: sockets (`server`).
+//! Invariant: nothing here waits, and nothing here decides about data: every command on data
+//! becomes the same requests that other clients send. Not here: sockets (`server`).
 
+mod channels;
 mod chunks;
 mod connection;
 mod databases;
@@ -30,6 +32,7 @@ mod login;
 mod multi;
 mod node_stats;
 mod parse;
+mod pubsub;
 mod reply;
 mod running;
 mod scan;
@@ -40,6 +43,7 @@ mod times;
 mod types;
 mod unsupported;
 
+pub use channels::{Broker, ChannelIndex, SubscriptionChanges};
 pub use chunks::Chunks;
 pub use discovery::{Switches, Topology};
 pub use login::{Change, Login};

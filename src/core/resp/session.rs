@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::channels::subscriptions::push;
+use super::channels::{Broker, SubscriptionChanges};
 use super::chunks::Chunks;
 use super::discovery::Topology;
 use super::keys::supersedes;
@@ -27,7 +29,7 @@ use super::step::Settings;
 use super::table::{Footprint, begin, begin_all, can_share_request, check};
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::ring::{Feature, Token, View};
-use crate::wire::{self, Response};
+use crate::wire::{self, Publish, Response};
 
 /// A request's number is its command's number, followed by this many bits for its index in the
 /// command's step.
@@ -159,20 +161,70 @@ impl Session {
         self.settings.discovery.topology = topology;
     }
 
-    /// Whether the client waits for Sentinel events.
+    /// Sets what `PUBLISH` and `SUBSCRIBE` know of the node and of the client's token.
+    pub fn set_broker(&mut self, broker: Box<dyn Broker>) {
+        self.settings.channels.broker = Some(broker);
+    }
+
+    /// The bucket of the connection's keys and messages.
+    pub fn bucket(&self) -> &str {
+        &self.settings.bucket
+    }
+
+    /// Whether the client waits for messages.
     pub fn is_subscribed(&self) -> bool {
-        !self.closing && !self.settings.discovery.subscriptions.is_empty()
+        !self.closing && !self.settings.channels.subscriptions.is_empty()
+    }
+
+    /// Whether the client has subscriptions, has just ended some, or has just published.
+    #[inline]
+    pub fn uses_channels(&self) -> bool {
+        let channels = &self.settings.channels;
+        channels.subscriptions.are_in_use() || !channels.published.is_empty()
+    }
+
+    /// The memory of the client's subscriptions.
+    #[inline]
+    pub fn subscription_bytes(&self) -> usize {
+        self.settings.channels.subscriptions.bytes()
+    }
+
+    /// Takes the changes of the subscriptions since the last call.
+    pub fn take_subscription_changes(&mut self) -> SubscriptionChanges {
+        self.settings.channels.subscriptions.take_changes()
+    }
+
+    /// Ends all subscriptions without a reply, because the connection is closed.
+    pub fn end_subscriptions(&mut self) {
+        self.settings.channels.subscriptions.clear();
+    }
+
+    /// Takes the messages that the client has published. Call it after each command and answer.
+    /// Those of a transaction wait for its end, so that subscribers can read all its writes.
+    pub fn take_published(&mut self) -> Vec<Publish> {
+        if self.alone { Vec::new() } else { std::mem::take(&mut self.settings.channels.published) }
+    }
+
+    /// Whether the client is logged in, and its token has not expired at this time.
+    pub fn has_valid_login(&self, now_ms: u64) -> bool {
+        self.settings.login.is_in() && !self.settings.discovery.is_expired(now_ms)
+    }
+
+    /// Appends a message to `out`, which always ends with a whole reply. `pattern` is that of the
+    /// subscription, if it has one.
+    pub fn push_message(&self, publish: &Publish, pattern: Option<&Bytes>, out: &mut Chunks) {
+        let parts = push(pattern, &publish.channel, &publish.message);
+        Reply::Pushes(vec![parts]).encode(self.settings.version, out.last());
     }
 
     /// Appends `+switch-master` events to `out`, which always ends with a whole reply. Returns
     /// `false` instead if the client has lost the right to get them.
     pub fn publish_switches(&self, messages: &[String], now_ms: u64, out: &mut Chunks) -> bool {
-        let Settings { login, discovery, version, .. } = &self.settings;
-        if !login.is_in() || discovery.is_expired(now_ms) {
+        if !self.has_valid_login(now_ms) {
             return false;
         }
-        let out = out.last();
-        messages.iter().for_each(|it| discovery.subscriptions.switch(it).encode(*version, out));
+        let (Settings { channels, version, .. }, out) = (&self.settings, out.last());
+        messages.iter().for_each(|it| channels.subscriptions.switch(it).encode(*version, out));
         true
     }
 
@@ -417,6 +469,7 @@ impl Session {
     fn complete(&mut self, at: usize, finished: Finished, out: &mut Chunks) {
         self.closing |= finished.closes;
         self.alone = false;
+        self.settings.channels.end_command(&finished.reply);
         let keys = std::mem::take(&mut self.commands[at].keys);
         self.locks.release(&keys, |number| {
             let waiting = &mut self.commands[(number - self.first) as usize];

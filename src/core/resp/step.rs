@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::channels::Channels;
 use super::discovery::Discovery;
 use super::login::Login;
 use super::multi::Transaction;
@@ -135,6 +136,8 @@ pub struct Settings {
     pub login: Login,
     /// The state of the Sentinel and Cluster commands.
     pub discovery: Discovery,
+    /// The state of publish and subscribe.
+    pub channels: Channels,
     /// The operation ID of the last write: random bits, then a counter.
     pub operation: u128,
 }
@@ -161,6 +164,7 @@ impl Settings {
             figures: NodeStats::default(),
             login: Login::default(),
             discovery: Discovery::default(),
+            channels: Channels::default(),
             operation,
         }
     }

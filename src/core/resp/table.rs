@@ -1,7 +1,8 @@
 //! The table of commands: each one's name, arity, key positions and handler.
 
-use super::failover::{cluster, sentinel, subscribe};
+use super::failover::{cluster, sentinel};
 use super::parse::Arguments;
+use super::pubsub;
 use super::reply::Reply;
 use super::running::REQUESTS_MAX;
 use super::step::{
@@ -219,10 +220,12 @@ pub static COMMANDS: &[Command] = &[
     Command::new("READONLY", 1, NONE, Kind::Other, cluster::allow),
     Command::new("READWRITE", 1, NONE, Kind::Other, cluster::allow),
     Command::new("ASKING", 1, NONE, Kind::Other, cluster::allow),
-    Command::new("SUBSCRIBE", -2, NONE, Kind::Connection, subscribe::subscribe),
-    Command::new("PSUBSCRIBE", -2, NONE, Kind::Connection, subscribe::subscribe),
-    Command::new("UNSUBSCRIBE", -1, NONE, Kind::Connection, subscribe::unsubscribe),
-    Command::new("PUNSUBSCRIBE", -1, NONE, Kind::Connection, subscribe::unsubscribe),
+    // It runs alone, so that subscribers can read what the connection has written before.
+    Command::new("PUBLISH", 3, NONE, Kind::Connection, pubsub::publish),
+    Command::new("SUBSCRIBE", -2, NONE, Kind::Connection, pubsub::subscribe),
+    Command::new("PSUBSCRIBE", -2, NONE, Kind::Connection, pubsub::subscribe),
+    Command::new("UNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
+    Command::new("PUNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
 ];
 
 /// `COMMAND [COUNT | DOCS | INFO | LIST]`
@@ -319,7 +322,7 @@ pub fn check(settings: &Settings, arguments: &Arguments) -> Result<&'static Comm
     if !fits {
         return Err(wrong_arity(command.name));
     }
-    settings.discovery.subscriptions.check(command.name, settings.version)?;
+    settings.channels.subscriptions.check(command.name, settings.version)?;
     Ok(command)
 }
 

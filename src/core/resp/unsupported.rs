@@ -19,14 +19,11 @@ const STREAMS: &str = "XADD XREAD XREADGROUP XRANGE XREVRANGE XLEN XDEL XTRIM XA
     XINFO XSETID";
 const PLACES: &str = "GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEOSEARCH \
     GEOSEARCHSTORE";
-const MESSAGES: &str = "SSUBSCRIBE PUBLISH SPUBLISH SUNSUBSCRIBE PUBSUB";
+const MESSAGES: &str = "SSUBSCRIBE SPUBLISH SUNSUBSCRIBE PUBSUB";
 const WAITS: &str = "WAIT WAITAOF";
 const DUMPS: &str = "DUMP RESTORE RESTORE-ASKING MIGRATE";
 const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY LOLWUT MEMORY MODULE MONITOR OBJECT PFDEBUG \
     PFSELFTEST PSYNC REPLCONF REPLICAOF SAVE SHUTDOWN SLAVEOF SLOWLOG SYNC";
-
-const NO_MESSAGES: &str =
-    "messages have no replicas to wait on; use a message broker beside this store";
 
 /// The reason why each group of commands is refused, and the alternative.
 const REASONS: [(&[&str], &str); 14] = [
@@ -56,7 +53,10 @@ const REASONS: [(&[&str], &str); 14] = [
         "positions would shift when concurrent writes merge; use a sorted set, scored by time",
     ),
     (&[PLACES], "there is no index of places; use a sorted set, scored by a geohash"),
-    (&[MESSAGES], NO_MESSAGES),
+    (
+        &[MESSAGES],
+        "a channel belongs to no node, and no node knows all subscribers; use PUBLISH and SUBSCRIBE",
+    ),
     (
         &[WAITS],
         "a write is acknowledged when enough nodes have it on their disks; choose how many with RD.LEVEL WRITE",
@@ -78,9 +78,4 @@ pub fn reason(name: &str) -> Option<Reply> {
     let has = |names: &&str| names.split(' ').any(|other| other == name);
     let (_, why) = REASONS.iter().find(|(groups, _)| groups.iter().any(has))?;
     Some(Reply::error(format!("{name} is not supported: {why}")))
-}
-
-/// The reply to a subscription that asks for other messages than the events of Sentinel.
-pub fn no_messages(name: &str) -> Reply {
-    Reply::error(format!("{name} is not supported: {NO_MESSAGES}"))
 }

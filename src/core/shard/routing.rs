@@ -142,6 +142,8 @@ impl<D: Disk> Shard<D> {
             }
             Payload::Peer(message) => self.on_peer_message(from, head, message),
             Payload::WriteBatch(batch) => self.on_batch(from, head, batch),
+            // The server delivers messages to subscribers, and gives none to a shard.
+            Payload::Publish(_) => {}
             Payload::Relay(relay) => {
                 let store = relay::pass_on(&mut self.core, from, head, relay);
                 self.on_peer_frame(from, store);

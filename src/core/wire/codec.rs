@@ -194,6 +194,9 @@ impl Content for Payload {
             Payload::WriteBatch(batch) => {
                 fixed::write(protocol, Header { kind: Kind::WriteBatch, ..header }, batch, out)
             }
+            Payload::Publish(publish) => {
+                fixed::write(protocol, Header { kind: Kind::Publish, ..header }, publish, out)
+            }
             Payload::Relayed(relayed) => {
                 fixed::write(protocol, Header { kind: Kind::Relayed, ..header }, relayed, out)
             }
@@ -208,6 +211,7 @@ impl Content for Payload {
                 Kind::Relay => fixed::read(header, body).map(Payload::Relay),
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
                 Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
+                Kind::Publish => fixed::read(header, body).map(Payload::Publish),
                 _ => PeerMessage::decode(header, body).map(Payload::Peer),
             },
             Way::Opening | Way::Opened | Way::Control => {

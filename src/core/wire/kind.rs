@@ -189,6 +189,9 @@ kinds! {
     /// A replica's keys, with their dots. Since protocol 6.
     Listed = 69, Lane, Answers, 0;
 
+    /// A message for the receiver's subscribers. It has no answer. Since protocol 7.
+    Publish = 72, Lane, Asks, 0;
+
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].
     Control = 80, Control, Brings, 0;
 }

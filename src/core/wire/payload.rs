@@ -8,8 +8,8 @@
 
 use super::{
     Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message,
-    Operation, Options, PeerMessage, PolicyList, Put, PutReply, Question, Read, Relay, Relayed,
-    Results, WireError, Write, WriteBatch, legacy,
+    Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question, Read, Relay,
+    Relayed, Results, WireError, Write, WriteBatch, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -63,6 +63,8 @@ pub enum Payload {
     Relayed(Relayed),
     /// The deltas that commands have made.
     WriteBatch(WriteBatch),
+    /// A message for subscribers. The server delivers it, and no shard sees it.
+    Publish(Publish),
 }
 
 impl Payload {
@@ -75,6 +77,7 @@ impl Payload {
             Payload::Relay(_) => Kind::Relay,
             Payload::Relayed(_) => Kind::Relayed,
             Payload::WriteBatch(_) => Kind::WriteBatch,
+            Payload::Publish(_) => Kind::Publish,
         }
     }
 }

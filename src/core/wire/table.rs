@@ -425,6 +425,7 @@ impl HeaderSpec {
             | Kind::Counted
             | Kind::List
             | Kind::Listed
+            | Kind::Publish
             | Kind::Control => None,
         }
     }
@@ -517,7 +518,7 @@ pub struct LaneSpec<'a> {
     /// The work that the message belongs to.
     pub traffic: Traffic,
     /// Whether a congested lane may drop the message. That holds for values which their sender
-    /// sends again by itself, or which anti-entropy brings later.
+    /// sends again by itself, or which anti-entropy brings later, and for published messages.
     pub is_bulk: bool,
     /// The slot's clock, if the receiver takes covered dots that the message lacks as deleted. Such
     /// a message is ignored when it comes from a replica that lags behind the ring.
@@ -569,6 +570,10 @@ impl Payload {
                     if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
                 LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
             }
+            Payload::Publish(_) => LaneSpec {
+                is_bulk: true,
+                ..LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
+            },
             // The `Store` inside is fenced. A relay with another epoch still passes it on.
             Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {
                 LaneSpec::new(Some(&store.key), EpochRule::ReplicaSet, Traffic::Requests)

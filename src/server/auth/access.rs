@@ -86,7 +86,13 @@ impl Access {
                 || key().and_then(bucket_of).is_some_and(|bucket| grant.buckets.have(bucket)))
     }
 
-    fn has(&self, needed: RequiredRole, scope: Scope<'_>, now_ms: u64) -> Result<(), Denial> {
+    /// Refuses a caller that lacks this role for this data.
+    pub(in crate::server) fn has(
+        &self,
+        needed: RequiredRole,
+        scope: Scope<'_>,
+        now_ms: u64,
+    ) -> Result<(), Denial> {
         let grant = match self {
             Access::Unrestricted => return Ok(()),
             Access::Unauthenticated => return Err(Denial::NoToken),

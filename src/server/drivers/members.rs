@@ -177,7 +177,15 @@ impl<D: Disk> Driver<D> {
         if frame.message.spec().traffic == Traffic::ClientsOnly {
             return self.close(at, "a member sent a message that only clients send");
         }
-        self.step(Event::Peer(member, frame));
+        match &frame.message {
+            Payload::Publish(publish) => self.on_message_of_member(member, publish),
+            Payload::Request(_)
+            | Payload::Response(_)
+            | Payload::Peer(_)
+            | Payload::Relay(_)
+            | Payload::Relayed(_)
+            | Payload::WriteBatch(_) => self.step(Event::Peer(member, frame)),
+        }
     }
 
     /// Whether the simulated links let a frame through. A dropped frame marks its lane as lossy,

@@ -5,7 +5,8 @@
 //! - `frames` parses input, which then goes to `fast_path`, `clients`, `members` or
 //!   `load_shedding`.
 //! - `redis` runs Redis commands, and `gather` answers questions to all shards.
-//! - `redis_discovery` tells Redis clients which nodes to use.
+//! - `redis_discovery` tells Redis clients which nodes to use, and `redis_channels` carries their
+//!   messages to subscribers.
 //! - `revocation` closes connections whose credentials are no longer valid.
 
 pub(super) mod clients;
@@ -19,6 +20,7 @@ mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;
 pub(super) mod redis;
+mod redis_channels;
 mod redis_client;
 mod redis_discovery;
 pub(super) mod revocation;

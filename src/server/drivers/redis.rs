@@ -12,6 +12,7 @@ use super::connection::Connection;
 use super::driver::Driver;
 use super::frames::MAX_READS_PER_ROUND;
 use super::in_flight::InFlight;
+use super::redis_channels::broker;
 use super::redis_client::ReadAhead;
 use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Settings};
 use crate::ring::Token;
@@ -51,9 +52,11 @@ impl<D: Disk> Driver<D> {
         let must = client.access.is_unauthenticated();
         let login = if must { Login::Needed } else { Login::NotNeeded };
         let settings = Settings { login, ..Settings::new(id, rand::random()) };
+        let broker = broker(&client.access, &self.context);
         let mut connection = Connection::redis(client, settings);
         if let Some((redis, _)) = connection.as_redis() {
             redis.session.set_topology(self.topology.clone());
+            redis.session.set_broker(broker);
         }
         if let Some(at) = self.add_if_authorised(connection)
             && must
@@ -80,11 +83,12 @@ impl<D: Disk> Driver<D> {
         // After a wrong token the client also loses the rights that it had before.
         let refused = |why: TokenError| (Access::Unauthenticated, Login::Refused(why.to_string()));
         let (access, login) = granted.unwrap_or_else(refused);
-        let expiry_ms = access.expiry_ms();
+        let (expiry_ms, broker) = (access.expiry_ms(), broker(&access, &self.context));
         connection.access = access;
         if let Some((redis, _)) = connection.as_redis() {
             redis.session.set_login(login);
             redis.session.set_token_expiry(expiry_ms);
+            redis.session.set_broker(broker);
         }
     }
 
@@ -215,6 +219,9 @@ impl<D: Disk> Driver<D> {
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
+        if redis.session.uses_channels() {
+            self.serve_channels(at);
+        }
         self.context.counters.client_frames.add_single_writer(1);
         self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
@@ -261,6 +268,9 @@ impl<D: Disk> Driver<D> {
         timings.record(entry.kind, answer.spec().outcome, took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
+        if redis.session.uses_channels() {
+            self.serve_channels(at);
+        }
         self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
         self.report_drained();

@@ -92,6 +92,7 @@ impl RedisClient {
         self.input.buffer_memory()
             + self.session.held()
             + self.session.transaction_bytes()
+            + self.session.subscription_bytes()
             + deferred
     }
 

@@ -12,6 +12,7 @@
 //! - Sockets are limited where they are accepted.
 //! - Actor IDs to fence come every few seconds, a few hundred at a time.
 //! - A shard retires its own actor ID at most once per view.
+//! - Published messages reserve their bytes first (`subscribers`).
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,6 +20,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender};
 
+use super::subscribers::Subscribers;
 use crate::causality::Actor;
 use crate::resp::Topology;
 use crate::ring::{Epoch, MemberNumber, Token, View};
@@ -31,7 +33,7 @@ use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
 use crate::shard::event::{Gathered, Origin};
 use crate::storage::{Batch, SegmentJobResult};
-use crate::wire::{Frame, HintStats, LogStats, Question, Request, Response};
+use crate::wire::{Frame, HintStats, LogStats, Publish, Question, Request, Response};
 
 /// The most requests from other drivers that may be queued for this one.
 const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
@@ -63,6 +65,8 @@ pub(in crate::server) enum Completion {
     Redis(NewClient, u64),
     /// The nodes to name to Redis clients have changed.
     Topology(Option<Arc<Topology>>),
+    /// A message for this driver's subscribers.
+    Publish(Box<Publish>),
     /// The active secrets have changed.
     SecretsChanged,
     /// A member has completed the handshake for one of this shard's lanes.
@@ -172,6 +176,7 @@ struct InboxState {
     counters: Arc<Counters>,
     timings: Timings,
     redis_timings: Timings,
+    subscribers: Subscribers,
 }
 
 /// An item from the driver's inbox.
@@ -213,6 +218,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
         counters,
         timings: Timings::default(),
         redis_timings: Timings::default(),
+        subscribers: Subscribers::default(),
     });
     let inbox = Inbox {
         requests: requests_in,
@@ -266,6 +272,11 @@ impl Mailbox {
     /// The request statistics of the driver's Redis clients.
     pub(in crate::server) fn redis_timings(&self) -> &Timings {
         &self.shared.redis_timings
+    }
+
+    /// The driver's clients that wait for messages.
+    pub(in crate::server) fn subscribers(&self) -> &Subscribers {
+        &self.shared.subscribers
     }
 
     /// Wakes the driver, so that it reads its inbox.

@@ -3,6 +3,7 @@
 //! - `inbox` leads to the driver of a shard.
 //! - `control_mailbox` leads to the control thread.
 //! - `local_client` carries replies back to tasks that sent a request from inside the node.
+//! - `subscribers` tells which drivers a published message goes to, and bounds those that wait.
 
 pub(super) mod control_mailbox;
 pub(super) mod inbox;
@@ -11,3 +12,4 @@ pub(super) mod inbox;
     allow(dead_code, reason = "only the HTTP front asks from inside the node")
 )]
 pub(super) mod local_client;
+pub(super) mod subscribers;

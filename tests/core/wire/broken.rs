@@ -64,6 +64,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Inspect
         | Kind::Inspected
         | Kind::Listed
+        | Kind::Publish
         | Kind::Counted => true,
     }
 }
@@ -287,6 +288,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::ClusterAnswer,
                         Kind::Results,
                         Kind::WriteBatch,
+                        Kind::Publish,
                         Kind::Relay,
                         Kind::Relayed
                     ]

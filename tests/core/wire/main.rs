@@ -72,7 +72,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         Kind::Policies | Kind::ClusterAnswer | Kind::Results => {
             Frame::decode(header, &body).map(Spoken::Response)
         }
-        Kind::Relay | Kind::Relayed | Kind::WriteBatch => {
+        Kind::Relay | Kind::Relayed | Kind::WriteBatch | Kind::Publish => {
             Frame::decode(header, &body).map(Spoken::Payload)
         }
         _ => wire::decode(header, body).map(Spoken::Message),

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 
 use super::*;
 
-fn revoke(client: &Client, token: &Token) {
+pub(super) fn revoke(client: &Client, token: &Token) {
     let changes =
         vec![ProposedChange::Revoke { tokens: vec![token.claims().unwrap().number], only: false }];
     let changed = rt::block_on(client.ask(Question::Change { basis: String::new(), changes }));
@@ -12,7 +12,7 @@ fn revoke(client: &Client, token: &Token) {
 }
 
 /// Sends bytes, and reads lines up to the first that has this text.
-fn exchange(stream: &mut BufReader<impl Read + Write>, sent: &str, expected: &str) {
+pub(super) fn exchange(stream: &mut BufReader<impl Read + Write>, sent: &str, expected: &str) {
     stream.get_mut().write_all(sent.as_bytes()).unwrap();
     let mut all = String::new();
     while !all.contains(expected) {
@@ -22,7 +22,7 @@ fn exchange(stream: &mut BufReader<impl Read + Write>, sent: &str, expected: &st
 }
 
 /// What still arrives, up to where the node closes the connection.
-fn rest(mut stream: impl Read) -> String {
+pub(super) fn rest(mut stream: impl Read) -> String {
     let mut rest = Vec::new();
     let kind = stream.read_to_end(&mut rest).err().map(|error| error.kind());
     assert_ne!(kind, Some(std::io::ErrorKind::WouldBlock), "the connection stays open");

@@ -36,7 +36,9 @@ pub(crate) fn check(bytes: &[u8]) {
         Kind::Operation | Kind::Cluster => {
             comes_back(header, &body, Frame::<Request>::decode, encode)
         }
-        Kind::WriteBatch => comes_back(header, &body, Frame::<Payload>::decode, encode),
+        Kind::WriteBatch | Kind::Publish => {
+            comes_back(header, &body, Frame::<Payload>::decode, encode)
+        }
         Kind::Policies | Kind::ClusterAnswer | Kind::Results => {
             comes_back(header, &body, Frame::<Response>::decode, encode)
         }

@@ -122,6 +122,7 @@ impl Brief for Payload {
             Payload::Relayed(Relayed { coordinator, store, .. }) => {
                 format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
             }
+            Payload::Publish(_) => unreachable!("shards publish nothing"),
             Payload::WriteBatch(batch) => {
                 let deltas =
                     batch.deltas.iter().map(|(key, it)| format!("{} {}", subkey(key), delta(it)));

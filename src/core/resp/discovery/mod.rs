@@ -1,18 +1,15 @@
 //! What Redis clients are told about the nodes that they can use.
 //!
-//! `topology` chooses the nodes to name. `switches` decides when to announce another primary, and
-//! `subscriptions` records which events a client waits for.
+//! `topology` chooses the nodes to name. `switches` decides when to announce another primary.
 //!
 //! Invariant: a *primary* is only advice to clients. Every node takes every key, so nodes that name
 //! different primaries cause no harm. Not here: the commands (`failover`).
 
-pub(super) mod subscriptions;
 mod switches;
 pub(super) mod topology;
 
 use std::sync::Arc;
 
-use subscriptions::Subscriptions;
 pub use switches::Switches;
 pub use topology::Topology;
 
@@ -24,8 +21,6 @@ pub struct Discovery {
     /// When the client's token expires, in milliseconds since 1970. These commands send no request,
     /// so the server's access check does not see them.
     pub(super) token_expiry_ms: Option<u64>,
-    /// The Sentinel events that the client waits for.
-    pub(super) subscriptions: Subscriptions,
 }
 
 impl Discovery {

@@ -6,7 +6,6 @@
 
 pub(super) mod cluster;
 pub(super) mod sentinel;
-pub(super) mod subscribe;
 #[cfg(test)]
 mod tests;
 

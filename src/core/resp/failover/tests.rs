@@ -240,17 +240,35 @@ fn subscribers_get_events_in_both_versions() {
 }
 
 #[test]
-fn other_subscriptions_are_refused_and_their_number_is_limited() {
+fn the_number_of_patterns_is_limited() {
     let mut session = session(None);
-    assert!(ask(&mut session, "SUBSCRIBE news").starts_with("-ERR SUBSCRIBE is not supported: "));
-    assert!(ask(&mut session, "PSUBSCRIBE n*").starts_with("-ERR PSUBSCRIBE is not supported: "));
-    assert!(!session.is_subscribed());
-    for number in 1..=64 {
-        let reply = ask(&mut session, &format!("SUBSCRIBE +{number}"));
+    for number in 1..=256 {
+        let reply = ask(&mut session, &format!("PSUBSCRIBE {number}*"));
         assert!(reply.ends_with(&format!(":{number}")), "{reply}");
     }
-    assert!(ask(&mut session, "SUBSCRIBE +1").ends_with(":64"));
-    assert!(ask(&mut session, "SUBSCRIBE +65").starts_with("-ERR a connection has at most 64"));
+    assert!(ask(&mut session, "PSUBSCRIBE 1*").ends_with(":256"));
+    let refused = ask(&mut session, "PSUBSCRIBE 257*");
+    assert!(refused.starts_with("-ERR a connection subscribes to at most 256 patterns"));
+}
+
+#[test]
+fn nothing_is_published_while_members_may_be_of_an_older_release() {
+    let mut starting = session(None);
+    assert!(ask(&mut starting, "PUBLISH news x").starts_with("-LOADING "));
+    let old = Ring { protocol: ring::PROTOCOL_UNSWITCHED, ..ring("aaa", 3) };
+    let mut session = session(Some(seen(&old, 1, &[])));
+    let view = |ring| ring::View {
+        me: MemberNumber(1),
+        ring: Arc::new(ring),
+        rolled_back: false,
+        peers: Default::default(),
+    };
+    session.set_view(Some(&view(old.clone())));
+    assert!(ask(&mut session, "PUBLISH news x").starts_with("-ERR the cluster has not switched"));
+    assert_eq!(session.take_published(), []);
+    session.set_view(Some(&view(old.with_all_features())));
+    assert_eq!(ask(&mut session, "PUBLISH news x"), ":0");
+    assert_eq!(session.take_published().len(), 1);
 }
 
 #[test]

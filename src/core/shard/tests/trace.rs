@@ -89,6 +89,7 @@ pub(super) fn describe(message: &Payload) -> String {
         Payload::Relayed(Relayed { coordinator, epoch, store }) => {
             format!("Relayed for {} epoch={epoch} {}", name(*coordinator), describe_relayed(store))
         }
+        Payload::Publish(_) => unreachable!("shards publish nothing"),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
             let dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots()).map(dot);

@@ -13,6 +13,7 @@ mod batch;
 mod inspect;
 mod keys;
 mod parts;
+mod publish;
 mod relay;
 mod replica;
 mod request;

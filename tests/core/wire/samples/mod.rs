@@ -108,6 +108,15 @@ pub fn sample(kind: Kind) -> Sample {
             limit: 1000,
             bytes: 65_536,
         }))),
+        Kind::Publish => Sample {
+            spoken: Spoken::Payload(framed(Payload::Publish(Publish {
+                bucket: "cart".to_owned(),
+                crosses_buckets: true,
+                channel: "news".into(),
+                message: "tea".into(),
+            }))),
+            fields: vec![("bucket", 5), ("crosses buckets", 1), ("channel", 5), ("message", 3)],
+        },
         Kind::Control => Sample { spoken: Spoken::Control(vote()), fields: Vec::new() },
         Kind::Put | Kind::PutReply | Kind::Get | Kind::GetReply => request_sample(kind),
         Kind::Relay | Kind::Relayed => relay_sample(kind),

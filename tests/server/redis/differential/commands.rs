@@ -56,6 +56,7 @@ const FORMS: &[(u32, &str)] = &[
     (1, "RD.SIBLINGS"),
     (1, "RD.LEVEL READ|WRITE quorum|all"),
     (1, "RD.BUCKET default?"),
+    (2, "PUBLISH news|jobs $value"),
     (2, "PING|ECHO $value?"),
     (1, "SELECT 0|0|0|0|1|255|256|-1|x"),
     (2, "GETRANGE|SUBSTR $key $rank $rank"),

@@ -415,6 +415,7 @@ impl ClusterModel {
             Payload::Peer(PeerMessage::ClocksWanted(_))
             | Payload::Peer(PeerMessage::Inspect(_))
             | Payload::Peer(PeerMessage::Inspected(_)) => {}
+            Payload::Publish(_) => unreachable!("shards publish nothing"),
             Payload::WriteBatch(_) => unreachable!("the model's clients send no commands"),
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
             Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}

@@ -1,0 +1,70 @@
+//! The subscriptions of many connections, by channel and by pattern.
+//!
+//! Invariant: a name without subscribers takes no memory, and a pattern is compared with a channel
+//! once, however many connections have it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::super::glob;
+use super::subscriptions::{Kind, SubscriptionChanges};
+
+/// The IDs of the connections that have subscribed to each channel and pattern.
+#[derive(Debug, Default)]
+pub struct ChannelIndex {
+    channels: BTreeMap<Bytes, BTreeSet<u64>>,
+    patterns: BTreeMap<Bytes, BTreeSet<u64>>,
+}
+
+impl ChannelIndex {
+    /// Records the subscriptions that a connection has begun and ended.
+    pub fn apply(&mut self, connection: u64, changes: SubscriptionChanges) {
+        for (kind, name, is_subscribed) in changes.0 {
+            let names = match kind {
+                Kind::Channel => &mut self.channels,
+                Kind::Pattern => &mut self.patterns,
+            };
+            if is_subscribed {
+                names.entry(name).or_default().insert(connection);
+            } else if let Some(connections) = names.get_mut(&name)
+                && connections.remove(&connection)
+                && connections.is_empty()
+            {
+                names.remove(&name);
+            }
+        }
+    }
+
+    /// The subscriptions that match a channel: each one's connection, and its pattern if it has
+    /// one.
+    pub fn matching<'a>(
+        &'a self,
+        channel: &'a [u8],
+    ) -> impl Iterator<Item = (u64, Option<&'a Bytes>)> {
+        let exact = self.channels.get(channel).into_iter().flatten().map(|id| (*id, None));
+        let patterns = self.patterns.iter().filter(|(pattern, _)| glob::matches(pattern, channel));
+        exact.chain(patterns.flat_map(|(it, ids)| ids.iter().map(move |id| (*id, Some(it)))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::subscriptions::Subscriptions;
+    use super::*;
+
+    #[test]
+    fn ended_subscriptions_leave_nothing_behind() {
+        let (mut index, mut own) = (ChannelIndex::default(), Subscriptions::default());
+        own.add(Kind::Channel, b"news");
+        own.add(Kind::Pattern, b"n*");
+        own.add(Kind::Pattern, b"x*");
+        index.apply(7, own.take_changes());
+        let pattern = Bytes::from_static(b"n*");
+        assert_eq!(Vec::from_iter(index.matching(b"news")), [(7, None), (7, Some(&pattern))]);
+        own.clear();
+        index.apply(7, own.take_changes());
+        assert!(index.channels.is_empty() && index.patterns.is_empty());
+        assert_eq!(own.bytes(), 0);
+    }
+}

@@ -1,0 +1,49 @@
+//! The state of publish and subscribe.
+//!
+//! `subscriptions` records what one connection waits for, and `index` finds the connections that
+//! wait for a channel.
+//!
+//! Invariant: a message leaves only when the command or transaction that published it has
+//! succeeded. Not here: the commands (`pubsub`), and the way to the subscribers (`server`).
+
+mod index;
+pub(super) mod subscriptions;
+
+use std::fmt::Debug;
+
+pub use index::ChannelIndex;
+pub use subscriptions::SubscriptionChanges;
+use subscriptions::Subscriptions;
+
+use super::reply::Reply;
+use crate::wire::{Denial, Publish, RequiredRole, Scope};
+
+/// What the commands ask of the node. They send no request, so the server's access check does not
+/// see them.
+pub trait Broker: Debug + Send + Sync {
+    /// Refuses what the client's token does not allow at this time, in milliseconds since 1970.
+    fn check(&self, role: RequiredRole, scope: Scope<'_>, now_ms: u64) -> Result<(), Denial>;
+
+    /// The number of subscriptions on this node that get a message.
+    fn receivers(&self, publish: &Publish, now_ms: u64) -> usize;
+}
+
+/// One connection's subscriptions, and the messages that it publishes.
+#[derive(Debug, Default)]
+pub struct Channels {
+    /// `None` if the session belongs to no node, so that it has no token and no other clients.
+    pub(super) broker: Option<Box<dyn Broker>>,
+    pub(super) subscriptions: Subscriptions,
+    /// The messages of the running command, or of the command that has just ended.
+    pub(super) published: Vec<Publish>,
+}
+
+impl Channels {
+    /// Drops the messages of a transaction that was refused as a whole.
+    #[inline]
+    pub(super) fn end_command(&mut self, reply: &Reply) {
+        if !self.published.is_empty() && !matches!(reply, Reply::Number(_) | Reply::Array(_)) {
+            self.published = Vec::new();
+        }
+    }
+}

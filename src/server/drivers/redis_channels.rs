@@ -1,0 +1,168 @@
+//! Carries the messages of Redis clients to the subscribers of all drivers and members.
+//!
+//! The publisher's driver sends a message to every member that is up. On each node, the driver that
+//! has the message hands it to the drivers with a matching subscription. Nothing is acknowledged or
+//! sent again.
+//!
+//! Invariant: all messages of one driver take the same lane to a member, and the same queue from
+//! there, so they keep their order. Nothing here steps the shard. Not here: the commands (`resp`).
+
+use std::sync::Arc;
+
+use super::driver::Driver;
+use crate::resp::Broker;
+use crate::ring::{Feature, MemberNumber, Slot, Token};
+use crate::server::auth::access::Access;
+use crate::server::queues::inbox::{Completion, Mailbox};
+use crate::server::queues::subscribers::{Match, Subscriber, Subscribers};
+use crate::server::state::driver_context::DriverContext;
+use crate::storage::Disk;
+use crate::wire::{Denial, Frame, Payload, Publish, RequiredRole, Scope};
+
+/// A subscriber is disconnected when a message finds this many bytes unsent.
+const UNREAD_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Debug)]
+struct ClientBroker {
+    access: Access,
+    drivers: Arc<[Mailbox]>,
+}
+
+impl Broker for ClientBroker {
+    fn check(&self, role: RequiredRole, scope: Scope<'_>, now_ms: u64) -> Result<(), Denial> {
+        self.access.has(role, scope, now_ms)
+    }
+
+    fn receivers(&self, publish: &Publish, now_ms: u64) -> usize {
+        self.drivers.iter().map(|driver| driver.subscribers().count(publish, now_ms)).sum()
+    }
+}
+
+/// The broker for a client with these rights.
+pub(super) fn broker(access: &Access, context: &DriverContext) -> Box<dyn Broker> {
+    Box::new(ClientBroker { access: access.clone(), drivers: Arc::clone(&context.drivers) })
+}
+
+impl<D: Disk> Driver<D> {
+    fn subscribers(&self) -> &Subscribers {
+        self.context.drivers[usize::from(self.context.number)].subscribers()
+    }
+
+    /// Records what a client's last command has subscribed to, and sends what it has published.
+    #[cold]
+    pub(in crate::server) fn serve_channels(&mut self, at: usize) {
+        let id = self.sockets.connections.id(at);
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+        let access = connection.access.clone();
+        let Some((redis, _)) = connection.as_redis() else { return };
+        let session = &mut redis.session;
+        // A subscribed RESP3 client may have changed its bucket or its token, too.
+        let subscriber = session
+            .is_subscribed()
+            .then(|| Subscriber { bucket: session.bucket().to_owned(), access });
+        let (changes, published) = (session.take_subscription_changes(), session.take_published());
+        self.subscribers().update(id, changes, subscriber);
+        for publish in published {
+            self.send_to_members(&publish);
+            self.spread(&publish);
+        }
+    }
+
+    /// Forgets the subscriptions of a connection that is about to be closed.
+    pub(in crate::server) fn end_subscriptions(&mut self, at: usize) {
+        let connection = self.sockets.connections.get_mut(at);
+        let Some((redis, _)) = connection.and_then(|it| it.as_redis()) else { return };
+        if redis.session.uses_channels() {
+            redis.session.end_subscriptions();
+            let changes = redis.session.take_subscription_changes();
+            self.subscribers().update(self.sockets.connections.id(at), changes, None);
+        }
+    }
+
+    fn send_to_members(&mut self, publish: &Publish) {
+        // An older node would close the lane when it meets the frame.
+        let Some(view) = self.lanes.view().filter(|view| view.ring.has(Feature::Types)) else {
+            return;
+        };
+        let epoch = view.ring.epoch;
+        let members = Vec::from_iter(view.peers.keys().copied().filter(|it| view.is_up(*it)));
+        // The slot only chooses the lane.
+        let is_own = |slot: &Slot| slot.shard(self.shards) == self.context.number;
+        let slot = Slot::all().find(is_own).expect("every shard has a slot");
+        for member in members {
+            let message = Payload::Publish(publish.clone());
+            self.send(member, Frame { slot, epoch, request: 0, token: Token(0), message });
+        }
+    }
+
+    /// Handles a message that was published at another node.
+    pub(in crate::server) fn on_message_of_member(
+        &mut self,
+        from: MemberNumber,
+        publish: &Publish,
+    ) {
+        if self.lanes.view().is_some_and(|view| view.ring.member(from).is_some()) {
+            self.spread(publish);
+        }
+    }
+
+    /// Handles a message that another driver of this node has handed over.
+    pub(in crate::server) fn on_queued_message(&mut self, publish: &Publish) {
+        self.subscribers().release(publish);
+        self.deliver_message(publish);
+    }
+
+    /// Passes a message to the subscribers of all drivers of this node.
+    fn spread(&mut self, publish: &Publish) {
+        for (number, driver) in (0..).zip(self.context.drivers.iter()) {
+            if number == self.context.number || !driver.subscribers().wait_for(&publish.channel) {
+                continue;
+            }
+            if driver.subscribers().reserve(publish) {
+                self.outbox.push((number, Completion::Publish(Box::new(publish.clone()))));
+            } else {
+                self.context.counters.frames_lost.increment();
+            }
+        }
+        self.deliver_message(publish);
+    }
+
+    /// Passes a message to the subscribers of this driver.
+    fn deliver_message(&mut self, publish: &Publish) {
+        let now_ms = self.now.wall_ms;
+        for Match { connection, pattern, is_allowed } in
+            self.subscribers().matching(publish, now_ms)
+        {
+            let Some(at) = self.sockets.connections.index_of(connection) else { continue };
+            let Some(connection) = self.sockets.connections.get_mut(at) else { continue };
+            let unsent = connection.unsent();
+            let Some((redis, out)) = connection.as_redis() else { continue };
+            if !redis.session.is_subscribed() {
+                continue;
+            }
+            if !redis.session.has_valid_login(now_ms) {
+                // Otherwise the client would go on waiting for messages.
+                self.close(at, "its token is no longer valid");
+            } else if is_allowed && unsent >= UNREAD_BYTES_MAX {
+                self.close_slow_subscriber(at, unsent);
+            } else if is_allowed {
+                redis.session.push_message(publish, pattern.as_ref(), out);
+                self.replied(at);
+                // Each subscriber gets a copy, so the limit cannot wait for the end of the round.
+                self.evict_largest_clients();
+            }
+        }
+    }
+
+    fn close_slow_subscriber(&mut self, at: usize, unsent: usize) {
+        let peer = self.sockets.connections.get_mut(at).and_then(|it| it.socket.peer_addr().ok());
+        let peer = peer.map_or_else(|| "an unknown address".to_owned(), |peer| peer.to_string());
+        log::warn!(
+            "the subscriber at {peer} has {unsent} bytes of unread messages, and the limit is \
+             {UNREAD_BYTES_MAX}; it is disconnected and loses them; it should read faster, or \
+             subscribe to fewer channels"
+        );
+        self.context.counters.clients_refused.increment();
+        self.close(at, "it did not read its messages");
+    }
+}

@@ -1,0 +1,63 @@
+//! Which messages a token may publish and get.
+
+use std::io::{BufRead, BufReader};
+
+use super::streams::{exchange, rest, revoke};
+use super::*;
+
+fn logged_in(at: SocketAddr, secret: &ClusterSecret, token: &Token, db: u8) -> BufReader<Tls> {
+    let mut redis = BufReader::new(tls(at, secret));
+    exchange(&mut redis, &format!("AUTH {}\r\nSELECT {db}\r\nPING\r\n", *token.to_text()), "+PONG");
+    redis
+}
+
+/// The messages up to `m-end`. The test begins each of its messages with `m-`.
+fn messages(redis: &mut BufReader<Tls>) -> Vec<String> {
+    let lines = redis.lines().map(Result::unwrap).take_while(|line| line != "m-end");
+    lines.filter(|line| line.starts_with("m-")).collect()
+}
+
+#[test]
+fn a_token_neither_publishes_nor_gets_messages_beyond_its_buckets() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[1, 2], &secret);
+    let open = |node: usize, role, buckets, db| {
+        logged_in(cluster.addrs[node], &secret, &token(&secret, role, buckets), db)
+    };
+    exchange(&mut open(0, Role::Read, "*", 1), "PUBLISH news m-no\r\n", "-NOPERM");
+    exchange(&mut open(0, Role::Write, "db1", 2), "PUBLISH news m-no\r\n", "-NOPERM");
+    exchange(&mut open(0, Role::Write, "db1", 2), "SUBSCRIBE news\r\n", "-NOPERM");
+    exchange(&mut open(0, Role::Read, "db1", 0), "SUBSCRIBE +switch-master\r\n", ":1");
+
+    let mut subscribers = [("db1", 1), ("*", 1), ("*", 2), ("db1", 2)].map(|(buckets, db)| {
+        let mut redis = open(1, Role::Read, buckets, db);
+        exchange(&mut redis, "PSUBSCRIBE *\r\n", ":1");
+        redis
+    });
+    // The publishers share the one shard of their node, so their messages stay in order.
+    exchange(&mut open(0, Role::Write, "db1", 1), "PUBLISH news m-limited\r\n", ":0");
+    exchange(&mut open(0, Role::Write, "*", 2), "PUBLISH news m-db2\r\n", ":0");
+    exchange(&mut open(0, Role::Write, "*", 1), "PUBLISH news m-end\r\n", ":0");
+    let [limited, same_bucket, other_bucket, outside] = &mut subscribers;
+    assert_eq!(messages(limited), ["m-limited"]);
+    assert_eq!(messages(same_bucket), ["m-limited", "m-db2"]);
+    assert_eq!(messages(other_bucket), ["m-db2"]);
+    outside.get_mut().write_all(b"PING m-end\r\n").unwrap();
+    assert_eq!(messages(outside), [""; 0]);
+    exchange(&mut open(1, Role::Write, "db1", 1), "PUBLISH news m-counted\r\n", ":2");
+}
+
+#[test]
+fn a_subscriber_that_loses_its_token_is_disconnected() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[2], &secret);
+    let [revoked, valid] = [(); 2].map(|()| token(&secret, Role::Write, "*"));
+    let open = |token| logged_in(cluster.addrs[0], &secret, token, 0);
+    let (mut first, mut second) = (open(&revoked), open(&valid));
+    exchange(&mut first, "SUBSCRIBE news\r\n", ":1");
+    exchange(&mut second, "HELLO 3\r\nSUBSCRIBE news\r\nAUTH wrong\r\n", "-WRONGPASS");
+    revoke(&cluster.client(0), &revoked);
+    assert_eq!(rest(first), "");
+    exchange(&mut open(&valid), "PUBLISH news x\r\n", ":0");
+    assert_eq!(rest(second), "");
+}
