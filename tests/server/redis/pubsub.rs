@@ -91,9 +91,10 @@ fn a_subscriber_reads_the_writes_of_the_publishers_pipeline_or_transaction() {
     let cluster = Cluster::start(&[2, 1, 2]);
     let [mut publisher, mut reader] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
     let mut waiting = subscriber(cluster.addrs[2], "SUBSCRIBE done");
-    let forms: [&[&str]; 3] = [
+    let forms: [&[&str]; 4] = [
         &["SETEX k# 100 v", "PUBLISH done k#"],
         &["MULTI", "SETEX k# 100 v", "PUBLISH done k#", "EXEC"],
+        &["WATCH k#", "MULTI", "SETEX k# 100 v", "PUBLISH done k#", "EXEC"],
         &["MULTI", "PUBLISH done k#", "SET other v", "SETEX k# 100 v", "EXEC"],
     ];
     for (number, form) in forms.iter().cycle().take(30).enumerate() {
