@@ -84,6 +84,7 @@
 //! |---|---|---|
 //! | `cli` | yes | the `ringdove` command, and the crates that it needs |
 //! | `http` | yes | the HTTP front of a node |
+//! | `lua` | yes | [scripts](crate::docs::scripts) for Redis clients. It compiles Lua 5.1 from C |
 //! | `rt-async-std` | yes | everything that waits runs on async-std |
 //! | `rt-smol` | no | everything that waits runs on smol; needs `default-features = false` |
 //!
@@ -147,6 +148,9 @@ mod render;
 
 #[cfg(feature = "http")]
 mod http;
+
+#[cfg(feature = "lua")]
+mod lua;
 
 pub mod server;
 

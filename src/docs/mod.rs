@@ -32,6 +32,7 @@ pages! {
     expiry: "expiry.md",
     http: "http.md",
     redis: "redis.md",
+    scripts: "scripts.md",
     operating: "operating.md",
     security: "security.md",
     members: "members.md",

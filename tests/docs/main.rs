@@ -89,6 +89,8 @@ pages! {
     #[ignore = "needs redis-cli"]
     conditions_run: "src/docs/conditions.md",
     data_types_run: "src/docs/data-types.md",
+    #[ignore = "needs redis-cli"]
+    scripts_run: "src/docs/scripts.md",
     expiry_runs: "src/docs/expiry.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",

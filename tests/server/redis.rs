@@ -5,6 +5,8 @@ mod discovery;
 mod pipelines;
 mod pubsub;
 mod renewals;
+#[cfg(feature = "lua")]
+mod scripts;
 mod serial;
 mod several_keys;
 mod stepped;

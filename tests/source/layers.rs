@@ -7,7 +7,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 21] = [
+const LAYERS: [(&str, &str); 22] = [
     ("fields", ""),
     ("key", ""),
     ("pack", ""),
@@ -20,6 +20,7 @@ const LAYERS: [(&str, &str); 21] = [
     ("types", "fields key pack rules causality ring"),
     ("wire", "fields key pack rules causality ring types"),
     ("resp", "fields key pack rules causality ring types wire"),
+    ("lua", "wire resp"),
     ("storage", "fields key pack rules causality ring types"),
     ("shard", "fields key pack rules causality ring types wire storage"),
     ("control", "fields key pack rules causality ring types wire"),
@@ -29,7 +30,7 @@ const LAYERS: [(&str, &str); 21] = [
     ("http", "key causality ring types wire client render security text"),
     (
         "server",
-        "fields key pack rules causality ring types wire resp storage shard control render http rt security text",
+        "fields key pack rules causality ring types wire resp lua storage shard control render http rt security text",
     ),
     (
         "cli",
@@ -88,7 +89,7 @@ fn each_part_uses_only_what_stands_to_its_left() {
 
 #[test]
 fn the_runtime_is_named_in_one_file() {
-    let only = [("async_std::", "rt.rs"), ("smol::", "rt.rs")];
+    let only = [("async_std::", "rt.rs"), ("smol::", "rt.rs"), ("mlua::", "lua")];
     for (name, place) in only {
         let users = files(&source()).into_iter().filter(|file| code(file).contains(name));
         for user in users {

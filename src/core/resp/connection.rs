@@ -60,8 +60,8 @@ pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     let discovery = std::mem::take(&mut settings.discovery);
     let mut channels = std::mem::take(&mut settings.channels);
     channels.subscriptions.clear();
-    let new = Settings::new(settings.id, settings.operation);
-    *settings = Settings { login, now_ms, discovery, channels, ..new };
+    let (scripts, new) = (settings.scripts.take(), Settings::new(settings.id, settings.operation));
+    *settings = Settings { login, now_ms, discovery, channels, scripts, ..new };
     Ok(Step::Done(Reply::Simple("RESET")))
 }
 

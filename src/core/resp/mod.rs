@@ -7,6 +7,7 @@
 //! `reply` encodes the result.
 //! `failover` has the commands by which clients find another node, which `discovery` chooses.
 //! `pubsub` has the commands that publish and subscribe, and `channels` their state.
+//! `scripts` sends a script to a replica, where `script_calls` runs it with an `interpreter`.
 //!
 //! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
 //! rely on. A key with siblings reads as its newest value. The other values are kept until a write
@@ -26,6 +27,7 @@ mod extensions;
 mod failover;
 mod glob;
 mod info;
+mod interpreter;
 mod keys;
 mod locks;
 mod login;
@@ -36,6 +38,9 @@ mod pubsub;
 mod reply;
 mod running;
 mod scan;
+mod script_cache;
+mod script_calls;
+mod scripts;
 mod session;
 mod step;
 mod table;
@@ -46,9 +51,12 @@ mod unsupported;
 pub use channels::{Broker, ChannelIndex, SubscriptionChanges};
 pub use chunks::Chunks;
 pub use discovery::{Switches, Topology};
+pub use interpreter::{Interpreter, Program, RedisCall, ScriptValue};
 pub use login::{Change, Login};
 pub use node_stats::NodeStats;
 pub use parse::{Arguments, COMMAND_BYTES_MAX, Parsed, Parser, ProtocolError};
+pub use script_cache::Scripts;
+pub use scripts::is_script;
 pub use session::{Request, Session};
 pub use step::Settings;
 

@@ -44,6 +44,8 @@ pub enum Reply {
     Pushes(Vec<Vec<Reply>>),
     /// An aggregate's first byte, its length, and its parts, which are encoded already.
     Encoded(u8, usize, Box<Chunks>),
+    /// A whole reply that is encoded already.
+    Raw(Bytes),
     /// The replies to several commands.
     Several(Vec<Reply>),
 }
@@ -127,6 +129,7 @@ impl Reply {
                 length(out, *kind, *len);
                 parts.buffers().for_each(|buffer| out.extend_from_slice(buffer));
             }
+            Reply::Raw(bytes) => out.extend_from_slice(bytes),
             Reply::Several(replies) => replies.iter().for_each(|reply| reply.encode(version, out)),
             Reply::Array(replies) => {
                 length(out, b'*', replies.len());

@@ -25,6 +25,7 @@ use super::node_stats::NodeStats;
 use super::parse::{Arguments, ProtocolError, first_argument};
 use super::reply::Reply;
 use super::running::{Finished, Running, Sender, value_bytes};
+use super::scripts::load_early;
 use super::step::Settings;
 use super::table::{Footprint, begin, begin_all, can_share_request, check};
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -344,6 +345,9 @@ impl Session {
         let number = self.first + self.commands.len() as u64;
         let missing = self.locks.acquire(number, &keys, footprint.writes);
         self.alone = footprint.runs_alone();
+        if missing > 0 {
+            load_early(&self.settings, &arguments);
+        }
         self.push(Stage::Queued(arguments, missing), keys, load);
         if missing == 0 {
             self.ready.push_back(number);

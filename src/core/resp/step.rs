@@ -12,6 +12,7 @@ use super::multi::Transaction;
 use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
+use super::script_cache::Scripts;
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::ring::{BucketPolicy, Feature, MemberNumber, Ring, Token};
@@ -138,6 +139,8 @@ pub struct Settings {
     pub discovery: Discovery,
     /// The state of publish and subscribe.
     pub channels: Channels,
+    /// The scripts of the node, unless it was built without an interpreter.
+    pub scripts: Option<Arc<Scripts>>,
     /// The operation ID of the last write: random bits, then a counter.
     pub operation: u128,
 }
@@ -165,6 +168,7 @@ impl Settings {
             login: Login::default(),
             discovery: Discovery::default(),
             channels: Channels::default(),
+            scripts: None,
             operation,
         }
     }

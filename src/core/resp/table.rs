@@ -11,7 +11,7 @@ use super::step::{
 use super::types::batch::{Batch, Handlers};
 use super::types::{self, PlanResult, algebra, exclusive, members, rename, sorted, strings};
 use super::unsupported::reason;
-use super::{connection, databases, expiry, extensions, info, keys, scan, step};
+use super::{connection, databases, expiry, extensions, info, keys, scan, scripts, step};
 use crate::ring::Token;
 use crate::types::MEMBER_BYTES_MAX;
 
@@ -28,7 +28,7 @@ pub struct Command {
     /// Starts the command on its own. Without this, its plan is run.
     begin: Option<Begin>,
     /// Translates the command, so that it can travel with others for the same key.
-    plan: Option<Translate>,
+    pub plan: Option<Translate>,
 }
 
 type Begin = fn(&mut Settings, &Arguments) -> StepResult;
@@ -67,18 +67,30 @@ impl Command {
         Command { name, arity, keys: ONE, kind, begin: None, plan: Some(plan) }
     }
 
+    /// A command that runs a script. Its arguments say whether it has a key.
+    const fn script(name: &'static str, kind: Kind) -> Self {
+        Command { name, arity: -3, keys: SCRIPT, kind, begin: None, plan: Some(scripts::eval) }
+    }
+
+    /// Whether the command takes this many arguments, including its name.
+    #[inline]
+    pub fn takes(&self, count: usize) -> bool {
+        if self.arity < 0 { count as i64 >= -self.arity } else { count as i64 == self.arity }
+    }
+
     const fn or(self, plan: Translate) -> Self {
         Command { plan: Some(plan), ..self }
     }
 
     /// The description of this command in the reply to `COMMAND`.
     pub fn info(&self) -> Reply {
-        let flags = match self.kind {
+        let mut flags = match self.kind {
             Kind::Reads => vec![Reply::Simple("readonly")],
             Kind::Writes | Kind::Changes | Kind::Renews => vec![Reply::Simple("write")],
             Kind::Connection | Kind::Other => Vec::new(),
         };
-        let (first, last, step) = self.keys;
+        flags.extend((self.keys == SCRIPT).then_some(Reply::Simple("movablekeys")));
+        let (first, last, step) = if self.keys == SCRIPT { NONE } else { self.keys };
         Reply::Array(vec![
             Reply::text(self.name.to_lowercase()),
             Reply::Number(self.arity),
@@ -98,6 +110,8 @@ impl Command {
 const NONE: (i64, i64, i64) = (0, 0, 0);
 const ONE: (i64, i64, i64) = (1, 1, 1);
 const ALL: (i64, i64, i64) = (1, -1, 1);
+/// In a script without a key this is an argument, whose lock does no harm.
+const SCRIPT: (i64, i64, i64) = (3, 3, 1);
 
 /// All commands. The most frequent come first, because look-ups search linearly.
 pub static COMMANDS: &[Command] = &[
@@ -191,6 +205,11 @@ pub static COMMANDS: &[Command] = &[
     Command::new("SDIFF", -2, ALL, Kind::Reads, algebra::combine),
     Command::new("GETRANGE", 4, ONE, Kind::Reads, keys::getrange).or(strings::getrange),
     Command::new("SUBSTR", 4, ONE, Kind::Reads, keys::getrange).or(strings::getrange),
+    Command::script("EVALSHA", Kind::Changes),
+    Command::script("EVAL", Kind::Changes),
+    Command::script("EVALSHA_RO", Kind::Reads),
+    Command::script("EVAL_RO", Kind::Reads),
+    Command::new("SCRIPT", -2, NONE, Kind::Connection, scripts::script),
     Command::new("RENAME", 3, (1, 2, 1), Kind::Changes, rename::rename),
     Command::new("FLUSHDB", -1, NONE, Kind::Writes, databases::flushdb),
     Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
@@ -317,9 +336,7 @@ pub fn check(settings: &Settings, arguments: &Arguments) -> Result<&'static Comm
         return Err(reason(&name).unwrap_or_else(|| unknown(arguments)));
     };
     settings.login.check(command.name)?;
-    let count = arguments.len() as i64;
-    let fits = if command.arity < 0 { count >= -command.arity } else { count == command.arity };
-    if !fits {
+    if !command.takes(arguments.len()) {
         return Err(wrong_arity(command.name));
     }
     settings.channels.subscriptions.check(command.name, settings.version)?;
@@ -384,7 +401,8 @@ impl Footprint {
     }
 }
 
-fn find(name: &[u8]) -> Option<&'static Command> {
+/// The command with this name, in any case.
+pub fn find(name: &[u8]) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 

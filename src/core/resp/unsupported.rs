@@ -11,7 +11,7 @@ const MOVES: &str = "COPY MOVE SWAPDB SMOVE SUNIONSTORE SINTERSTORE SINTERCARD S
     ZINTER ZINTERSTORE ZINTERCARD ZDIFF ZDIFFSTORE LCS SORT SORT_RO";
 const POPS: &str = "ZMPOP BZPOPMIN BZPOPMAX BZMPOP HGETDEL";
 const PARTS: &str = "APPEND SETRANGE SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO PFADD PFMERGE PFCOUNT";
-const SCRIPTS: &str = "EVAL EVAL_RO EVALSHA EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO";
+const FUNCTIONS: &str = "FUNCTION FCALL FCALL_RO";
 const FIELD_TTLS: &str = "HGETEX HSETEX HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HTTL HPTTL HEXPIRETIME HPEXPIRETIME HPERSIST";
 const LISTS: &str = "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LMPOP LRANGE LLEN LREM LINDEX LINSERT LPOS LSET LTRIM LMOVE \
     RPOPLPUSH BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH";
@@ -43,10 +43,7 @@ const REASONS: [(&[&str], &str); 14] = [
         &[PARTS],
         "values are replaced whole, so concurrent changes of their parts would get lost; use a set or a hash, or RD.GET and RD.SET",
     ),
-    (
-        &[SCRIPTS],
-        "a script would run on one node while others take writes; do its work in the client, with RD.GET and RD.SET",
-    ),
+    (&[FUNCTIONS], "libraries of functions are not stored; send the script with EVAL"),
     (&[FIELD_TTLS], "a TTL applies to a whole key; give such a field a key of its own"),
     (
         &[LISTS, STREAMS],

@@ -86,12 +86,13 @@ mod types;
 mod zones;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::causality::Actor;
 use crate::ring::{MemberNumber, Slot};
 use crate::storage::{Disk, Store, StoreError, SyncJob};
-use crate::wire::{HintStats, LogStats};
+use crate::wire::{HintStats, LogStats, ScriptEngine};
 
 use self::core::Core;
 use actor_gc::ActorVotes;
@@ -174,6 +175,11 @@ impl<D: Disk> Shard<D> {
             types: Types::default(),
             core: Core::new(store, config),
         }
+    }
+
+    /// Lets the shard run scripts. Without an engine it refuses them.
+    pub fn set_script_engine(&mut self, engine: Arc<dyn ScriptEngine>) {
+        self.core.scripts = Some(engine);
     }
 
     /// The frames that [`Shard::try_fast_path`] and [`Shard::handle`] have encoded. The caller

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{Conditions, FailureReason, Level, NAME_BYTES_MAX, Receipt};
+use super::{Conditions, FailureReason, Level, NAME_BYTES_MAX, Receipt, Script};
 use crate::fields::Malformed;
 use crate::key::VALUE_BYTES_MAX;
 use crate::types::{Content, Contribution, DataType, Decimal, MEMBER_BYTES_MAX, Range, Score};
@@ -203,6 +203,8 @@ pub enum Command {
     /// Gives `Version` if the key has this one. Otherwise it gives `Unmet`, and no later command of
     /// the request runs.
     Require { version: u64 },
+    /// Runs a script, which may call the other commands: `Script`.
+    Script(Box<Script>),
 }
 
 /// A key's type, size and deadline.
@@ -276,6 +278,8 @@ pub enum CommandResult {
     Unmet(Option<Content>),
     /// The key's version.
     Version(u64),
+    /// The reply of a script, encoded in RESP.
+    Script(Bytes),
     /// The command was not done.
     Error(CommandError),
 }
@@ -401,6 +405,9 @@ impl Command {
 
     /// Whether the command may need more memory and disk space for the key.
     pub fn adds(&self) -> bool {
+        if let Command::Script(script) = self {
+            return !script.is_read_only;
+        }
         matches!(
             self,
             Command::Set { .. }
@@ -423,6 +430,7 @@ impl Command {
     pub fn needs_exclusion(&self) -> bool {
         self.has_condition()
             || matches!(self, Command::Pop { .. } | Command::Version | Command::Require { .. })
+            || matches!(self, Command::Script(_))
     }
 
     /// The members that the command names.
@@ -446,6 +454,7 @@ impl Command {
             Command::Set { value, .. } | Command::PutIfAbsent { value, .. } => (value.len(), &[]),
             Command::SetIf { condition, value, .. } => (condition.size() + value.len(), &[]),
             Command::DeleteIf { condition } => (condition.size(), &[]),
+            Command::Script(script) => (script.size(), &[]),
             Command::DeleteSeen { receipt } => (receipt.size(), &[]),
             Command::Put { members, .. } => (0, members),
             Command::Range { range, after, .. } => {
@@ -545,6 +554,7 @@ impl CommandResult {
                 CommandResult::Snapshot { members, receipt } => {
                     members.iter().map(member).sum::<usize>() + receipt.size()
                 }
+                CommandResult::Script(reply) => reply.len(),
                 CommandResult::Contributions(all) => all.len() * 1024,
                 _ => 0,
             }

@@ -105,8 +105,12 @@ impl<D: Disk> Driver<D> {
         let shards = config.shards;
         store.keep_tail(TAIL_BYTES);
         let log = LogAppender::start(context.clone(), store.end())?;
+        let mut shard = Shard::new(store, config);
+        if let Some(scripts) = context.scripts.clone() {
+            shard.set_script_engine(scripts);
+        }
         Ok(Driver {
-            shard: Shard::new(store, config),
+            shard,
             shards,
             sockets: Sockets::new(poll, context.client_bytes, Arc::clone(&context.counters)),
             lanes: Lanes::new(context.number, shards),

@@ -14,7 +14,9 @@ use super::frames::MAX_READS_PER_ROUND;
 use super::in_flight::InFlight;
 use super::redis_channels::broker;
 use super::redis_client::ReadAhead;
-use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Settings};
+use crate::resp::{
+    Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Settings, is_script,
+};
 use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::auth::access::Access;
@@ -29,8 +31,18 @@ use crate::wire::{FailureReason, Response};
 
 /// The number of pipelined commands whose index entries are prefetched together.
 const PREFETCH_COMMANDS: usize = 16;
+/// The most small scripts of one client that start before the other clients get their turn.
+const MAX_SCRIPTS_PER_TURN: usize = 32;
 /// The longest command of a client that has not logged in yet.
 const MAX_UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
+
+/// How many small scripts a command counts as. A long source takes long to compile.
+fn script_weight(arguments: &Arguments) -> usize {
+    if !is_script(arguments) {
+        return 0;
+    }
+    1 + arguments.iter().take(3).map(|it| it.len()).sum::<usize>() / 1024
+}
 
 /// The node's statistics, as Redis clients see them.
 fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
@@ -51,7 +63,11 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn on_redis(&mut self, client: NewClient, id: u64) {
         let must = client.access.is_unauthenticated();
         let login = if must { Login::Needed } else { Login::NotNeeded };
-        let settings = Settings { login, ..Settings::new(id, rand::random()) };
+        let settings = Settings {
+            login,
+            scripts: self.context.scripts.clone(),
+            ..Settings::new(id, rand::random())
+        };
         let broker = broker(&client.access, &self.context);
         let mut connection = Connection::redis(client, settings);
         if let Some((redis, _)) = connection.as_redis() {
@@ -97,7 +113,10 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn read_commands(&mut self, at: usize, until_empty: bool) {
         let mut more = true;
         for turn in 0.. {
-            self.run_commands(at);
+            if self.run_commands(at) {
+                self.sockets.schedule_read(at);
+                break;
+            }
             if !self.wants_input(at) || !more {
                 break;
             }
@@ -159,23 +178,25 @@ impl<D: Disk> Driver<D> {
         false
     }
 
-    /// Runs the complete commands in the input, as many as may be in flight.
-    fn run_commands(&mut self, at: usize) {
+    /// Runs the complete commands in the input, as many as may be in flight. Returns whether it
+    /// stopped because the client has used up its turn.
+    fn run_commands(&mut self, at: usize) -> bool {
         // The first command is not prefetched: it may be the only one, or make the others wait.
-        let mut prepared = 1;
-        loop {
+        let (mut prepared, mut scripts) = (1, 0);
+        while scripts < MAX_SCRIPTS_PER_TURN {
             let pressure = self.sockets.pressure();
-            let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+            let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
             if !connection.accepts_commands(pressure) {
-                return;
+                return false;
             }
             let most = if connection.access.is_unauthenticated() {
                 MAX_UNAUTHENTICATED_COMMAND_BYTES
             } else {
                 usize::MAX
             };
-            let Some((redis, out)) = connection.as_redis() else { return };
+            let Some((redis, out)) = connection.as_redis() else { return false };
             if let Some((arguments, _)) = redis.deferred.take() {
+                scripts += script_weight(&arguments);
                 self.run_command(at, arguments);
                 continue;
             }
@@ -190,22 +211,28 @@ impl<D: Disk> Driver<D> {
                 Ok(Parsed::Command(arguments, len)) if redis.session.must_wait(&arguments) => {
                     redis.deferred = Some((arguments, len));
                 }
-                Ok(Parsed::Command(arguments, _)) => self.run_command(at, arguments),
+                Ok(Parsed::Command(arguments, _)) => {
+                    scripts += script_weight(&arguments);
+                    self.run_command(at, arguments);
+                }
                 Ok(Parsed::Needs(needs)) if needs > most => {
                     let words =
                         "unauthenticated bulk length: log in before you send a long command";
                     let error = ProtocolError(words.to_owned());
                     redis.session.end(&error, out);
-                    return self.replied(at);
+                    self.replied(at);
+                    return false;
                 }
-                Ok(Parsed::Needs(_)) => return,
+                Ok(Parsed::Needs(_)) => return false,
                 Err(error) => {
                     redis.session.end(&error, out);
                     self.context.counters.clients_refused.increment();
-                    return self.replied(at);
+                    self.replied(at);
+                    return false;
                 }
             }
         }
+        true
     }
 
     fn run_command(&mut self, at: usize, arguments: Arguments) {

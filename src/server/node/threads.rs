@@ -51,6 +51,10 @@ pub(super) fn spawn_drivers(
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let share = || memory::of_machine().map(|all| all / 2 / u64::from(context.shards));
     let key_memory = config.key_memory.or_else(share).unwrap_or(u64::MAX);
+    #[cfg(feature = "lua")]
+    let scripts = Some(Arc::new(crate::resp::Scripts::new(crate::lua::Lua51::default())));
+    #[cfg(not(feature = "lua"))]
+    let scripts = None;
     let start = |(number, one): (usize, PreparedDriver)| {
         let number = number as u16;
         let driver_context = DriverContext {
@@ -66,6 +70,7 @@ pub(super) fn spawn_drivers(
             counters: one.counters,
             synced_position: one.position,
             restore_file: restore_file.clone(),
+            scripts: scripts.clone(),
             data: config.data.as_path().into(),
             clients: Arc::clone(&context.clients),
             client_bytes: config.limits.request_bytes as usize,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Instant, SystemTime};
 
+use crate::resp::Scripts;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
 use crate::server::metrics::counters::Counters;
@@ -66,6 +67,8 @@ pub(in crate::server) struct DriverContext {
     /// The restore-detection file, which records the end of the shard's log; `None` if there is
     /// none.
     pub(in crate::server) restore_file: Option<RestoreFile>,
+    /// The node's scripts; `None` without the feature `lua`.
+    pub(in crate::server) scripts: Option<Arc<Scripts>>,
     /// The node's data directory.
     pub(in crate::server) data: Arc<Path>,
     /// The number of clients connected to the node.

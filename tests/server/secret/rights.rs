@@ -4,7 +4,7 @@ use super::*;
 
 /// The actions of a caller, each with the least role that it needs. `None` means that it needs no
 /// token.
-const WANTED: [(&str, Option<Role>); 14] = [
+const WANTED: [(&str, Option<Role>); 17] = [
     ("probe", None),
     ("read a", Some(Role::Read)),
     ("read b", Some(Role::Read)),
@@ -15,6 +15,9 @@ const WANTED: [(&str, Option<Role>); 14] = [
     ("read a type in b", Some(Role::Read)),
     ("increment in a", Some(Role::Write)),
     ("increment in b", Some(Role::Write)),
+    ("run a script in a", Some(Role::Write)),
+    ("run a script in b", Some(Role::Write)),
+    ("run a read-only script in a", Some(Role::Read)),
     ("change the ring", Some(Role::Admin)),
     ("list policies", Some(Role::Read)),
     ("set a policy", Some(Role::Admin)),
@@ -96,6 +99,10 @@ pub(super) fn over_redis(
         "read a" => "RD.BUCKET a\r\nGET k",
         "read b" => "RD.BUCKET b\r\nGET k",
         "write a" => "RD.BUCKET a\r\nSET k v",
+        _ if what.contains("script") && !cfg!(feature = "lua") => return None,
+        "run a script in a" => "RD.BUCKET a\r\nEVAL \"redis.call('SET', 'k', 'v')\" 1 k",
+        "run a script in b" => "RD.BUCKET b\r\nEVAL \"redis.call('GET', 'k')\" 1 k",
+        "run a read-only script in a" => "RD.BUCKET a\r\nEVAL_RO \"redis.call('GET', 'k')\" 1 k",
         "list all" => "RD.SIBLINGS",
         "status" => "INFO",
         _ => return None,

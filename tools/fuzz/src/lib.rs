@@ -14,6 +14,7 @@ mod datagrams;
 mod frames;
 mod headers;
 mod http;
+mod lua_patterns;
 mod memory;
 mod operations;
 mod redis;
@@ -41,7 +42,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 19] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -49,6 +50,7 @@ pub const TARGETS: [Target; 18] = [
     Target { name: "datagrams", check: datagrams::check, seeds: seeds::datagrams },
     Target { name: "contexts", check: contexts::check, seeds: seeds::contexts },
     Target { name: "redis", check: redis::check, seeds: seeds::redis },
+    Target { name: "lua-patterns", check: lua_patterns::check, seeds: lua_patterns::seeds },
     Target { name: "http", check: http::check, seeds: seeds::http },
     Target { name: "headers", check: headers::check, seeds: headers::seeds },
     Target { name: "cgroups", check: cgroups::check, seeds: cgroups::seeds },

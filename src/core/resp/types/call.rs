@@ -5,7 +5,9 @@ use crate::key::Key;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, wrong_type};
 use crate::types::{Content, DataType};
-use crate::wire::{Command, CommandError, CommandResult};
+use crate::wire::{
+    Command, CommandError, CommandResult, Commands, Level, RunCommand, ScriptFailure,
+};
 
 /// The translation of one Redis command.
 pub struct Plan {
@@ -54,7 +56,7 @@ impl Plan {
     }
 
     /// One command, whose result `format` turns into the reply unless it is an error.
-    pub(super) fn new(
+    pub fn new(
         settings: &Settings,
         key: &[u8],
         command: Command,
@@ -81,6 +83,31 @@ impl Plan {
         let calls =
             vec![Call { key: settings.key(key)?, command, is_serial: false, result: None, output }];
         Ok(Plan { calls, combine: Combine::Same })
+    }
+}
+
+impl Plan {
+    /// The key of each call.
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.calls.iter().map(|call| &call.key)
+    }
+
+    /// Runs the calls for a script, on the replica that runs it, and returns the reply.
+    pub fn run_at_once(
+        self,
+        settings: &Settings,
+        run_command: &mut RunCommand<'_>,
+    ) -> Result<Reply, ScriptFailure> {
+        let commands = self.calls.iter().map(|call| call.command.clone()).collect();
+        if let Err(reason) = Commands::new(commands, Level::default(), "").check_limits() {
+            return Ok(Reply::error(reason.problem()));
+        }
+        let replies = self.calls.into_iter().map(|mut call| {
+            let result = run_command(&call.command)?;
+            call.take(result);
+            Ok(call.into_reply(settings))
+        });
+        Ok(self.combine.apply(replies.collect::<Result<_, _>>()?))
     }
 }
 

@@ -17,5 +17,5 @@ mod run;
 pub mod sorted;
 pub mod strings;
 
-pub use call::PlanResult;
+pub use call::{Plan, PlanResult};
 pub use run::{is_typed, read_first, request, start};

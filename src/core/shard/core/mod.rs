@@ -12,10 +12,12 @@ pub(super) mod orders;
 pub(super) mod recovery;
 pub(super) mod relay_groups;
 pub(super) mod replica_table;
+pub(super) mod script_share;
 pub(super) mod transitions;
 pub(super) mod unsynced;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
@@ -38,6 +40,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Store, ValuePointer};
 use crate::types::Subkey;
+use crate::wire::ScriptEngine;
 
 use dot_counters::DotCounters;
 use entry_counts::EntryCounts;
@@ -81,6 +84,9 @@ pub(super) struct Core<D: Disk> {
     pub(super) recovery: Recovery,
     /// The dots of the values that neither this disk nor another replica can supply, by key.
     pub(super) unreadable: BTreeMap<Key, Vec<Dot>>,
+    /// Runs scripts, unless the node was built without an interpreter.
+    pub(super) scripts: Option<Arc<dyn ScriptEngine>>,
+    pub(super) script_share: script_share::ScriptShare,
     pub(super) pacer: Pacer,
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
@@ -129,6 +135,8 @@ impl<D: Disk> Core<D> {
             transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: BTreeMap::new(),
+            scripts: None,
+            script_share: script_share::ScriptShare::default(),
             pacer: Pacer::new(config.copy_rate_min, config.copy_rate_max),
             load_shedder: LoadShedder::default(),
             rejection: RejectionCache::default(),

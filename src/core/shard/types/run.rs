@@ -279,6 +279,7 @@ impl<D: Disk> Shard<D> {
                 limit_members: self.core.config.members_per_transaction,
                 limit_bytes: self.core.config.frame_values_max as usize,
             }),
+            Stop::Script(_) => unreachable!("a request with a script is serial"),
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         }
     }

@@ -12,7 +12,7 @@ use crate::causality::{ContextError, Dot};
 use crate::key::KeyError;
 use crate::ring::steps;
 use crate::types::DataType;
-use crate::wire::Level;
+use crate::wire::{Level, ScriptFailure};
 
 /// Why a request was refused. A refused request had no effect, and will have none.
 ///
@@ -68,6 +68,12 @@ pub enum FailureReason {
         limit_members: usize,
         /// The most bytes that it may write.
         limit_bytes: usize,
+    },
+    /// A script was abandoned, or could not start.
+    #[non_exhaustive]
+    ScriptAbandoned {
+        /// The limit that it has met.
+        cause: ScriptFailure,
     },
     /// A serial operation needs a majority of the key's replicas, and too few are reachable.
     #[non_exhaustive]
@@ -338,6 +344,7 @@ impl FailureReason {
     /// The class of the reason. It decides the HTTP status, the Redis error and the exit code.
     pub fn code(&self) -> FailureCode {
         match self {
+            Self::ScriptAbandoned { cause: ScriptFailure::Busy } => FailureCode::Overloaded,
             Self::Forbidden(_)
             | Self::InvalidKey { .. }
             | Self::InvalidWrite { .. }
@@ -346,6 +353,7 @@ impl FailureReason {
             | Self::MemberTooLong { .. }
             | Self::TransactionTooLarge { .. }
             | Self::SerialTooLarge { .. }
+            | Self::ScriptAbandoned { .. }
             | Self::WrongType { .. }
             | Self::LevelTooHigh { .. }
             | Self::StrictLocalWrite

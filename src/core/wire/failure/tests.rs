@@ -109,6 +109,8 @@ fn examples() -> Vec<FailureReason> {
         SerialTooLarge { limit_members: 16_384, limit_bytes: 4 << 20 },
         NoMajority { needed: 2, reachable: 1 },
         SerialNotDecided,
+        ScriptAbandoned { cause: crate::wire::ScriptFailure::Steps },
+        ScriptAbandoned { cause: crate::wire::ScriptFailure::Busy },
     ]
 }
 

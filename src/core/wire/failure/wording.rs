@@ -9,7 +9,7 @@ use std::fmt;
 
 use super::{Denial, FailureCode, FailureReason, RingRequest};
 use crate::causality::ContextError;
-use crate::wire::Level;
+use crate::wire::{Level, ScriptFailure};
 
 const NOT_DONE: &str = "nothing was done";
 const NOT_WRITTEN: &str = "nothing was written";
@@ -106,6 +106,15 @@ impl FailureReason {
                 ),
                 NOT_DONE,
                 "use a smaller key for the condition, or write without one",
+            ),
+            Self::ScriptAbandoned { cause } => full(
+                cause.to_string(),
+                NOT_DONE,
+                match cause {
+                    ScriptFailure::NoEngine => "build all nodes with that feature",
+                    ScriptFailure::Busy => "try again later",
+                    _ => "do more of the work in the client",
+                },
             ),
             Self::NoMajority { needed, reachable } => full(
                 format!(

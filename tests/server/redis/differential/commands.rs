@@ -95,6 +95,8 @@ const FORMS: &[(u32, &str)] = &[
     (1, "ZREMRANGEBYRANK $sorted $rank $rank"),
     (2, "ZRANDMEMBER $sorted $sample|$sample,WITHSCORES?"),
     (2, "ZSCAN $sorted $scan"),
+    (4, "EVAL|EVAL|EVAL_RO $script 1 $key $integer"),
+    (1, "EVALSHA|EVALSHA_RO 4a2267357833227dd98abdedb8cf24b15a986445 1 $key"),
     // Ranges by name are defined only where all scores are equal.
     (4, "ZADD names 0 $member 0 $member"),
     (3, "ZRANGEBYLEX|ZREVRANGEBYLEX names $place $place $limit?"),
@@ -111,10 +113,21 @@ const CONNECTION_FORMS: &[(u32, &str)] = &[
     (1, "COMMAND COUNT|INFO,nothing|INFO,get|nothing"),
     (1, "CONFIG GET,databases|GET,timeout|GET,nothing|nothing"),
     (1, "INFO server|nothing"),
+    (1, "SCRIPT FLUSH,x|KILL|nothing|EXISTS,4a2267357833227dd98abdedb8cf24b15a986445,x"),
     (1, "TIME"),
     (1, "RESET"),
     (1, "EXEC|DISCARD"),
     (1, "NOTHING $value? $key?"),
+];
+
+/// The scripts of `EVAL`.
+const SCRIPTS: [&str; 6] = [
+    "return {redis.call('INCRBY', KEYS[1], ARGV[1]), redis.pcall('GET', KEYS[1])}",
+    "return {redis.call('TYPE', KEYS[1]), pcall(redis.call, 'HGET', KEYS[1], 'a')}",
+    "return redis.call('ZRANGE', KEYS[1], 0, ARGV[1], 'WITHSCORES')",
+    "return redis.call('SET', KEYS[1], ARGV[1], 'NX') or redis.call('DEL', KEYS[1])",
+    "return {1.9, true, false, {double = 0.5}, {map = {a = {set = {b = 1}}}}, {ok = 'x'}, nil, 1}",
+    "return redis.error_reply(redis.sha1hex(KEYS[1]))",
 ];
 
 /// Times that are invalid or in the past, whatever their unit.
@@ -259,6 +272,7 @@ impl Generator {
                     ["*", "*", "?", "k", "1", "user:", "[a-c]", "[^a]", "[b-a7]", "\\k", "["];
                 (0..self.rng.random_range(1..4)).flat_map(|_| self.pick(&pieces).bytes()).collect()
             }
+            "script" => self.pick(&SCRIPTS).into(),
             "name" => self.pick(&["ann", "bob", "", "two words"]).into(),
             other => panic!("a form has the unknown placeholder ${other}"),
         };

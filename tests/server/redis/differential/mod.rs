@@ -206,6 +206,9 @@ fn random_commands_have_the_replies_of_redis() {
         // Each node sees what was done through the one before.
         for (node, ending) in cluster.addrs.iter().zip(&mut endings) {
             let mut sides = [*node, real.addr].map(Redis::to);
+            // Each node has its own script cache. This is the script that `EVALSHA` names.
+            let load = ["SCRIPT", "LOAD", "return KEYS[1]"].map(Vec::from).into();
+            worked.extend(run.batch(&mut sides, vec![load]));
             for _ in 0..BATCHES {
                 let size = run.generator.pick(&BATCH_SIZES);
                 let commands = (0..size).flat_map(|_| run.generator.commands()).collect();

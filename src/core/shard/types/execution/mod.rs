@@ -16,6 +16,7 @@ mod expiry;
 mod keys;
 mod members;
 mod scratch;
+mod script;
 mod snapshot;
 mod sorted;
 mod transaction;
@@ -28,7 +29,7 @@ use crate::ring::Token;
 use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::types::DataType;
-use crate::wire::{Command, CommandError, CommandResult, Commands};
+use crate::wire::{Command, CommandError, CommandResult, Commands, ScriptBudget, ScriptFailure};
 
 /// The most members in each further step of a pass over a whole collection. The first step is
 /// larger, so that most keys are deleted at once. The others follow each other closely, and a
@@ -46,6 +47,8 @@ pub(super) enum Stop {
     Unreadable(Dot),
     /// The commands are a transaction that would not fit into one batch. None has run.
     TooLarge,
+    /// A script of a serial request was abandoned.
+    Script(ScriptFailure),
 }
 
 impl From<CommandError> for Stop {
@@ -131,6 +134,8 @@ pub(super) struct Execution<'a, D: Disk> {
     wants_stable: bool,
     /// Whether a serial request has paused to build the order of a sorted set.
     is_building_order: bool,
+    /// What the request's scripts may still use.
+    script_budget: ScriptBudget,
 }
 
 impl<'a, D: Disk> Execution<'a, D> {
@@ -157,6 +162,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             stable,
             wants_stable,
             is_building_order: false,
+            script_budget: ScriptBudget::FULL,
         }
     }
 
@@ -277,6 +283,7 @@ impl<'a, D: Disk> Execution<'a, D> {
                 self.put_if_absent(field, value, progress)
             }
             Command::Pop { data_type, count, reverse } => self.pop(data_type, count, reverse),
+            Command::Script(ref script) => self.script(script),
             Command::Version => self.version().map(CommandResult::Version),
             Command::Require { version } => Ok(match self.version()? == version {
                 true => CommandResult::Version(version),

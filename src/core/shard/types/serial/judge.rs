@@ -94,6 +94,7 @@ impl<D: Disk> Shard<D> {
             Stop::Pause => None,
             Stop::Unreadable(dot) => Some(FailureReason::CorruptValue { dot }),
             Stop::TooLarge => Some(too_large.clone()),
+            Stop::Script(cause) => Some(FailureReason::ScriptAbandoned { cause }),
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         })?;
         if draft.bytes() > limit_bytes as u64 {

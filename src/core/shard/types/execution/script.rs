@@ -1,0 +1,59 @@
+//! Runs a script, which calls further commands on the same key.
+//!
+//! Invariant: a script never pauses. It runs only in a serial request, whose writes are dropped
+//! when it is abandoned.
+
+use super::{Execution, Progress, Stop};
+use crate::storage::Disk;
+use crate::wire::{Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure};
+
+/// How many steps of a script take about as long as visiting a member.
+const STEPS_PER_MEMBER: u64 = 200;
+/// A larger script is not started while time is short. Compiling it, or one instruction on its
+/// arguments, could take long and cannot be interrupted.
+const SHORT_SCRIPT_BYTES: usize = 4 << 10;
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn script(&mut self, script: &Script) -> Result<CommandResult, Stop> {
+        let engine = self.core.scripts.clone().ok_or(Stop::Script(ScriptFailure::NoEngine))?;
+        if script.source.len() > SCRIPT_BYTES_MAX {
+            return Err(Stop::Script(ScriptFailure::Source));
+        }
+        let (key, now, left) = (self.key, self.core.now, self.script_budget.time);
+        let limit = self.core.script_share.limit(now.elapsed);
+        if limit.is_some() && script.size() > SHORT_SCRIPT_BYTES {
+            return Err(Stop::Script(ScriptFailure::Busy));
+        }
+        let time = limit.map_or(left, |it| it.min(left));
+        let (mut budget, mut stop) = (ScriptBudget { time, ..self.script_budget }, None);
+        let reply = engine.run(script, key, now.wall_ms, &mut budget, &mut |command| {
+            self.called_by(script, command).map_err(|why| {
+                stop = Some(why);
+                ScriptFailure::Commands
+            })
+        });
+        let took = time - budget.time;
+        self.core.script_share.record(took);
+        // They count as taken, so that fewer further requests run before other keys get a turn.
+        self.steps_given += ((self.script_budget.steps - budget.steps) / STEPS_PER_MEMBER) as usize;
+        self.script_budget = ScriptBudget { time: left - took, ..budget };
+        reply.map(CommandResult::Script).map_err(|failure| match (failure, stop) {
+            (_, Some(stop)) => stop,
+            (ScriptFailure::Time, _) if time < left => Stop::Script(ScriptFailure::Busy),
+            _ => Stop::Script(failure),
+        })
+    }
+
+    /// The complete result of a command that a script calls.
+    fn called_by(&mut self, script: &Script, command: &Command) -> Result<CommandResult, Stop> {
+        assert!(
+            !(script.is_read_only && command.writes() || matches!(command, Command::Script(_))),
+            "the engine refuses scripts in scripts, and writes in read-only ones"
+        );
+        match self.run_one(command, &mut Progress::default()) {
+            Ok(result) if command.rest(&result).is_some() => Err(Stop::TooLarge),
+            Err(Stop::Error(error)) => Ok(CommandResult::Error(error)),
+            other => other,
+        }
+    }
+}

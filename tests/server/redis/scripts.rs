@@ -1,0 +1,189 @@
+//! Scripts through real nodes. The sandbox has its own tests, in `src/lua`.
+
+use std::collections::BTreeSet;
+
+use super::{Redis, Reply, encoded};
+use crate::{Cluster, eventually};
+
+/// Adds 1 to a string by reading and writing it, which loses updates unless it is exclusive.
+const ADD: &str = "local n = (tonumber(redis.call('GET', KEYS[1])) or 0) + 1
+                   redis.call('SET', KEYS[1], n) return n";
+
+impl Redis {
+    fn run(&mut self, command: &[&str]) -> Reply {
+        self.send_raw(&encoded(command));
+        self.reply()
+    }
+
+    fn eval(&mut self, script: &str, key: &str) -> Reply {
+        self.run(&["EVAL", script, "1", key])
+    }
+}
+
+#[track_caller]
+fn assert_error(reply: Reply, part: &str) {
+    assert!(matches!(&reply, Reply::Error(line) if line.contains(part)), "{reply:?}");
+}
+
+fn bulks(words: &str) -> Reply {
+    Reply::Array(words.split(' ').map(Reply::bulk).collect())
+}
+
+/// Waits until the cluster takes serial operations through a node.
+fn client(cluster: &Cluster, node: usize) -> Redis {
+    let mut redis = Redis::to(cluster.addrs[node]);
+    eventually("scripts run", || match redis.eval("return 1", "probe") {
+        Reply::Number(1) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    redis
+}
+
+#[test]
+fn a_script_sees_its_own_writes_on_every_type() {
+    let cluster = Cluster::start(&[2, 1, 1, 1]);
+    let table = [
+        (
+            "call('SET', 0, 'EX', 60, 'NX') call('INCRBY', 5) return {call('GET'), '' .. call('TTL')}",
+            "5 60",
+        ),
+        ("call('HSET', 'a', 1, 'b', 2) call('HDEL', 'a') return call('HGETALL')", "b 2"),
+        ("call('SADD', 'a') return call('SSCAN', 0)[2]", "a"),
+        ("call('ZADD', 2.5, 'b', 1, 'a') return call('ZRANGE', 0, -1, 'WITHSCORES')", "a 1 b 2.5"),
+        (
+            "call('SADD', 'a') call('DEL') return {call('TYPE').ok, '' .. #call('SMEMBERS')}",
+            "none 0",
+        ),
+    ];
+    for node in 0..4 {
+        let mut redis = client(&cluster, node);
+        for (at, (body, expected)) in table.iter().enumerate() {
+            let call = "local function call(name, ...) return redis.call(name, KEYS[1], ...) end";
+            let reply = redis.eval(&format!("{call} {body}"), &format!("k{node}-{at}"));
+            assert_eq!(reply, bulks(expected), "{body}");
+        }
+    }
+    let mut redis = client(&cluster, 0);
+    assert_eq!(redis.ask("HGETALL k3-1"), bulks("b 2"));
+    assert_eq!(redis.run(&["EVAL", "return ARGV", "0", "a", "b"]), bulks("a b"));
+    // As in Redis, an error does not undo the writes before it.
+    let failing = "redis.call('SET', KEYS[1], 'kept') redis.call('SADD', KEYS[1], 'a')";
+    assert_error(redis.eval(failing, "failing"), "WRONGTYPE");
+    assert_eq!(redis.ask("GET failing"), Reply::bulk("kept"));
+
+    let transaction: [&[&str]; 5] = [
+        &["MULTI"],
+        &["SET", "t", "7"],
+        &["EVAL", ADD, "1", "t"],
+        &["INCR", "t"],
+        &["EVAL", ADD, "1", "u"],
+    ];
+    transaction.iter().for_each(|command| drop(redis.run(command)));
+    assert_eq!(redis.ask("EXEC").items()[1..], [8, 9, 1].map(Reply::Number));
+}
+
+#[test]
+fn a_script_is_refused_what_it_may_not_do_and_then_writes_nothing() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = client(&cluster, 1);
+    let write = "redis.call('SET', KEYS[1], 'x')";
+    let (flagged, long) = (format!("#!lua flags=no-writes\n{write}"), " ".repeat(40_000));
+    let table: [(&[&str], &str); 10] = [
+        (&["EVAL", write, "2", "k", "other"], "only one key"),
+        (&["EVAL", "redis.call('MSET', KEYS[1], 1, 'other', 2)", "1", "k"], "and not 'other'"),
+        (&["EVAL", "redis.call('SET', 'k', 1)", "0"], "and not 'k'"),
+        (&["EVAL_RO", write, "1", "k"], "not allowed from read-only scripts"),
+        (&["EVAL", &flagged, "1", "k"], "not allowed from read-only scripts"),
+        (&["EVAL", "redis.call('TIME')", "1", "k"], "has no clock"),
+        (&["EVAL", "redis.call('SELECT', 1)", "1", "k"], "not allowed from script"),
+        (&["EVAL", "redis.call('EVAL', 'return 1', 1, 'k')", "1", "k"], "not allowed from script"),
+        (&["EVAL", "redis.call('SADD', 'k', ('m'):rep(5000))", "1", "k"], "the member has 5000"),
+        (&["EVAL", &long, "1", "k"], "at most 32 KiB"),
+    ];
+    for (command, part) in table {
+        assert_error(redis.run(command), part);
+    }
+    let beyond = [
+        ("while true do pcall(error) end", "the script took more than"),
+        ("local s = 'x' while true do s = s .. s end", "8 MiB of memory"),
+        ("local t = {} t[1] = t return t", "nested too deeply"),
+    ];
+    for (body, part) in beyond {
+        let reply = eventually("slow scripts have time again", || {
+            let reply = redis.eval(&format!("{write} {body}"), "k");
+            if reply.text().starts_with("TRYAGAIN") { Err(reply.text()) } else { Ok(reply) }
+        });
+        assert_error(reply, part);
+    }
+    assert_eq!(redis.ask("EXISTS k other"), Reply::Number(0));
+}
+
+#[test]
+fn each_node_has_a_bounded_cache_for_all_its_clients() {
+    let cluster = Cluster::start(&[4, 1, 1]);
+    let (mut first, mut other) = (client(&cluster, 0), client(&cluster, 1));
+    let digest = first.run(&["SCRIPT", "LOAD", "return KEYS[1]"]).text();
+    assert_eq!(digest, "4a2267357833227dd98abdedb8cf24b15a986445");
+    let by_digest = format!("EVALSHA {} 1 k", digest.to_uppercase());
+    assert_error(other.ask(&by_digest), "NOSCRIPT");
+    assert_eq!(first.ask("RESET").text(), "RESET");
+    for _ in 0..4 {
+        assert_eq!(Redis::to(cluster.addrs[0]).ask(&by_digest), Reply::bulk("k"));
+    }
+    // The `EVAL` waits for the `SET`, and the `EVALSHA` for nothing.
+    other.send_raw(
+        &[
+            encoded(&["SET", "a", "1"]),
+            encoded(&["EVAL", "return KEYS[1]", "1", "a"]),
+            encoded(&["EVALSHA", &digest, "1", "b"]),
+        ]
+        .concat(),
+    );
+    assert_eq!([(); 3].map(|()| other.reply().text()), ["OK", "a", "b"]);
+
+    let loads = Vec::from_iter((0..1_024).map(|number| format!("SCRIPT LOAD return({number})")));
+    let oldest = first.pipeline(&loads)[0].text();
+    let exists = format!("SCRIPT EXISTS {digest} {oldest}");
+    assert_eq!(first.ask(&exists).items(), [0, 1].map(Reply::Number));
+    assert_eq!(first.ask("SCRIPT FLUSH").text(), "OK");
+    assert_eq!(first.ask(&exists).items(), [0, 0].map(Reply::Number));
+    assert_eq!(other.ask(&by_digest), Reply::bulk("k"));
+}
+
+#[test]
+fn concurrent_scripts_through_three_nodes_lose_no_update() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    let clients = Vec::from_iter((0..6).map(|number| client(&cluster, number % 3)));
+    let threads = Vec::from_iter(clients.into_iter().map(|mut redis| {
+        std::thread::spawn(move || {
+            redis.send_raw(&encoded(&["EVAL", ADD, "1", "n"]).repeat(40));
+            Vec::from_iter((0..40).map(|_| match redis.reply() {
+                Reply::Number(number) => number,
+                other => panic!("{other:?}"),
+            }))
+        })
+    }));
+    let numbers = threads.into_iter().flat_map(|thread| thread.join().unwrap());
+    assert_eq!(BTreeSet::from_iter(numbers), BTreeSet::from_iter(1..=240));
+}
+
+#[test]
+fn in_a_split_only_the_majority_runs_scripts() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let (mut alone, mut other) = (client(&cluster, 0), client(&cluster, 1));
+    assert_eq!(alone.eval(ADD, "n"), Reply::Number(1));
+    cluster.links.split(&[&cluster.addrs[..1], &cluster.addrs[1..]]);
+    cluster.wait_for_up(0, 1);
+    cluster.wait_for_up(1, 2);
+    alone.ask("RD.LEVEL READ one WRITE one AVAILABLE yes");
+    assert_error(alone.eval(ADD, "n"), "NOREPLICAS");
+    let read = ["EVAL_RO", "return redis.call('GET', KEYS[1])", "1", "n"];
+    assert_error(alone.run(&read), "NOREPLICAS");
+    assert_eq!(other.eval(ADD, "n"), Reply::Number(2));
+    cluster.links.heal();
+    let seen = eventually("the node has a majority again", || match alone.run(&read) {
+        Reply::Error(line) => Err(line),
+        reply => Ok(reply),
+    });
+    assert_eq!(seen, Reply::bulk("2"));
+}
