@@ -5,14 +5,19 @@ use std::error::Error;
 use bytes::Bytes;
 
 use crate::types::{Content, DataType};
-use crate::wire::{Command, CommandResult, Conditions, Expiry, Increment};
+use crate::wire::{Command, CommandResult, Condition, Conditions, Expiry, Increment};
 
-/// Parses `get`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M`, `smembers` or `scard`.
+/// Parses `get`, `setnx V`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M`, `smembers` or
+/// `scard`.
 pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
     let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
     let member = Bytes::from(argument.to_owned());
     Ok(match name {
         "get" => Command::GET,
+        "setnx" => {
+            let (condition, expiry) = (Condition::Absent, Expiry::Never);
+            Command::SetIf { condition, value: member, expiry, get: false }
+        }
         "incr" => {
             let by = Increment::Integer(argument.parse()?);
             Command::increment(DataType::String, Bytes::new(), by)

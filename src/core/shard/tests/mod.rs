@@ -169,6 +169,9 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::TtlRecordBegan, "a_new_ttl_record_does_not_revive_an_expired_member"),
     (Rule::TtlRecordEnded, "an_ended_ttl_record_spares_a_later_member"),
     (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_ttl_record_deletes_no_member"),
+    (Rule::SerialAdopt, "a_decision_that_only_its_coordinator_committed_is_adopted"),
+    (Rule::SerialOpen, "a_decision_that_only_its_coordinator_committed_is_adopted"),
+    (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
 ];
 
 /// The scripts share two threads, because in unoptimised code one would take longer than all other

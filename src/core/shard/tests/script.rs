@@ -9,7 +9,7 @@
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
 //!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
-//! do n1 k "incr 5" "get" … [level=L] [strict] [multi] [begin]
+//! do n1 k "incr 5" "get" … [level=L] [strict] [multi] [serial] [begin]
 //!                                  sends commands, waits a moment, and shows only the answer
 //!                                  with `begin`, no time passes
 //!                                  all of these take [local] [available]
@@ -193,12 +193,13 @@ impl ScriptRunner {
 
     fn send_commands(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {
         let is_command = |word: &&String| {
-            !["strict", "local", "available", "multi", "begin"].contains(&word.as_str())
+            !["strict", "local", "available", "multi", "serial", "begin"].contains(&word.as_str())
         };
         let parsed = args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it));
         let Put { key, level, strict, writer, timeout_ms, .. } = self.put_of(args, None)?;
         let mut commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
         commands.is_transaction = args.has("multi");
+        commands.is_serial |= args.has("serial");
         let operation = Operation::new(key, Action::Commands(commands))
             .with_level(level, strict)
             .with_timeout_ms(timeout_ms);

@@ -85,7 +85,7 @@ impl<D: Disk> Shard<D> {
         &mut self,
         id: u64,
         mut group: Group,
-        step: fn(&mut Self, u64, Group, Vec<(Dot, Mark)>) -> Result<(), Box<Failed>>,
+        step: impl FnOnce(&mut Self, u64, Group, Vec<(Dot, Mark)>) -> Result<(), Box<Failed>>,
     ) {
         let slot = group.slot();
         // A decision that another coordinator has committed is no longer in doubt.
