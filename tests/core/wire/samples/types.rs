@@ -85,6 +85,13 @@ pub fn every_command() -> Vec<Command> {
         Command::Pop { data_type: SortedSet, count: 2, reverse: true },
         Command::Version,
         Command::Require { version: 7 },
+        Command::Script(Box::new(Script {
+            source: "return 1".into(),
+            keys: 1,
+            arguments: vec![tea()],
+            is_read_only: true,
+            is_resp3: false,
+        })),
     ]
 }
 
@@ -143,6 +150,7 @@ pub(super) fn results() -> Sample {
         CommandResult::Snapshot { members: vec![("pie".into(), tea())], receipt: receipt() },
         CommandResult::Unmet(Some(tea())),
         CommandResult::Version(7),
+        CommandResult::Script(":1\r\n".into()),
     ];
     all.extend(COMMAND_ERRORS.map(CommandResult::Error));
     let spoken = Spoken::Response(framed(Response::Results(Results::new(all, true))));
