@@ -88,6 +88,7 @@ pages! {
     console_runs: "src/docs/console.md",
     #[ignore = "needs redis-cli"]
     conditions_run: "src/docs/conditions.md",
+    #[ignore = "needs redis-cli"]
     data_types_run: "src/docs/data-types.md",
     #[ignore = "needs redis-cli"]
     scripts_run: "src/docs/scripts.md",

@@ -102,6 +102,8 @@ pub enum Watch {
     Key(Key, u64),
     /// `WATCH` has failed, so the transaction must not run.
     Failed,
+    /// `WATCH` has failed after another had succeeded. No further one can make up for that key.
+    Lost,
 }
 
 /// A connection's settings, which commands read and change.

@@ -309,7 +309,7 @@ fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
     match watch {
         None => batch.advance(settings),
         Some(Watch::Key(key, version)) => batch.advance_if(key, version, settings),
-        Some(Watch::Failed) => Err(Reply::Error(
+        Some(Watch::Failed | Watch::Lost) => Err(Reply::Error(
             "EXECABORT Transaction discarded because WATCH has failed.".to_owned(),
         )),
     }

@@ -133,7 +133,17 @@ fn a_watch_notices_every_kind_of_write_and_guards_only_its_key() {
     assert_begins(&replies[3], "ERR after WATCH");
     let replies = watcher.pipeline(&["WATCH a b", "MULTI", "SET b 1", "EXEC"]);
     assert_begins(&replies[0], "ERR WATCH of several keys");
+    let replies = watcher.pipeline(&["WATCH a", "WATCH c", "WATCH b", "MULTI", "SET b 1", "EXEC"]);
+    assert_begins(&replies[5], "EXECABORT");
     assert_eq!(watcher.ask("EXISTS b"), Reply::Number(0));
+}
+
+#[test]
+fn a_transaction_pops_from_a_large_sorted_set_that_it_has_just_written() {
+    let cluster = Cluster::start(&[1]);
+    let add = (0..4_200).fold("ZADD a".to_owned(), |all, it| format!("{all} {it} m{it}"));
+    let replies = Redis::to(cluster.addrs[0]).pipeline(&["MULTI", &add, "ZPOPMAX a", "EXEC"]);
+    assert_eq!(replies[3].items()[1].items(), ["m4199", "4199"].map(Reply::bulk));
 }
 
 #[test]

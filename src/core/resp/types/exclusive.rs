@@ -91,16 +91,17 @@ pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         return Err(Reply::error("WATCH inside MULTI is not allowed"));
     }
     // A client that has sent its transaction along must not have it run unguarded after an error.
-    let before = settings.watch.replace(Watch::Failed);
+    let has_watched = matches!(settings.watch, Some(Watch::Key(..) | Watch::Lost));
+    let before = settings.watch.replace(if has_watched { Watch::Lost } else { Watch::Failed });
     let key = settings.key(&arguments[1])?;
-    let is_another = matches!(&before, Some(Watch::Key(watched, _)) if *watched != key);
-    if is_another || arguments[2..].iter().any(|other| *other != arguments[1]) {
+    let is_same = matches!(&before, Some(Watch::Key(watched, _)) if *watched == key);
+    if has_watched && !is_same || arguments[2..].iter().any(|other| *other != arguments[1]) {
         return Err(Reply::error(
             "WATCH of several keys is not supported: other keys have other replicas; keep what \
              must change together in one hash",
         ));
     }
-    if matches!(before, Some(Watch::Key(..))) {
+    if is_same {
         settings.watch = before;
         return Ok(Step::Done(Reply::OK));
     }

@@ -20,7 +20,7 @@ use crate::types::{DataType, Order, Section, Subkey};
 const MEMBERS_MAX: usize = 2_000_000;
 /// An order is dropped when more than this many members, and more than a quarter of all, have
 /// changed since it was last read.
-const CHANGED_MIN: usize = 4096;
+pub(in crate::shard) const CHANGED_MIN: usize = 4096;
 
 /// The order of one sorted set.
 #[derive(Debug, Default)]

@@ -28,6 +28,8 @@ pub(super) struct Job {
     pub(super) context: DotSet,
     /// Whether one of the request's batches was acknowledged below its level.
     pub(super) is_short: bool,
+    /// The earliest deadline that a serial request has extended.
+    pub(super) extended: Option<u64>,
 }
 
 impl Job {
@@ -42,6 +44,7 @@ impl Job {
             last_dot: None,
             context: DotSet::EMPTY,
             is_short: false,
+            extended: None,
         }
     }
 }

@@ -136,6 +136,10 @@ impl<D: Disk> Execution<'_, D> {
             return self.delete_all(progress);
         }
         self.step(0)?;
+        if self.scratch().is_some() {
+            let old = self.deadline()?.flatten().filter(|old| deadline.is_none_or(|it| it > *old));
+            self.extended = self.extended.into_iter().chain(old).min();
+        }
         if self.collection().is_some_and(|it| it.is_live()) {
             let (key, began) =
                 (Subkey::ttl_record().key(self.key), self.ttl_records()?.next(self.now_ms));

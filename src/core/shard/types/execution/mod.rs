@@ -134,6 +134,8 @@ pub(super) struct Execution<'a, D: Disk> {
     wants_stable: bool,
     /// Whether a serial request has paused to build the order of a sorted set.
     is_building_order: bool,
+    /// The earliest deadline that a serial request has extended.
+    extended: Option<u64>,
     /// What the request's scripts may still use.
     script_budget: ScriptBudget,
 }
@@ -162,6 +164,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             stable,
             wants_stable,
             is_building_order: false,
+            extended: None,
             script_budget: ScriptBudget::FULL,
         }
     }
@@ -174,6 +177,11 @@ impl<'a, D: Disk> Execution<'a, D> {
     /// Whether a counter could be made smaller if a newer clock were known to be on all replicas.
     pub(super) fn wants_stable(&self) -> bool {
         self.wants_stable
+    }
+
+    /// The earliest deadline that a serial request has extended.
+    pub(super) fn extended_deadline(&self) -> Option<u64> {
+        self.extended
     }
 
     /// Runs the commands that have no result yet. It ends early, without an error, when the answer

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Execution, Progress, Stop};
-use crate::shard::core::orders::CachedOrder;
+use crate::shard::core::orders::{CHANGED_MIN, CachedOrder};
 use crate::storage::Disk;
 use crate::types::DataType::SortedSet;
 use crate::types::{Content, Order, Range, Score};
@@ -22,8 +22,10 @@ impl<D: Disk> Execution<'_, D> {
     fn refresh(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
         if let Some(from) = cached.unbuilt_from {
             // A serial request cannot go on after a pause, so it builds nothing but the order.
-            self.is_building_order = self.scratch().is_some();
-            if from > 0 || self.is_building_order {
+            // But if it has changed much, beginning again would discard the order each time.
+            let is_serial = self.scratch().is_some();
+            self.is_building_order = is_serial && self.draft.deltas.len() <= CHANGED_MIN;
+            if from > 0 && !is_serial || self.is_building_order {
                 self.shorten_step();
             }
             // One cell more than there are steps, so that the loop pauses unless it is the end.

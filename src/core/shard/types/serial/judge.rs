@@ -90,6 +90,7 @@ impl<D: Disk> Shard<D> {
         let mut execution = Execution::new(&mut self.core, key, commands, time, draft);
         let results = execution.run_serially();
         let (steps, wants_stable) = (execution.steps_taken(), execution.wants_stable());
+        job.extended = execution.extended_deadline();
         job.results = results.map_err(|stop| match stop {
             Stop::Pause => None,
             Stop::Unreadable(dot) => Some(FailureReason::CorruptValue { dot }),

@@ -16,7 +16,7 @@ use crate::shard::Shard;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
-use crate::shard::types::group::{Group, Stage};
+use crate::shard::types::group::{Group, Job, Stage};
 use crate::shard::types::run::STEP_PAUSE;
 use crate::shard::types::turn::Phase;
 use crate::storage::Disk;
@@ -399,6 +399,15 @@ impl<D: Disk> Shard<D> {
         let state = std::mem::take(group.state());
         if let Some(own) = &state.own {
             self.core.note_decided(slot, own);
+        }
+        // Expiry does not wait for a turn, so an extension that is committed late may be void.
+        let now_ms = self.core.now.wall_ms;
+        let is_late = |job: &Job| job.extended.is_some_and(|deadline| deadline <= now_ms);
+        if let Some(first) = group.finished.iter().position(is_late) {
+            // The later requests have counted on that extension.
+            for job in group.finished.split_off(first) {
+                self.fail_job(job, group.token, NO_TURN);
+            }
         }
         self.answer_finished(&mut group, None);
         self.tidy(&key, slot, turn, &state.orphans);
