@@ -4,11 +4,16 @@
 //! together. Not here: how the types are stored (`types`), and running the commands
 //! (`shard::types`).
 
+use std::num::NonZeroU128;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{Conditions, FailureReason, Level, NAME_BYTES_MAX, Receipt, Script};
+use super::{
+    Conditions, FailureReason, KeyState, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX, Receipt,
+    Script, Version,
+};
 use crate::fields::Malformed;
 use crate::key::VALUE_BYTES_MAX;
 use crate::types::{Content, Contribution, DataType, Decimal, MEMBER_BYTES_MAX, Range, Score};
@@ -43,6 +48,10 @@ pub struct Commands {
     /// whatever the levels and options say, and are linearizable with other serial operations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_serial: bool,
+    /// The client's ID for a [`Command::SetIf`], the same for every attempt. An attempt that finds
+    /// the value of an earlier one succeeds without writing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<NonZeroU128>,
 }
 
 /// What a key must be like for a conditional write.
@@ -57,6 +66,10 @@ pub enum Condition {
     Equals(Bytes),
     /// The key does not exist, or is another string.
     Differs(Bytes),
+    /// The key has one of these versions.
+    Version(Vec<Version>),
+    /// The key has none of these versions.
+    OtherVersion(Vec<Version>),
 }
 
 impl Condition {
@@ -64,6 +77,7 @@ impl Condition {
         match self {
             Condition::Absent | Condition::Present => 0,
             Condition::Equals(value) | Condition::Differs(value) => value.len(),
+            Condition::Version(all) | Condition::OtherVersion(all) => 9 * all.len(),
         }
     }
 }
@@ -205,6 +219,11 @@ pub enum Command {
     Require { version: u64 },
     /// Runs a script, which may call the other commands: `Script`.
     Script(Box<Script>),
+    /// Tells the key's version, and the values and the context of a string: `State`. The values
+    /// have their `bytes` only if they are asked for.
+    Read { bytes: bool },
+    /// Acquires, renews, releases or inspects the lease that the key is: `Lease`.
+    Lease(LeaseCommand),
 }
 
 /// A key's type, size and deadline.
@@ -249,6 +268,12 @@ pub enum CommandError {
     /// A condition compares a value with siblings that differ.
     #[error("the key has conflicting values")]
     Siblings,
+    /// The key exists, and was not written by the acquisition of a lease.
+    #[error("the key exists and is not a lease")]
+    NotALease,
+    /// The key has another value that was written with the request's operation ID.
+    #[error("the operation ID was already used for another value")]
+    OperationReused,
 }
 
 /// The result of one command.
@@ -280,6 +305,11 @@ pub enum CommandResult {
     Version(u64),
     /// The reply of a script, encoded in RESP.
     Script(Bytes),
+    /// The key with its version.
+    State(Box<KeyState>),
+    /// Whether the command `is_done`, and the `lease` afterwards. It is not done if another holds
+    /// the lease, or if the lease to renew or to release has ended.
+    Lease { is_done: bool, lease: Option<LeaseInfo> },
     /// The command was not done.
     Error(CommandError),
 }
@@ -315,12 +345,19 @@ impl Commands {
             writer: writer.into(),
             default_ttl_ms: None,
             is_transaction: false,
+            operation: None,
         }
     }
 
     /// Whether any command may change the key.
     pub fn writes(&self) -> bool {
         self.commands.iter().any(Command::writes)
+    }
+
+    /// Whether the commands may be sent again after an unknown outcome. Most may not: a total, for
+    /// example, does not tell which increments are in it.
+    pub fn is_repeatable(&self) -> bool {
+        self.commands.iter().all(|it| matches!(it, Command::Lease(_)) || !it.writes())
     }
 
     /// An upper bound of the commands' bytes in a frame.
@@ -340,6 +377,11 @@ impl Commands {
             return Err(Malformed(
                 "a command that needs exclusion, in a request that is not serial",
             ));
+        }
+        for command in &self.commands {
+            if let Command::Lease(lease) = command {
+                lease.check()?;
+            }
         }
         match self.commands.iter().all(Command::fits_its_type) {
             true => Ok(()),
@@ -395,6 +437,7 @@ impl Command {
             Command::Delete
             | Command::DeleteSeen { .. }
             | Command::DeleteIf { .. }
+            | Command::Lease(LeaseCommand::Release { .. })
             | Command::Pop { .. }
             | Command::Expire { .. }
             | Command::Remove { .. }
@@ -415,6 +458,7 @@ impl Command {
                 | Command::Increment { .. }
                 | Command::Put { .. }
                 | Command::PutIfAbsent { .. }
+                | Command::Lease(LeaseCommand::Acquire { .. } | LeaseCommand::Renew { .. })
         )
     }
 
@@ -422,7 +466,10 @@ impl Command {
     pub fn has_condition(&self) -> bool {
         matches!(
             self,
-            Command::SetIf { .. } | Command::DeleteIf { .. } | Command::PutIfAbsent { .. }
+            Command::SetIf { .. }
+                | Command::DeleteIf { .. }
+                | Command::PutIfAbsent { .. }
+                | Command::Lease(_)
         )
     }
 
@@ -455,6 +502,7 @@ impl Command {
             Command::SetIf { condition, value, .. } => (condition.size() + value.len(), &[]),
             Command::DeleteIf { condition } => (condition.size(), &[]),
             Command::Script(script) => (script.size(), &[]),
+            Command::Lease(LeaseCommand::Acquire { holder, .. }) => (holder.len(), &[]),
             Command::DeleteSeen { receipt } => (receipt.size(), &[]),
             Command::Put { members, .. } => (0, members),
             Command::Range { range, after, .. } => {
@@ -555,6 +603,8 @@ impl CommandResult {
                     members.iter().map(member).sum::<usize>() + receipt.size()
                 }
                 CommandResult::Script(reply) => reply.len(),
+                CommandResult::State(state) => state.size(),
+                CommandResult::Lease { .. } => NAME_BYTES_MAX,
                 CommandResult::Contributions(all) => all.len() * 1024,
                 _ => 0,
             }

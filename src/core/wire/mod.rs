@@ -33,6 +33,7 @@ mod handshake;
 mod heartbeat;
 mod keys;
 mod kind;
+mod lease;
 pub mod legacy;
 mod limits;
 mod mark;
@@ -55,6 +56,7 @@ mod script;
 mod script_engine;
 mod table;
 mod typed_keys;
+mod version;
 mod write;
 
 pub(crate) use batch::RECORD_BYTES;
@@ -79,6 +81,7 @@ pub use handshake::*;
 pub use heartbeat::HEARTBEAT_ID;
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_DIGEST, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
+pub use lease::{LeaseCommand, LeaseInfo, StoredLease};
 pub use mark::{Ballot, Mark};
 pub use message::*;
 pub use operation::{Action, Operation};
@@ -98,6 +101,7 @@ pub use script::{SCRIPT_BYTES_MAX, SCRIPT_MEMORY_MAX, Script, ScriptBudget, Scri
 pub use script_engine::{RunCommand, ScriptEngine};
 pub use table::*;
 pub use typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
+pub use version::{BadVersion, KeyState, ShownValue, Version};
 pub use write::{BadWriter, Ttl, Write};
 
 pub use crate::ring::Level;

@@ -275,8 +275,8 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
         Action::Commands(commands) => {
             let (bytes, epoch) = (key.as_bytes().len() + commands.size(), EpochRule::ReplicaSet);
             if commands.writes() {
-                // A total does not tell which increments are in it, so a retry would count again.
-                let effect = SideEffect::Write { operation: 0, repeatable: false, strict };
+                let repeatable = commands.is_repeatable();
+                let effect = SideEffect::Write { operation: 0, repeatable, strict };
                 return RequestSpec {
                     role: RequiredRole::Write,
                     scope,

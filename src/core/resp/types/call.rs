@@ -219,6 +219,7 @@ fn error_reply(error: CommandError, command: &Command) -> Reply {
     let is_field = matches!(command, Command::Increment { data_type: DataType::Hash, .. });
     Reply::error(match error {
         CommandError::WrongType(_) => return wrong_type(),
+        CommandError::NotALease => return Reply::Error(format!("WRONGTYPE {error}")),
         CommandError::Siblings => {
             let advice = "read them with RD.GET, and replace them with RD.SET";
             return Reply::Error(format!("CONFLICT {error}; {advice}"));

@@ -219,7 +219,8 @@ impl<D: Disk> Execution<'_, D> {
         let stamp = self.core.now.wall_ms.min(deadline.unwrap_or(u64::MAX));
         let (writer, ttl_ms) =
             (self.request.writer.clone(), deadline.map(|at| at.saturating_sub(stamp)));
-        let meta = Meta { operation: 0, stamp, writer, ttl_ms, context: context.clone() };
+        let operation = self.request.operation.filter(|_| !key.is_subkey()).map_or(0, u128::from);
+        let meta = Meta { operation, stamp, writer, ttl_ms, context: context.clone() };
         let dot = self.mint();
         self.apply(key, Delta::put(dot, Value { meta: meta.clone(), bytes }, context));
         (dot, meta)

@@ -1,14 +1,11 @@
-//! The commands that need exclusion: conditional writes, versions and pops. They run only in serial
+//! The commands that need exclusion: conditional writes and pops. They run only in serial
 //! requests, on a scratch copy.
 
-use std::hash::Hasher;
-
 use bytes::Bytes;
-use siphasher::sip::SipHasher24;
 
 use super::{Execution, Progress, Stop};
 use crate::storage::Disk;
-use crate::types::{Content, DataType, Section, Subkey};
+use crate::types::{Content, DataType};
 use crate::wire::{Command, CommandError, CommandResult, Condition, Expiry, ScoreConditions};
 
 impl<D: Disk> Execution<'_, D> {
@@ -57,6 +54,12 @@ impl<D: Disk> Execution<'_, D> {
             Condition::Present => self.data_type().is_some(),
             Condition::Equals(value) => self.only_string()?.as_ref() == Some(value),
             Condition::Differs(value) => self.only_string()?.as_ref() != Some(value),
+            Condition::Version(any) => {
+                any.contains(&self.content_version()?.ok_or(Stop::TooLarge)?)
+            }
+            Condition::OtherVersion(all) => {
+                !all.contains(&self.content_version()?.ok_or(Stop::TooLarge)?)
+            }
         })
     }
 
@@ -76,6 +79,14 @@ impl<D: Disk> Execution<'_, D> {
         (value, expiry, get): (&Bytes, Expiry, bool),
         progress: &mut Progress,
     ) -> Result<CommandResult, Stop> {
+        if let Some(operation) = self.request.operation {
+            let values = self.shown_values()?;
+            match values.iter().find(|(_, it)| it.meta.operation == operation.get()) {
+                Some((_, own)) if own.bytes == *value => return Ok(CommandResult::Content(None)),
+                Some(_) => return Err(CommandError::OperationReused.into()),
+                None => {}
+            }
+        }
         if self.is_met(condition)? {
             return self.set(value, expiry, get, progress);
         }
@@ -105,29 +116,6 @@ impl<D: Disk> Execution<'_, D> {
         }
         let member = (field.clone(), Content::Bytes(value.clone()));
         self.put(DataType::Hash, &[member], ScoreConditions::default(), progress)
-    }
-
-    /// A hash of the dots of all that the key shows, and of its TTL.
-    pub(super) fn version(&mut self) -> Result<u64, Stop> {
-        let plain = self.entry(self.key);
-        let renewals = plain.dots().flat_map(|dot| plain.renewals().of(dot).map(|(dot, _)| *dot));
-        let mut dots = Vec::from_iter(plain.dots().chain(renewals));
-        let (first, mut visited) = (Subkey::position(self.key, Section::TtlRecord, 0), 0);
-        for (key, entry) in self.subkeys(&first).take(self.steps + 1) {
-            let is_ttl = Subkey::of(key).is_some_and(|it| it.section == Section::TtlRecord);
-            dots.extend(entry.dots().filter(|dot| is_ttl || self.shows(key, *dot)));
-            visited += 1;
-        }
-        // Visiting costs far less than writing, so the steps stay for the other commands.
-        if visited > self.steps {
-            return Err(Stop::TooLarge);
-        }
-        let mut hasher = SipHasher24::new();
-        for dot in dots {
-            hasher.write(&dot.actor.bits().to_le_bytes());
-            hasher.write(&dot.counter.to_le_bytes());
-        }
-        Ok(hasher.finish())
     }
 
     pub(super) fn pop(

@@ -14,11 +14,13 @@ mod counters;
 mod exclusive;
 mod expiry;
 mod keys;
+mod lease;
 mod members;
 mod scratch;
 mod script;
 mod snapshot;
 mod sorted;
+mod state;
 mod transaction;
 
 use std::collections::BTreeSet;
@@ -82,6 +84,8 @@ pub(super) struct Draft {
     bytes: u64,
     /// What the deltas have changed, if they are not applied to the store.
     scratch: Option<Box<scratch::Scratch>>,
+    /// The fencing number of a decision, until a lease has been given it.
+    pub(super) fence: Option<u64>,
 }
 
 impl Draft {
@@ -225,6 +229,7 @@ impl<'a, D: Disk> Execution<'a, D> {
         let returns_string = matches!(
             command,
             Command::Get { .. }
+                | Command::Read { bytes: true }
                 | Command::Set { get: true, .. }
                 | Command::SetIf { get: true, .. }
                 | Command::Snapshot { data_type: DataType::String, .. }
@@ -292,8 +297,10 @@ impl<'a, D: Disk> Execution<'a, D> {
             }
             Command::Pop { data_type, count, reverse } => self.pop(data_type, count, reverse),
             Command::Script(ref script) => self.script(script),
-            Command::Version => self.version().map(CommandResult::Version),
-            Command::Require { version } => Ok(match self.version()? == version {
+            Command::Read { bytes } => Ok(CommandResult::State(Box::new(self.key_state(bytes)?))),
+            Command::Lease(ref command) => self.lease(command),
+            Command::Version => self.version_with_ttl().map(CommandResult::Version),
+            Command::Require { version } => Ok(match self.version_with_ttl()? == version {
                 true => CommandResult::Version(version),
                 false => CommandResult::Unmet(None),
             }),

@@ -52,6 +52,11 @@ impl<D: Disk> Shard<D> {
     /// A scratch copy of the group's key to which `actor` has made these changes.
     fn draft_of(&mut self, group: &Group, actor: Actor, deltas: Vec<(Key, Delta<Value>)>) -> Draft {
         let mut draft = Draft::on_scratch(actor, self.core.store.clock(group.slot()).clone());
+        if deltas.is_empty() {
+            // After a loss of data the turns go back, but then the epoch goes up.
+            let (slot, turns) = (group.slot(), self.core.last_turn(group.slot()) + 1);
+            draft.fence = Some((u64::from(self.core.replica_set_epoch(slot).0) << 32) + turns);
+        }
         if let Some(job) = group.finished.first() {
             let (key, commands) = ((group.token, &group.key), &job.request.commands);
             Execution::new(&mut self.core, key, commands, (0, None), &mut draft).replay(deltas);

@@ -1,0 +1,99 @@
+//! Reads a key with its version and its causal context.
+//!
+//! Invariant: the version of a string is the one that a client computes from a plain read of it.
+
+use bytes::Bytes;
+
+use super::{Execution, Stop};
+use crate::causality::{Dot, Value, as_shown};
+use crate::shard::local_replica::written::written_with;
+use crate::storage::Disk;
+use crate::types::{DataType, Section, Subkey};
+use crate::wire::{KeyState, ShownValue, Version};
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn key_state(&mut self, with_bytes: bool) -> Result<KeyState, Stop> {
+        let (data_type, version) = (self.data_type(), self.content_version()?);
+        let (mut values, mut context) = (Vec::new(), Bytes::new());
+        if self.member_count(DataType::String) > 0 {
+            values.extend(self.counter_value()?);
+        } else if matches!(data_type, None | Some(DataType::String)) {
+            let plain = self.shown_values()?;
+            // A hidden value may have been renewed elsewhere, so the context must not cover it.
+            let covered = match self.hides_any() {
+                true => written_with(&plain),
+                false => self.entry(self.key).context(self.clock()),
+            };
+            context = self.core.seal_context(self.key, &covered);
+            values.extend(plain.into_iter().map(ShownValue::from));
+        }
+        let bytes: usize = values.iter().map(|it| it.bytes.len()).sum();
+        if !with_bytes {
+            values.iter_mut().for_each(|it| it.bytes = Bytes::new());
+        } else if values.len() > 1 && bytes as u64 > self.core.config.frame_values_max {
+            return Err(Stop::TooLarge);
+        }
+        Ok(KeyState { data_type, version, values, context })
+    }
+
+    /// The plain values, as a plain read shows them.
+    pub(super) fn shown_values(&mut self) -> Result<Vec<(Dot, Value)>, Stop> {
+        let entry = self.entry(self.key);
+        // Reading a large value must not use up the steps of the write that depends on it.
+        let steps = self.steps;
+        let values = self.read(self.key, &entry, |it, dot| it.shows(it.key, dot))?;
+        self.steps = steps;
+        Ok(as_shown(values, entry.renewals()))
+    }
+
+    /// A counter as one value, with the metadata of its latest increment.
+    fn counter_value(&mut self) -> Result<Option<ShownValue>, Stop> {
+        let (cell, expires_at) = (self.cell(DataType::String, b"")?, self.deadline()?.flatten());
+        let retired = self.core.store.retired();
+        let latest =
+            cell.contributions(retired).into_iter().max_by_key(|it| (it.written_at, it.dot));
+        Ok(latest.zip(cell.content(retired)).map(|(latest, total)| ShownValue {
+            dot: latest.dot,
+            bytes: total.into_bytes(),
+            writer: latest.writer,
+            written_at: latest.written_at,
+            expires_at,
+        }))
+    }
+
+    /// The version of the key's values and members, unless there are too many to visit.
+    pub(super) fn content_version(&mut self) -> Result<Option<Version>, Stop> {
+        let mut plain = Vec::from_iter(self.entry(self.key).dots());
+        plain.retain(|dot| self.shows(self.key, *dot));
+        // Two attempts of one write count as one, which only their values tell.
+        if plain.len() > 1 {
+            plain = self.shown_values()?.into_iter().map(|(dot, _)| dot).collect();
+        }
+        Ok(self.subkey_dots(false).map(|below| Version::of(plain.into_iter().chain(below))))
+    }
+
+    /// A hash of the dots of all that the key shows, and of its TTL.
+    pub(super) fn version_with_ttl(&mut self) -> Result<u64, Stop> {
+        let plain = self.entry(self.key);
+        let renewals = plain.dots().flat_map(|dot| plain.renewals().of(dot).map(|(dot, _)| *dot));
+        let below = self.subkey_dots(true).ok_or(Stop::TooLarge)?;
+        Ok(Version::of(plain.dots().chain(renewals).chain(below)).bits())
+    }
+
+    /// The dots that the subkeys show, unless there are more than a serial operation may visit.
+    /// Visiting costs far less than writing, so it takes no steps.
+    fn subkey_dots(&self, with_ttl: bool) -> Option<Vec<Dot>> {
+        let entries = self.collection().map_or(0, |it| it.entries());
+        if entries > self.core.config.members_per_transaction as u64 {
+            return None;
+        }
+        let mut dots = Vec::new();
+        for (key, entry) in self.subkeys(&Subkey::position(self.key, Section::TtlRecord, 0)) {
+            let is_ttl = Subkey::of(key).is_some_and(|it| it.section == Section::TtlRecord);
+            dots.extend(
+                entry.dots().filter(|dot| if is_ttl { with_ttl } else { self.shows(key, *dot) }),
+            );
+        }
+        Some(dots)
+    }
+}

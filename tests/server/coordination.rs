@@ -1,0 +1,1 @@
+//! Conditions, leases and watches through the Rust client.

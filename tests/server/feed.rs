@@ -1,0 +1,1 @@
+//! Watches and the feed of changes, as requests of the binary protocol.
