@@ -178,7 +178,7 @@ impl<D: Disk> Shard<D> {
                 .map_err(|why| FailureReason::InvalidWrite { problem: why.to_string() }),
             Request::Operation(operation) => match &operation.action {
                 Action::Commands(commands) => commands.check_limits().map(|()| DotSet::EMPTY),
-                Action::Renew(_) => Ok(DotSet::EMPTY),
+                Action::Renew(_) | Action::Watch(_) => Ok(DotSet::EMPTY),
             },
             Request::Question(_) | Request::Cluster(_) => Ok(DotSet::EMPTY),
         }
@@ -229,6 +229,9 @@ impl<D: Disk> Shard<D> {
                 let write = Write::from(operation.to_put()).with_options(operation.options);
                 match operation.action {
                     Action::Renew(renew) => self.begin_renewal(reply_to, write, renew),
+                    Action::Watch(_) => {
+                        core.refuse(reply_to, head.token, FailureReason::NotForShards)
+                    }
                     Action::Commands(commands) => {
                         let deadline = core.now.elapsed + core.config.timeout(operation.timeout_ms);
                         let to = (reply_to, ReplyForm::Results);

@@ -129,7 +129,7 @@ messages! {
 messages! {
     Response {
         fixed: PutReply GetReply;
-        packed: Answer Policies ClusterAnswer Results;
+        packed: Answer Policies ClusterAnswer Results Watched;
         failure: Failure;
     }
 }

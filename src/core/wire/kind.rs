@@ -134,6 +134,8 @@ kinds! {
     ClusterAnswer = 26, Reply, Answers, 0;
     /// The results of commands on a counter or a collection.
     Results = 27, Reply, Answers, 0;
+    /// The answer to a watch. Since protocol 7.
+    Watched = 28, Reply, Answers, 0;
 
     /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;

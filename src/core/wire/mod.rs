@@ -27,6 +27,7 @@ mod explanation;
 mod failure;
 mod failure_body;
 mod fast_path;
+mod feed;
 mod frame;
 pub mod gossip;
 mod handshake;
@@ -57,6 +58,7 @@ mod script_engine;
 mod table;
 mod typed_keys;
 mod version;
+mod watch;
 mod write;
 
 pub(crate) use batch::RECORD_BYTES;
@@ -74,6 +76,7 @@ pub use explanation::*;
 pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};
 pub use failure_body::strip_failure_reason;
 pub use fast_path::*;
+pub use feed::{BadFeedCursor, CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, FeedCursor};
 pub use frame::{
     FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,
 };
@@ -102,6 +105,7 @@ pub use script_engine::{RunCommand, ScriptEngine};
 pub use table::*;
 pub use typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
 pub use version::{BadVersion, KeyState, ShownValue, Version};
+pub use watch::{WAIT_MS_MAX, Watch, Watched};
 pub use write::{BadWriter, Ttl, Write};
 
 pub use crate::ring::Level;

@@ -154,7 +154,8 @@ pub(in crate::server) fn audit(
             ClusterRequest::Policies
             | ClusterRequest::Plan(_)
             | ClusterRequest::Placement
-            | ClusterRequest::Keys(_),
+            | ClusterRequest::Keys(_)
+            | ClusterRequest::Changes(_),
         ) => return,
     };
     let who = match access.token() {

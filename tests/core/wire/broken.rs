@@ -35,6 +35,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Policies
         | Kind::ClusterAnswer
         | Kind::Results
+        | Kind::Watched
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count

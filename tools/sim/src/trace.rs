@@ -98,6 +98,7 @@ impl Brief for Response {
                 reply.needed,
                 reply.source
             ),
+            Response::Watched(watched) => format!("{watched:?}"),
             Response::Results(results) => format!("{results:?}"),
             Response::Failure(failure) => {
                 format!("failure {:?}: {failure}", failure.code())

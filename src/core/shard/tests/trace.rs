@@ -114,6 +114,7 @@ fn describe_request(request: &Request) -> String {
         Request::Cluster(request) => format!("{request:?}"),
         Request::Operation(operation) => match operation.action {
             Action::Renew(_) => format!("Renew {} level={}", operation.key, operation.level),
+            Action::Watch(_) => format!("Watch {} level={}", operation.key, operation.level),
             Action::Commands(_) => format!("Commands {} level={}", operation.key, operation.level),
         },
     }
@@ -128,6 +129,7 @@ fn describe_response(response: &Response) -> String {
         Response::Results(results) => {
             Vec::from_iter(results.results.iter().map(commands::describe)).join(", ") + short
         }
+        Response::Watched(watched) => format!("{watched:?}"),
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
         Response::ClusterAnswer(crate::wire::ClusterAnswer::Keys(page)) => {

@@ -6,6 +6,7 @@ mod parts;
 mod renewals;
 mod requests;
 mod types;
+mod watches;
 
 use ringdove::ring::{ClusterId, MemberNumber, NodeId, Token};
 use ringdove::wire::*;
@@ -64,6 +65,7 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::Cluster | Kind::Policies => with_policy(kind),
         Kind::ClusterAnswer => placement(),
         Kind::Results => results(),
+        Kind::Watched => watches::watched(),
         Kind::WriteBatch => write_batch(None),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {
