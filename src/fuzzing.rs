@@ -2,14 +2,20 @@
 
 use std::net::SocketAddr;
 
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use hyper::Method;
+use hyper::header::{
+    ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
+};
 
+use crate::http::leases;
 use crate::http::negotiation::Preferences;
+use crate::http::preconditions::{Preconditions, Verdict};
 use crate::http::query::Query;
 use crate::http::route::Route;
 use crate::http::typed::{reads, writes};
+use crate::key::Key;
 use crate::security::{HostCertificate, Secrets, token_in};
-use crate::wire::Operation;
+use crate::wire::{Condition, Operation, Version};
 
 /// The error messages from parsing `file` as a certificate with its key, as secrets, and as a
 /// token.
@@ -23,7 +29,7 @@ pub fn credential_refusals(file: &[u8]) -> Vec<String> {
     refusals
 }
 
-/// The key that an HTTP path names, as [`Key::as_bytes`](crate::key::Key::as_bytes). `None` if it
+/// The key that an HTTP path names, as [`Key::as_bytes`]. `None` if it
 /// names none.
 pub fn key_of_path(path: &str) -> Option<Vec<u8>> {
     match Route::of(path).ok()? {
@@ -84,7 +90,7 @@ pub fn expiry_time(text: &str) -> Option<(u64, String)> {
 /// them on.
 pub fn read_headers(headers: &[(&str, &[u8])], media: &str) -> (bool, Option<f32>) {
     let (mut head, ()) = hyper::Request::new(()).into_parts();
-    head.method = hyper::Method::PUT;
+    head.method = Method::PUT;
     for (name, value) in headers {
         if let (Ok(name), Ok(value)) = (HeaderName::try_from(*name), (*value).try_into()) {
             head.headers.append(name, value);
@@ -92,6 +98,33 @@ pub fn read_headers(headers: &[(&str, &[u8])], media: &str) -> (bool, Option<f32
     }
     let weight = Preferences::of(&head.headers, &ACCEPT).media_type(media);
     (crate::http::content::check(&head).is_ok(), weight)
+}
+
+/// The condition of a write with these values of `if-match` and `if-none-match`, and whether a read
+/// with them is answered in full for a key of this version. `None` if they are refused.
+pub fn precondition(
+    values: [Option<&[u8]>; 2],
+    version: Version,
+) -> Option<(Option<Condition>, bool)> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in [IF_MATCH, IF_NONE_MATCH].into_iter().zip(values) {
+        if let Some(value) = value {
+            headers.insert(name, value.try_into().ok()?);
+        }
+    }
+    let preconditions = Preconditions::of(&headers).ok()?;
+    let is_met = preconditions.verdict(Some(version)) == Verdict::Met;
+    Some((preconditions.into_condition(), is_met))
+}
+
+/// The operation that renews a lease, with this value as its `ringdove-fence` and this one as its
+/// `ringdove-ttl`. `None` if they are refused.
+pub fn lease_renewal(fence: &[u8], ttl: &[u8]) -> Option<Operation> {
+    let mut headers = HeaderMap::new();
+    headers.insert("ringdove-fence", fence.try_into().ok()?);
+    headers.insert("ringdove-ttl", ttl.try_into().ok()?);
+    let key = Key::new("b", b"k").ok()?;
+    leases::operation(key, &Method::PUT, Query::default(), &headers).ok().map(|(it, _)| it)
 }
 
 /// The TTL that a text such as `1h 30m` stands for. `None` if it is refused.

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::content::not_text;
 use super::headers;
+use super::preconditions::check_unconditional;
 use super::problem::Problem;
 use super::query::Query;
 use super::writes::{
@@ -36,7 +37,7 @@ impl BatchParameters {
         headers: &hyper::HeaderMap,
     ) -> Result<Self, Problem> {
         headers::check_known(headers)?;
-        headers::check_unconditional(headers)?;
+        check_unconditional(headers)?;
         let parameters = BatchParameters {
             bucket,
             read: query.level("r")?,

@@ -3,10 +3,7 @@
 //! Invariant: a single-valued header is refused if it appears twice, because a proxy in front may
 //! have used the other value.
 
-use hyper::header::{
-    AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
-    IF_UNMODIFIED_SINCE,
-};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, StatusCode};
 
 use super::percent;
@@ -23,17 +20,22 @@ pub(super) const WRITER: HeaderName = HeaderName::from_static("ringdove-writer")
 pub(super) const TTL: HeaderName = HeaderName::from_static("ringdove-ttl");
 /// When the value of a write, or of an answer, expires.
 pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("ringdove-expires-at");
+/// The fencing number of a lease.
+pub(super) const FENCE: HeaderName = HeaderName::from_static("ringdove-fence");
 /// Identifies a write, and is the same in every retry.
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// The `ringdove-` headers that a request may have.
+/// The `ringdove-` headers that a request may have, unless it is one for a lease.
 const KNOWN: [HeaderName; 5] = [CONTEXT, EXPIRES_AT, FLOOR, TTL, WRITER];
 
 /// Refuses an unknown `ringdove-` header. If a mistyped context were ignored, a write would replace
 /// other values than the client means to.
 pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
-    let ours = |name: &&HeaderName| name.as_str().starts_with("ringdove-");
-    match headers.keys().filter(ours).find(|name| !KNOWN.contains(name)) {
+    match first_unknown(headers, &KNOWN) {
+        Some(name) if *name == FENCE => Err(Problem::invalid(
+            "only requests for a lease take ringdove-fence; nothing was done",
+            "use /v1/lease/BUCKET/KEY; to protect a write of a key, send its etag in if-match",
+        )),
         Some(name) => Err(Problem::invalid(
             format!("unknown header {name}; nothing was done"),
             "send ringdove-context, ringdove-floor, ringdove-ttl, ringdove-expires-at or ringdove-writer",
@@ -42,21 +44,12 @@ pub(super) fn check_known(headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-/// Refuses a conditional write. Ignoring the condition would replace the value that it protects.
-pub(crate) fn check_unconditional(headers: &HeaderMap) -> Result<(), Problem> {
-    let conditions = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE];
-    match conditions.iter().find(|name| headers.contains_key(*name)) {
-        Some(name) => Err(Problem::new(
-            StatusCode::BAD_REQUEST,
-            "condition_not_supported",
-            format!(
-                "{name} is not supported: every node takes writes, so two could find the condition met; \
-                 nothing was written"
-            ),
-            "read the key, write with its ringdove-context, and look at ringdove-siblings: a concurrent write is kept",
-        )),
-        None => Ok(()),
-    }
+/// The first `ringdove-` header that is not among `known`.
+pub(super) fn first_unknown<'a>(
+    headers: &'a HeaderMap,
+    known: &[HeaderName],
+) -> Option<&'a HeaderName> {
+    headers.keys().find(|name| name.as_str().starts_with("ringdove-") && !known.contains(name))
 }
 
 /// The value of a header that may appear only once.

@@ -10,9 +10,12 @@
 //! | `guard` | protection against requests from foreign web pages |
 //! | `route` | paths and methods |
 //! | `content` | which bodies are accepted: whole ones, without a coding |
-//! | `negotiation` | content negotiation, and the preconditions of reads |
+//! | `negotiation` | content negotiation, and the statuses 304 and 412 of reads |
+//! | `preconditions` | entity tags, `if-match` and `if-none-match` |
 //! | `query`, `headers`, `percent` | parameters, each given at most once |
 //! | `reads`, `writes` | requests for one key |
+//! | `conditional` | writes with a condition |
+//! | `leases` | acquiring, renewing, releasing and inspecting a lease |
 //! | `renewals` | changes of a key's TTL |
 //! | `typed` | counters, maps, sets and sorted sets |
 //! | `batch_lines` | requests in a batch, one per line |
@@ -29,15 +32,18 @@
 
 pub(crate) mod batch_lines;
 pub(crate) mod changes;
+pub(crate) mod conditional;
 pub(crate) mod console;
 pub(crate) mod content;
 pub(crate) mod exposition;
 pub(crate) mod guard;
 pub(crate) mod headers;
+pub(crate) mod leases;
 pub(crate) mod negotiation;
 pub(crate) mod openapi;
 pub(crate) mod percent;
 pub(crate) mod policies;
+pub(crate) mod preconditions;
 pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod reads;

@@ -2,16 +2,15 @@
 //! GET and HEAD.
 //!
 //! Invariant: a response never has a form to which the client gave the weight (`q`) 0. A form that
-//! the client did not mention may be sent, as RFC 9110 allows. Not here: preconditions of writes,
-//! which are refused (`headers`).
+//! the client did not mention may be sent, as RFC 9110 allows. Not here: parsing preconditions
+//! (`preconditions`), and those of writes (`conditional`).
 
-use hyper::header::{
-    ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, HeaderName, IF_MATCH, IF_NONE_MATCH, VARY,
-};
+use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, VARY};
 use hyper::{HeaderMap, StatusCode};
 
 use super::FullResponse;
 use super::headers::{elements, split_unquoted, without_parameters};
+use super::preconditions::{Preconditions, Verdict, etag, set_etag};
 use super::problem::Problem;
 
 /// The choices in a header such as `accept`, each with its weight from 0 to 1.
@@ -56,21 +55,30 @@ pub(crate) fn select(
         return Ok(response);
     }
     check_acceptable(request, response.headers())?;
-    // No response has an entity tag, so only `*` matches. None has a modification date, so
-    // conditions on dates are ignored.
-    let matches = |name| elements(request, &name).iter().any(|tag| tag == "*");
-    if request.contains_key(IF_MATCH) && !matches(IF_MATCH) {
-        return Err(Problem::new(
-            StatusCode::PRECONDITION_FAILED,
-            "precondition_failed",
-            "if-match names entity tags, and this node gives out none",
-            "leave it out; to see at least an earlier state of a key, send ringdove-floor",
-        ));
-    }
-    if matches(IF_NONE_MATCH) {
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-        response.body_mut().clear();
-        response.headers_mut().remove(CONTENT_TYPE);
+    // No response has a modification date, so HTTP has conditions on dates ignored.
+    let version = etag(response.headers());
+    match Preconditions::of(request)?.verdict(version) {
+        Verdict::Met => {}
+        Verdict::NotModified => {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+            response.body_mut().clear();
+            response.headers_mut().remove(CONTENT_TYPE);
+            response.headers_mut().remove(CONTENT_LENGTH);
+        }
+        Verdict::Failed => {
+            let (message, hint) = match version {
+                Some(_) => {
+                    ("the key has another etag than if-match names", "read it without if-match")
+                }
+                None => (
+                    "if-match names entity tags, and this response has none",
+                    "leave it out; a counter has one at /v1/kv/BUCKET/KEY?r=serial",
+                ),
+            };
+            let status = StatusCode::PRECONDITION_FAILED;
+            response = Problem::new(status, "precondition_failed", message, hint).response();
+            set_etag(response.headers_mut(), version);
+        }
     }
     Ok(response)
 }

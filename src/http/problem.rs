@@ -188,6 +188,12 @@ impl Problem {
             FailureCode::Refused => (StatusCode::BAD_REQUEST, "refused"),
             FailureCode::BadContext => (StatusCode::BAD_REQUEST, "bad_context"),
             FailureCode::TooManySiblings => (StatusCode::CONFLICT, "too_many_siblings"),
+            FailureCode::LevelNotMet if matches!(reason, FailureReason::NoMajority { .. }) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "no_majority")
+            }
+            FailureCode::LevelNotMet if matches!(reason, FailureReason::SerialNotDecided) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "not_decided")
+            }
             FailureCode::LevelNotMet => (StatusCode::SERVICE_UNAVAILABLE, "level_not_met"),
             FailureCode::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
             FailureCode::ReadOnly => (StatusCode::SERVICE_UNAVAILABLE, "read_only"),

@@ -13,6 +13,8 @@ use crate::wire::{Conditions, Consistency, Level};
 
 /// The timeout of a request whose client names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The read level that makes a read a serial operation.
+const SERIAL: &str = "serial";
 
 /// The parameters of a request that have not been consumed yet.
 #[derive(Debug, Default)]
@@ -54,9 +56,28 @@ impl Query {
 
     /// Takes a consistency level. Without one, the bucket's policy applies.
     pub(crate) fn level(&mut self, name: &str) -> Result<Option<Level>, Problem> {
-        self.take(name)
-            .map(|text| text.parse().map_err(|why: String| wrong(name, &why)))
-            .transpose()
+        match self.take(name).as_deref() {
+            Some(SERIAL) => Err(Problem::invalid(
+                format!("?{name} cannot be serial in this request; nothing was done"),
+                "r=serial is for a GET of one key, and if-match or if-none-match makes a PUT or DELETE serial",
+            )),
+            text => text.map(str::parse).transpose().map_err(|why: String| wrong(name, &why)),
+        }
+    }
+
+    /// Takes `r=serial`, and tells whether it was given. Call it before [`Query::reading`].
+    pub(crate) fn serial(&mut self) -> Result<bool, Problem> {
+        if self.0.get("r").is_none_or(|level| level != SERIAL) {
+            return Ok(false);
+        }
+        self.take("r");
+        if self.switch("local")? || self.switch("available")? {
+            return Err(Problem::invalid(
+                "a serial read always needs a majority of all replicas; nothing was read",
+                "leave out ?local and ?available",
+            ));
+        }
+        Ok(true)
     }
 
     /// Takes the level and the options of a read.

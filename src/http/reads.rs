@@ -3,19 +3,26 @@
 //! Invariant: a single value is sent as its raw bytes. Siblings are a successful response only for
 //! clients that accept JSON, and all others get an error that lists them.
 
+use bytes::Bytes;
 use hyper::header::ACCEPT;
 use hyper::{HeaderMap, StatusCode};
 use serde::Serialize;
 
 use super::headers::{self, CONTEXT, FLOOR, set, set_context, set_short};
 use super::negotiation::Preferences;
+use super::preconditions::set_etag;
 use super::problem::{Problem, ProblemJson};
 use super::query::Query;
+use super::typed::errors::wrong_type;
 use super::{FullResponse, json, respond};
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::render::{self, json_line, words};
-use crate::wire::{Get, GetReply, KeyQuery, Read, SiblingList, Source, TypedKeyPage};
+use crate::types::DataType;
+use crate::wire::{
+    Action, Command, Commands, Get, GetReply, KeyQuery, KeyState, Level, Operation, Read,
+    SiblingList, Source, TypedKeyPage,
+};
 
 /// The media type of a value.
 const OCTET_STREAM: &str = "application/octet-stream";
@@ -58,8 +65,17 @@ impl Form {
     }
 }
 
+/// The request that a GET of a key becomes.
+#[derive(Debug)]
+pub(crate) enum KeyRead {
+    /// A read at a consistency level.
+    Plain(Read),
+    /// A serial read, whose result is for [`state_response`].
+    Serial(Operation),
+}
+
 /// Builds the read request for a key from the query and the headers.
-pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Read, Problem> {
+pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<KeyRead, Problem> {
     headers::check_known(headers)?;
     if headers.contains_key(CONTEXT) {
         let message = "a read replaces nothing, so it takes no ringdove-context";
@@ -68,20 +84,75 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Rea
             "to see at least that state, send it as ringdove-floor",
         ));
     }
-    let floor = headers::base64(headers, &FLOOR)?.unwrap_or_default().into();
-    let (chosen, timeout_ms) = (query.reading()?, query.timeout()?);
+    let floor: Bytes = headers::base64(headers, &FLOOR)?.unwrap_or_default().into();
+    let (is_serial, chosen, timeout_ms) = (query.serial()?, query.reading()?, query.timeout()?);
     query.end()?;
-    let get = Get { key, floor, level: chosen.sent_level(), timeout_ms, forwarded: false };
-    Ok(Read::from(get).with_options(chosen.options()))
+    if !is_serial {
+        let get = Get { key, floor, level: chosen.sent_level(), timeout_ms, forwarded: false };
+        return Ok(KeyRead::Plain(Read::from(get).with_options(chosen.options())));
+    }
+    if !floor.is_empty() {
+        return Err(Problem::invalid(
+            "a serial read takes no ringdove-floor; nothing was read",
+            "leave it out: a serial read sees every write that a strict quorum has acknowledged",
+        ));
+    }
+    let mut commands = Commands::new(vec![Command::Read { bytes: true }], Level::Quorum, "");
+    commands.is_serial = true;
+    Ok(KeyRead::Serial(Operation::new(key, Action::Commands(commands)).with_timeout_ms(timeout_ms)))
 }
 
-/// Renders the reply to a read.
+/// Renders the reply to a plain read.
 pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullResponse {
-    let read = GetResponse::from(reply);
+    let (version, read) = (reply.version(), GetResponse::from(reply));
+    let mut response = values_response(key, form, &read, || render::get_form(key, &read));
+    let headers = response.headers_mut();
+    set_etag(headers, version);
+    set(headers, "ringdove-answered", read.answered);
+    set(headers, "ringdove-needed", read.needed);
+    set_short(headers, read.is_short());
+    set(headers, "ringdove-source", source(read.source));
+    response
+}
+
+/// Renders the state that a serial read or a long poll has found. It is like the response to a
+/// plain read, but a state does not tell which replicas have answered.
+pub(crate) fn state_response(
+    key: &Key,
+    form: Form,
+    state: KeyState,
+    is_short: bool,
+) -> FullResponse {
+    let version = state.version;
+    let mut response = match state.data_type {
+        None | Some(DataType::String) => {
+            let read = GetResponse::from(state.into_reply());
+            values_response(key, form, &read, || {
+                let mut all = serde_json::json!(render::get_form(key, &read));
+                let fields = all.as_object_mut().expect("a read is rendered as an object");
+                fields.retain(|name, _| !["answered", "needed", "source"].contains(&name.as_str()));
+                fields.extend(is_short.then(|| ("short".to_owned(), true.into())));
+                all
+            })
+        }
+        Some(data_type) => wrong_type(key, data_type).response(),
+    };
+    set_etag(response.headers_mut(), version);
+    set_short(response.headers_mut(), is_short);
+    response
+}
+
+/// Renders the values of a key. `as_json` is called only if the response needs it.
+fn values_response<T: Serialize>(
+    key: &Key,
+    form: Form,
+    read: &GetResponse,
+    as_json: impl FnOnce() -> T,
+) -> FullResponse {
     let count = read.values.len() + usize::from(read.omitted);
     let problem = (count != 1).then(|| match count {
         0 => no_value(key, read.source),
-        _ => conflict(key, count, &read),
+        _ => conflict(key, count, read),
     });
     let mut response = match (&problem, form) {
         (None, Form::Raw | Form::Either) if read.omitted == 0 => {
@@ -101,22 +172,16 @@ pub(crate) fn get_response(key: &Key, form: Form, reply: GetReply) -> FullRespon
             response
         }
         (Some(problem), _) if count == 0 => problem.response(),
-        (Some(problem), Form::Raw) => {
-            let read = render::get_form(key, &read);
-            problem.with_body(json_line(&ErrorWithValues { error: problem.form(), read }))
-        }
-        _ => json(render::get_json(key, &read)),
+        (Some(problem), Form::Raw) => problem
+            .with_body(json_line(&ErrorWithValues { error: problem.form(), read: as_json() })),
+        _ => json(json_line(&as_json())),
     };
     let headers = response.headers_mut();
-    if let Some(at) = last_expiry(&read) {
+    if let Some(at) = last_expiry(read) {
         set(headers, "ringdove-expires-at", words::time(at));
     }
     set(headers, "vary", "accept");
     set_context(headers, &read.context);
-    set(headers, "ringdove-answered", read.answered);
-    set(headers, "ringdove-needed", read.needed);
-    set_short(headers, read.is_short());
-    set(headers, "ringdove-source", source(read.source));
     response
 }
 

@@ -6,6 +6,7 @@
 use hyper::{HeaderMap, Method, StatusCode};
 
 use super::headers::{self, CONTEXT, EXPIRES_AT, FLOOR, TTL, set, set_short};
+use super::preconditions::check_unconditional;
 use super::problem::Problem;
 use super::query::Query;
 use super::writes::{self, WriteSummary};
@@ -24,7 +25,7 @@ pub(crate) fn operation(
     now_ms: u64,
 ) -> Result<(Operation, RenewalSummary), Problem> {
     headers::check_known(headers)?;
-    headers::check_unconditional(headers)?;
+    check_unconditional(headers)?;
     if headers.contains_key(FLOOR) {
         return Err(Problem::invalid(
             "a change of a TTL takes no ringdove-floor; nothing was written",

@@ -24,6 +24,8 @@ pub(crate) enum Route {
     Key(Key),
     /// The TTL of one key.
     Ttl(Key),
+    /// A lease.
+    Lease(Key),
     /// A counter or a collection.
     Typed(Shape, Key),
     /// The type of a key.
@@ -126,6 +128,9 @@ impl Route {
         if let Some((bucket, key)) = path.strip_prefix("/v1/ttl/").and_then(bucket_and_key) {
             return Ok(Route::Ttl(key_of(bucket, key)?));
         }
+        if let Some((bucket, key)) = path.strip_prefix("/v1/lease/").and_then(bucket_and_key) {
+            return Ok(Route::Lease(key_of(bucket, key)?));
+        }
         if let Some((bucket, key)) = path.strip_prefix("/v1/type/").and_then(bucket_and_key) {
             return Ok(Route::Type(key_of(bucket, key)?));
         }
@@ -153,6 +158,7 @@ impl Route {
     pub(crate) fn allow_header(&self) -> &'static str {
         match self {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
+            Route::Lease(_) => "GET, HEAD, POST, PUT, DELETE",
             Route::Ttl(_) | Route::Policy(_) => "PUT, DELETE",
             Route::Bucket(_) | Route::Typed(..) => "GET, HEAD, POST",
             Route::Plan | Route::Apply => "POST",

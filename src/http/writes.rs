@@ -1,7 +1,8 @@
 //! Writes of one key: their parameters, and their outcomes.
 //!
 //! Invariant: a write whose outcome is unknown is reported as unknown. Not here: the body of a PUT,
-//! which is read only after the rest of the request has been validated.
+//! which is read only after the rest of the request has been validated, and conditions
+//! (`conditional`).
 
 use std::hash::Hasher;
 
@@ -30,7 +31,6 @@ const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// Builds the write or delete of a key from the query and the headers, still without its value.
 pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Write, Problem> {
     headers::check_known(headers)?;
-    headers::check_unconditional(headers)?;
     if headers.contains_key(FLOOR) {
         let message = "a write takes no ringdove-floor; nothing was written";
         return Err(Problem::invalid(
@@ -353,17 +353,6 @@ mod tests {
             assert!(write("", wrong).is_err(), "{wrong:?}");
         }
         assert!(write("blind", &[("ringdove-context", "AQL_")]).is_err());
-    }
-
-    #[test]
-    fn a_write_under_a_condition_is_refused() {
-        for condition in
-            [("if-none-match", "*"), ("if-match", "\"1\""), ("if-unmodified-since", "now")]
-        {
-            let problem = write("", &[condition]).unwrap_err();
-            assert_eq!((problem.status.as_u16(), problem.code), (400, "condition_not_supported"));
-            assert!(problem.message.starts_with(condition.0), "{problem:?}");
-        }
     }
 
     #[test]

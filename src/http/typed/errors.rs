@@ -8,7 +8,7 @@ use super::Shape;
 use crate::http::problem::Problem;
 use crate::key::Key;
 use crate::types::DataType;
-use crate::wire::CommandError;
+use crate::wire::{CommandError, FailureReason};
 
 /// The path of a key below a prefix, in a form that no client normalises.
 pub(super) fn path(prefix: &str, key: &Key) -> String {
@@ -37,7 +37,7 @@ pub(crate) fn wrong_type(key: &Key, data_type: DataType) -> Problem {
 }
 
 /// The error for a command that was not done.
-pub(super) fn not_done(key: &Key, error: CommandError) -> Problem {
+pub(crate) fn not_done(key: &Key, error: CommandError) -> Problem {
     let (code, hint) = match error {
         CommandError::WrongType(data_type) => return wrong_type(key, data_type),
         CommandError::NotAnInteger | CommandError::NotANumber => {
@@ -45,6 +45,8 @@ pub(super) fn not_done(key: &Key, error: CommandError) -> Problem {
         }
         CommandError::Overflow => ("overflow", "add a smaller amount"),
         CommandError::UndefinedScore => ("undefined_score", "put a finite score first"),
+        CommandError::NotALease => ("not_a_lease", "choose another name, or delete the key"),
+        CommandError::OperationReused => return FailureReason::OperationIdReused.into(),
         _ => return Problem::wrong_answer(),
     };
     Problem::new(StatusCode::CONFLICT, code, format!("{key}: {error}; nothing was done"), hint)

@@ -38,11 +38,13 @@ pub(crate) fn request(
             None => page(shape, &mut query)?,
         },
     };
+    let is_serial = query.serial()?;
     let (chosen, timeout_ms) = (query.reading()?, query.timeout()?);
     query.end()?;
     // Only the first result is sure to have room for a large value, so this command comes last.
     commands.push(Command::Describe);
-    let commands = Commands::new(commands, chosen.sent_level(), "");
+    let mut commands = Commands::new(commands, chosen.sent_level(), "");
+    commands.is_serial = is_serial;
     let (shape, options) = (shape.unwrap_or(Shape::Counter), chosen.options());
     // A read writes too, when it deletes what has expired.
     Ok(TypedRequest { key, shape, wanted, commands, write: chosen, options, timeout_ms })

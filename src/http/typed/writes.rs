@@ -15,6 +15,7 @@ use super::fields::{self, bytes, invalid};
 use super::{Shape, TypedRequest, Wanted};
 use crate::http::content::not_text;
 use crate::http::headers::{self, CONTEXT, EXPIRES_AT, FLOOR, IDEMPOTENCY_KEY, TTL};
+use crate::http::preconditions::check_unconditional;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::{ttl_ms, writer};
@@ -39,7 +40,7 @@ pub(crate) fn head(
     headers: &HeaderMap,
 ) -> Result<Head, Problem> {
     headers::check_known(headers)?;
-    headers::check_unconditional(headers)?;
+    check_unconditional(headers)?;
     headers::check_type(headers, &["application/json"])?;
     let refused = [
         (CONTEXT, "leave it out: concurrent writes merge by themselves"),

@@ -117,5 +117,7 @@ fn request(head: &Parts, body: &Bytes) -> Request<Bytes> {
 fn is_forwarded(name: &HeaderName) -> bool {
     [ACCEPT, AUTHORIZATION, CONTENT_TYPE].contains(name)
         || name == "idempotency-key"
+        // Also those that a node refuses, so that no condition is lost on the way.
+        || name.as_str().starts_with("if-")
         || name.as_str().starts_with("ringdove-") && *name != NODE
 }

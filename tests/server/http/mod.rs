@@ -2,7 +2,9 @@
 
 mod batches;
 mod cluster;
+mod conditions;
 mod keys;
+mod leases;
 mod limits;
 mod lists;
 mod policies;
@@ -15,7 +17,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use super::TIMEOUT;
+use super::{Cluster, TIMEOUT, eventually};
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -41,6 +43,15 @@ impl Answer {
 
     fn code(&self) -> String {
         self.json()["error"]["code"].as_str().unwrap_or_else(|| panic!("{self:?}")).to_owned()
+    }
+
+    /// The status and the code of an error.
+    fn problem(&self) -> String {
+        format!("{} {}", self.status, self.code())
+    }
+
+    fn etag(&self) -> &str {
+        self.header("etag").unwrap_or_else(|| panic!("no etag: {self:?}"))
     }
 }
 
@@ -128,4 +139,18 @@ fn ask(addr: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> A
     Http::to(addr).ask(line, headers, body)
 }
 
+/// A cluster in which every node serves serial operations.
+fn serial_cluster(shards: &[u16]) -> Cluster {
+    let cluster = Cluster::start(shards);
+    for addr in &cluster.addrs {
+        eventually("serial reads work", || match ask(*addr, "GET /v1/lease/b/-", &[], b"") {
+            answer if answer.status == 404 => Ok(()),
+            answer => Err(answer.text()),
+        });
+    }
+    cluster
+}
+
+/// The entity tag of a key without a value.
+const ABSENT: &str = "\"0000000000000000\"";
 const JSON: (&str, &str) = ("accept", "application/json");

@@ -11,6 +11,7 @@ use crate::http::problem::Problem;
 use crate::http::typed::errors::wrong_type;
 use crate::http::writes;
 use crate::key::Key;
+use crate::ring::Feature;
 use crate::rt;
 use crate::security::TokenError;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
@@ -126,12 +127,16 @@ pub(super) async fn ask(
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
     let key = message.spec().keyed().map(|keyed| (keyed.key.clone(), keyed.options));
+    let is_serial = message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
     let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.http.timings.record(kind, outcome, began.elapsed());
     match reply? {
         Ok(Response::Failure(failure)) => Err(Some(match key {
+            // No option and no policy lets a serial operation go on without a majority, so it gets
+            // no such advice.
+            Some(_) if is_serial => Problem::refused(&failure, None),
             Some((key, options)) => context.refusal(&failure, &key, options),
             None => failure.into(),
         })),

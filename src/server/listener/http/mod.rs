@@ -37,6 +37,7 @@ mod local_dispatch;
 mod metrics;
 mod policies;
 mod requests;
+mod serial;
 mod typed;
 
 use std::convert::Infallible;

@@ -14,15 +14,17 @@ use hyper::{Method, Request, Response};
 
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
-use super::{access, batch, figures, health, keys, metrics, policies, typed};
-use crate::http::headers::{bearer, check_type, check_unconditional};
+use super::{access, batch, figures, health, keys, metrics, policies, serial, typed};
+use crate::http::headers::{bearer, check_type};
+use crate::http::preconditions::{self, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
-use crate::http::reads::{self, Form};
+use crate::http::reads::{self, Form, KeyRead};
 use crate::http::route::{Route, View};
 use crate::http::writes::{self, WriteSummary};
 use crate::http::{
-    self, FullResponse, changes, console, content, guard, json, negotiation, openapi, renewals,
+    self, FullResponse, changes, conditional, console, content, guard, json, leases, negotiation,
+    openapi, renewals,
 };
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
@@ -30,7 +32,7 @@ use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
-use crate::wire::{self, Answer, ClusterAnswer, ClusterRequest, Denial, Question};
+use crate::wire::{self, Answer, ClusterAnswer, ClusterRequest, CommandResult, Denial, Question};
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;
@@ -123,6 +125,7 @@ async fn handle_route(
         }
         Route::Key(key) => write(context, key, query, head, body).await,
         Route::Ttl(key) => renew(context, key, query, head, body).await,
+        Route::Lease(key) => lease(context, key, query, head, body).await,
         Route::Typed(shape, key) if head.method == Method::POST => {
             let write = http::typed::writes::head(shape, key, query, &head.headers)?;
             let (body, _reservation) =
@@ -220,12 +223,21 @@ async fn read(
     query: Query,
     head: &Parts,
 ) -> Result<FullResponse, Problem> {
-    let read = reads::get(key.clone(), query, &head.headers)?;
+    let form = Form::of(&head.headers);
+    let read = match reads::get(key.clone(), query, &head.headers)? {
+        KeyRead::Plain(read) => read,
+        KeyRead::Serial(operation) => {
+            return match serial::run(context, operation, |_| Problem::wrong_answer()).await?.pop() {
+                Some(CommandResult::State(state)) => {
+                    Ok(reads::state_response(&key, form, *state, false))
+                }
+                _ => Err(Problem::wrong_answer()),
+            };
+        }
+    };
     context.startup_gate.wait(Some(read.get.timeout_ms)).await;
     match ask(context, wire::Request::Get(read)).await {
-        Ok(wire::Response::GetReply(reply)) => {
-            Ok(reads::get_response(&key, Form::of(&head.headers), reply))
-        }
+        Ok(wire::Response::GetReply(reply)) => Ok(reads::get_response(&key, form, reply)),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }
@@ -240,6 +252,10 @@ async fn write(
 ) -> Result<FullResponse, Problem> {
     let mut write = writes::put(key, query, &head.headers)?;
     let expiry = writes::expiry(&head.method, &head.headers)?;
+    let condition = preconditions::of_write(&head.headers)?;
+    if condition.is_some() {
+        conditional::check(&write, head.method == Method::DELETE)?;
+    }
     let (value, _reservation) = read_body(context, body, VALUE_BYTES_MAX).await?;
     if head.method == Method::PUT {
         write.put.value = Some(value);
@@ -248,6 +264,10 @@ async fn write(
     }
     context.startup_gate.wait(Some(write.put.timeout_ms)).await;
     let mut write = writes::with_expiry(write, expiry, wall_ms())?;
+    if let Some(condition) = condition {
+        let (operation, write) = conditional::operation(write, condition);
+        return write.answer(&serial::run(context, operation, |why| write.unknown(why)).await?);
+    }
     // The shard would apply the policy too, but the response must name the TTL that it gives.
     if let Some(view) = context.view() {
         let policy = view.ring.policies.of(write.put.key.bucket()).copied();
@@ -280,6 +300,21 @@ async fn renew(
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(|| summary.node_stopped())),
     }
+}
+
+async fn lease(
+    context: &RequestContext,
+    key: Key,
+    query: Query,
+    head: &Parts,
+    body: &mut Upload,
+) -> Result<FullResponse, Problem> {
+    let (operation, request) = leases::operation(key, &head.method, query, &head.headers)?;
+    if !read_body(context, body, VALUE_BYTES_MAX).await?.0.is_empty() {
+        let message = "a request for a lease has no body; nothing was done";
+        return Err(Problem::invalid(message, "name the holder in the header ringdove-writer"));
+    }
+    request.answer(&serial::run(context, operation, |why| request.unknown(why)).await?)
 }
 
 async fn cluster(
