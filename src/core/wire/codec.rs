@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 use super::frame::{Header, seal, split_raw};
 use super::legacy;
 use super::{
-    Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response, Way, WireError,
+    Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response, WaitMessage, Way,
+    WireError,
 };
 use crate::fields::Malformed;
 
@@ -144,6 +145,13 @@ messages! {
 }
 
 messages! {
+    WaitMessage {
+        packed: ReadJournal JournalPage;
+    }
+    empty: EndWait
+}
+
+messages! {
     Message or Peer {
         fixed: Put PutReply Get GetReply;
         packed: Failure Question Answer;
@@ -188,6 +196,7 @@ impl Content for Payload {
             Payload::Response(response) => response.encode(protocol, header, out),
             Payload::Peer(message) => message.encode(protocol, header, out),
             // These have no older form. They are sent only after the ring has switched.
+            Payload::Wait(message) => message.write(protocol, header, out),
             Payload::Relay(relay) => {
                 fixed::write(protocol, Header { kind: Kind::Relay, ..header }, relay, out)
             }
@@ -212,6 +221,9 @@ impl Content for Payload {
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
                 Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
                 Kind::Publish => fixed::read(header, body).map(Payload::Publish),
+                Kind::ReadJournal | Kind::JournalPage | Kind::EndWait => {
+                    WaitMessage::read(header, body).map(Payload::Wait)
+                }
                 _ => PeerMessage::decode(header, body).map(Payload::Peer),
             },
             Way::Opening | Way::Opened | Way::Control => {

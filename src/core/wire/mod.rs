@@ -28,10 +28,12 @@ mod failure;
 mod failure_body;
 mod fast_path;
 mod feed;
+mod feed_positions;
 mod frame;
 pub mod gossip;
 mod handshake;
 mod heartbeat;
+mod journal;
 mod keys;
 mod kind;
 mod lease;
@@ -77,11 +79,13 @@ pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, Rin
 pub use failure_body::strip_failure_reason;
 pub use fast_path::*;
 pub use feed::{BadFeedCursor, CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, FeedCursor};
+pub use feed_positions::{FEED_CURSOR_BYTES_MAX, FeedPositions, MemberPositions};
 pub use frame::{
     FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,
 };
 pub use handshake::*;
 pub use heartbeat::HEARTBEAT_ID;
+pub use journal::{Gap, JournalPage, JournalPosition, JournalStart, ReadJournal, WaitMessage};
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_DIGEST, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
 pub use lease::{LeaseCommand, LeaseInfo, StoredLease};

@@ -9,7 +9,8 @@
 use super::{
     Action, Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind,
     Message, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question, Read,
-    Relay, Relayed, Results, WAIT_MS_MAX, Watched, WireError, Write, WriteBatch, legacy,
+    Relay, Relayed, Results, WAIT_MS_MAX, WaitMessage, Watched, WireError, Write, WriteBatch,
+    legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -67,6 +68,8 @@ pub enum Payload {
     WriteBatch(WriteBatch),
     /// A message for subscribers. The server delivers it, and no shard sees it.
     Publish(Publish),
+    /// A message about a watch or the feed.
+    Wait(WaitMessage),
 }
 
 impl Payload {
@@ -80,6 +83,7 @@ impl Payload {
             Payload::Relayed(_) => Kind::Relayed,
             Payload::WriteBatch(_) => Kind::WriteBatch,
             Payload::Publish(_) => Kind::Publish,
+            Payload::Wait(message) => message.kind(),
         }
     }
 }
@@ -196,6 +200,12 @@ impl From<Response> for Payload {
 impl From<PeerMessage> for Payload {
     fn from(message: PeerMessage) -> Self {
         Payload::Peer(message)
+    }
+}
+
+impl From<WaitMessage> for Payload {
+    fn from(message: WaitMessage) -> Self {
+        Payload::Wait(message)
     }
 }
 

@@ -452,6 +452,9 @@ impl HeaderSpec {
             | Kind::List
             | Kind::Listed
             | Kind::Publish
+            | Kind::ReadJournal
+            | Kind::JournalPage
+            | Kind::EndWait
             | Kind::Control => None,
         }
     }
@@ -602,6 +605,7 @@ impl Payload {
                     if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
                 LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
             }
+            Payload::Wait(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::Requests),
             Payload::Publish(_) => LaneSpec {
                 is_bulk: true,
                 ..LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)

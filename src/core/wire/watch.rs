@@ -26,7 +26,9 @@ pub struct Watch {
     /// The version that the client has. With `None` the key's state is sent at once.
     pub version: Option<Version>,
     /// A causal context of the key, from a read, a write or a [`Watched`]. The answer is not older
-    /// than that. Empty if any state will do.
+    /// than that, unless no replica that has those writes answers within half of the timeout. They
+    /// may be lost for good then, so the watch goes on without them, and its answer is short. Empty
+    /// if any state will do.
     pub floor: Bytes,
     /// How long to wait for a change, in milliseconds. With 0 the key is read once.
     pub wait_ms: u32,
@@ -70,7 +72,7 @@ pub struct Watched {
     /// The floor for the next watch. For a string or an absent key it is the state's context. For a
     /// counter or a collection it serves only as a floor. Empty if nothing has changed.
     pub floor: Bytes,
-    /// Whether an available watch was served below its level.
+    /// Whether an available watch was served below its level, or any watch without its floor.
     pub is_short: bool,
 }
 

@@ -36,6 +36,8 @@ fn fixed(kind: Kind) -> bool {
         | Kind::ClusterAnswer
         | Kind::Results
         | Kind::Watched
+        | Kind::ReadJournal
+        | Kind::JournalPage
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -66,6 +68,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Inspected
         | Kind::Listed
         | Kind::Publish
+        | Kind::EndWait
         | Kind::Counted => true,
     }
 }

@@ -123,6 +123,7 @@ impl Brief for Payload {
             Payload::Relayed(Relayed { coordinator, store, .. }) => {
                 format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
             }
+            Payload::Wait(message) => format!("{message:?}"),
             Payload::Publish(_) => unreachable!("shards publish nothing"),
             Payload::WriteBatch(batch) => {
                 let deltas =

@@ -89,6 +89,7 @@ pub(super) fn describe(message: &Payload) -> String {
         Payload::Relayed(Relayed { coordinator, epoch, store }) => {
             format!("Relayed for {} epoch={epoch} {}", name(*coordinator), describe_relayed(store))
         }
+        Payload::Wait(message) => message.kind().to_string(),
         Payload::Publish(_) => unreachable!("shards publish nothing"),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
@@ -283,6 +284,7 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         Effect::Retired(old, new) => format!("n{node} => node gives up {old} for {new}"),
         Effect::Seen(actors) => format!("n{node} => node sees {}", list(actors.iter())),
         Effect::Refused(verdicts) => format!("n{node} => node {verdicts:?}"),
+        Effect::FeedPart(_, part) => format!("n{node} => node {} journals", part.pages.len()),
         Effect::Gathered(_, gathered) => format!(
             "n{node} => node keys={} conflicts={} hints={} missing={}{}",
             gathered.keys,

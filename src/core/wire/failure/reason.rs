@@ -245,7 +245,6 @@ pub enum FailureReason {
         awaiting_fsync: usize,
     },
     /// A shard or a connection has as many waiting watches and requests for changes as it may.
-    #[non_exhaustive]
     TooManyWatchers {
         /// The number that may wait.
         limit: usize,
