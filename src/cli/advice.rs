@@ -15,14 +15,12 @@ use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
-const KEY_COMMANDS: [&str; 15] = [
+const KEY_COMMANDS: [&str; 13] = [
     "get",
     "put",
     "delete",
     "expire",
     "persist",
-    "lease",
-    "watch",
     "counter",
     "map",
     "set",

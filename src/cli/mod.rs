@@ -14,7 +14,6 @@ mod args;
 mod backup_errors;
 mod bulk;
 mod commands;
-mod conditional;
 mod connection;
 #[cfg(feature = "http")]
 mod console_port;
@@ -30,8 +29,6 @@ mod reads;
 mod redact;
 mod ring_change;
 mod settings;
-#[cfg(target_os = "linux")]
-mod supervisor;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -54,10 +51,6 @@ pub use exit::Exit;
 
 /// Runs the command line of this process, and returns its exit code.
 pub fn main() -> ExitCode {
-    #[cfg(target_os = "linux")]
-    if let Some(exit) = supervisor::run_if_internal() {
-        return exit.into();
-    }
     let cli = match args::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return usage(&error).into(),
@@ -82,7 +75,7 @@ fn state_if_output_fails(command: &Command) -> &'static str {
         Command::Export(_) => {
             "the export is incomplete, so do not rely on its file; the cluster is unchanged"
         }
-        Command::Get(_) | Command::Keys(_) | Command::Watch(_) => "the output is incomplete; the cluster is unchanged",
+        Command::Get(_) | Command::Keys(_) => "the output is incomplete; the cluster is unchanged",
         _ => "the output is incomplete; any change that the command made stays in effect",
     }
 }

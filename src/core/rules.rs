@@ -297,12 +297,6 @@ pub enum Rule {
     SerialOnce,
     /// A replica finishes or deletes the marks that a coordinator has left.
     SweepMarks,
-    /// A watched key that changes while it is being read is read once more.
-    WatchReadsAgain,
-    /// Every change of a key at a replica wakes the watchers there, by whatever path it came.
-    WatchWakes,
-    /// A consumer of the feed is reset if it has missed changes at as many members as a quorum.
-    FeedResets,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
     EqualIsQuiet,
     /// A residual context is removed once the clock covers it.
@@ -356,7 +350,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 151] = [
+    pub const ALL: [Rule; 148] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -484,9 +478,6 @@ impl Rule {
         Rule::SerialConfirm,
         Rule::SerialOnce,
         Rule::SweepMarks,
-        Rule::WatchReadsAgain,
-        Rule::WatchWakes,
-        Rule::FeedResets,
         Rule::EqualIsQuiet,
         Rule::StripResidual,
         Rule::TrimDeletes,

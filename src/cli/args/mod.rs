@@ -12,15 +12,12 @@ mod bucket;
 mod cluster;
 mod data;
 mod keys;
-mod lease;
 mod manual;
 mod parse;
 mod plan;
 mod secret;
-mod serial;
 mod ttl;
 mod typed;
-mod watch;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,7 +41,6 @@ pub(crate) use data::{
     WriteArgs,
 };
 pub(crate) use keys::{ExportArgs, ImportArgs, KeysArgs};
-pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName, RunArgs};
 pub(crate) use manual::ManualArgs;
 pub(crate) use plan::{
     AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, DoctorArgs, ForceArgs, Joins, LeaveArgs,
@@ -53,13 +49,11 @@ pub(crate) use plan::{
 
 pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
-pub(crate) use serial::ConditionArgs;
 pub(crate) use ttl::{ExpireArgs, PersistArgs, RenewArgs};
 pub(crate) use typed::{
     CounterArgs, CounterCommand, MapArgs, MapCommand, ScoreArgs, SetArgs, SetCommand, SortedArgs,
     SortedCommand, TypedReadArgs, TypedWriteArgs,
 };
-pub(crate) use watch::WatchArgs;
 
 /// The endpoint that commands connect to unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
@@ -85,7 +79,6 @@ Exit codes:
   2  usage                    7  refused
   3  not found                8  degraded
   4  conflicting values       9  condition not met
-                              10  lease lost
                               130  interrupted
 
 Most flags can also be set by an environment variable: RINGDOVE_ENDPOINT for --endpoint, and so on.
@@ -222,10 +215,6 @@ pub(crate) enum Command {
     Expire(ExpireArgs),
     /// Remove the TTL of a key, so that it never expires
     Persist(PersistArgs),
-    /// Hold a lock that ends by itself, or run a command under one
-    Lease(LeaseArgs),
-    /// Print the changes of a key, or of all keys with a prefix, as they happen
-    Watch(WatchArgs),
     /// Add to and read counters, which count every increment
     Counter(CounterArgs),
     /// Write and read maps, whose fields merge
@@ -333,13 +322,8 @@ mod tests {
         "blind",
         "buckets",
         "conditions",
-        "conflicts",
         "context",
-        "count",
-        "cursor",
-        "cursor_file",
         "detach",
-        "duration",
         "edit",
         "edited",
         "expires",
@@ -348,12 +332,6 @@ mod tests {
         "format",
         "from",
         "from_line",
-        "grace",
-        "holder",
-        "if_absent",
-        "if_present",
-        "if_value",
-        "if_version",
         "keep_id",
         "key_base64",
         "left",
@@ -381,7 +359,6 @@ mod tests {
         "reverse",
         "role",
         "salvage",
-        "since",
         "skip",
         "skip_existing",
         "skip_header",

@@ -14,7 +14,6 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches, ValueEnum};
 
-use super::serial::ignored_by_serial;
 use super::{Cli, Format};
 use crate::cli::terminal;
 use crate::cli::words::fitted;
@@ -24,7 +23,7 @@ use crate::wire::Level;
 const RISKY_COMMANDS: [&str; 9] =
     ["bucket", "abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// The names that other stores use for a command, each with Ringdove's name.
-const SYNONYMS: [(&str, &str); 21] = [
+const SYNONYMS: [(&str, &str); 18] = [
     ("incr", "counter"),
     ("hash", "map"),
     ("hset", "map"),
@@ -43,9 +42,6 @@ const SYNONYMS: [(&str, &str); 21] = [
     ("list", "keys"),
     ("scan", "keys"),
     ("dump", "export"),
-    ("lock", "lease"),
-    ("tail", "watch"),
-    ("changes", "watch"),
 ];
 
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
@@ -111,7 +107,7 @@ fn first_ignored_flag<'a>(
         (None, Some((flag, other))) => {
             format!("{} has no effect with {}", shown(flag), shown(other))
         }
-        (None, None) => ignored_by_serial(matches)?,
+        (None, None) => return None,
     };
     Some((command, what))
 }

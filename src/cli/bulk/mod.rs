@@ -132,7 +132,7 @@ pub(crate) async fn get(
     path: &Path,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let request = BulkAction::Get { chosen: args.consistency().expect("the parser refuses serial --lines") };
+    let request = BulkAction::Get { chosen: args.level.with(args.options) };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     let mut summary = Summary::of_reads();

@@ -348,9 +348,7 @@ impl<D: Disk> Shard<D> {
                 store.delta.resolve(retired)
             }
             batch @ Payload::WriteBatch(_) => batch.resolve(retired),
-            Payload::Request(_) | Payload::Response(_) | Payload::Publish(_) | Payload::Wait(_) => {
-                Ok(())
-            }
+            Payload::Request(_) | Payload::Response(_) | Payload::Publish(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");
         match to {
@@ -362,7 +360,6 @@ impl<D: Disk> Shard<D> {
                     Payload::Request(_)
                     | Payload::Peer(_)
                     | Payload::Publish(_)
-                    | Payload::Wait(_)
                     | Payload::Relay(_)
                     | Payload::Relayed(_)
                     | Payload::WriteBatch(_) => unreachable!("clients get responses"),

@@ -154,8 +154,7 @@ pub(in crate::server) fn audit(
             ClusterRequest::Policies
             | ClusterRequest::Plan(_)
             | ClusterRequest::Placement
-            | ClusterRequest::Keys(_)
-            | ClusterRequest::Changes(_),
+            | ClusterRequest::Keys(_),
         ) => return,
     };
     let who = match access.token() {

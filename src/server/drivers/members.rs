@@ -182,7 +182,6 @@ impl<D: Disk> Driver<D> {
             Payload::Request(_)
             | Payload::Response(_)
             | Payload::Peer(_)
-            | Payload::Wait(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::WriteBatch(_) => self.step(Event::Peer(member, frame)),

@@ -10,9 +10,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::inbox::{Completion, Mailbox};
-use crate::shard::event::Origin;
-use crate::wire::{Frame, Request, Response};
+use crate::wire::Response;
 
 /// The connection ID that marks in-process requests. No real connection has it.
 pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;
@@ -28,39 +26,14 @@ struct PendingRequests {
     closed: bool,
 }
 
-/// The future reply to a request in flight. Dropping it ends a wait for a change.
+/// The future reply to a request in flight.
 #[derive(Debug)]
-pub(in crate::server) struct PendingReply {
-    answer: async_channel::Receiver<Response>,
-    /// The driver at which the request waits for a change, if it does.
-    waits_at: Option<(Mailbox, Origin)>,
-}
-
-impl Drop for PendingReply {
-    fn drop(&mut self) {
-        // The channel is closed once the request has been answered.
-        if let Some((driver, origin)) = self.waits_at.take().filter(|_| !self.answer.is_closed()) {
-            driver.complete(Completion::EndWaits([origin].into()));
-        }
-    }
-}
+pub(in crate::server) struct PendingReply(async_channel::Receiver<Response>);
 
 impl PendingReply {
     /// Waits for the reply. If the call is cancelled, the next call still gets the reply.
     pub(in crate::server) async fn reply(&self) -> Result<Response, Stopped> {
-        self.answer.recv().await.map_err(|_| Stopped)
-    }
-
-    /// Sends this reply's request, which waits for a change, to the driver of its origin.
-    pub(in crate::server) fn send_wait(
-        &mut self,
-        drivers: &[Mailbox],
-        origin: Origin,
-        frame: Frame<Request>,
-    ) {
-        let driver = &drivers[usize::from(origin.driver)];
-        driver.complete(Completion::Wait(origin, Box::new(frame)));
-        self.waits_at = Some((driver.clone(), origin));
+        self.0.recv().await.map_err(|_| Stopped)
     }
 }
 
@@ -80,7 +53,7 @@ impl LocalClient {
         let (sender, answer) = async_channel::bounded(1);
         let request = open.last;
         open.waiting.insert(request, sender);
-        Some((request, PendingReply { answer, waits_at: None }))
+        Some((request, PendingReply(answer)))
     }
 
     /// Hands a reply to the task that waits for it, if that task is still waiting.

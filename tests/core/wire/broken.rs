@@ -35,9 +35,6 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Policies
         | Kind::ClusterAnswer
         | Kind::Results
-        | Kind::Watched
-        | Kind::ReadJournal
-        | Kind::JournalPage
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -68,7 +65,6 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Inspected
         | Kind::Listed
         | Kind::Publish
-        | Kind::EndWait
         | Kind::Counted => true,
     }
 }

@@ -39,7 +39,7 @@ impl Head {
 }
 
 /// Where the reply to a request goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) enum ReplyTo {
     /// A client of this node.
     Client(Origin),
@@ -49,8 +49,6 @@ pub(in crate::shard) enum ReplyTo {
     Shard(u64),
     /// The group of typed requests with this ID.
     Group(u64),
-    /// The watchers of the key with this ID.
-    Watch(u64),
     /// Nobody: the request cleans up a counter or a collection in the background.
     Sweeper,
 }

@@ -131,9 +131,6 @@ fn requests(page: &mut Page, context: &NodeContext) {
     }
     let clients = context.clients.load(std::sync::atomic::Ordering::Relaxed);
     page.gauge("ringdove_clients", "Clients connected to this node.", &[(&[], clients)]);
-    let waiting = context.http.waiting.load(std::sync::atomic::Ordering::Relaxed);
-    let help = "Long polls and event streams that are open at this node's HTTP front.";
-    page.gauge("ringdove_http_waiting_requests", help, &[(&[], waiting)]);
 }
 
 /// The sums over the shards. A sum has no sample unless all shards answered: it would be too small,

@@ -6,7 +6,6 @@ mod parts;
 mod renewals;
 mod requests;
 mod types;
-mod watches;
 
 use ringdove::ring::{ClusterId, MemberNumber, NodeId, Token};
 use ringdove::wire::*;
@@ -22,7 +21,6 @@ use crate::Spoken;
 pub use parts::framed;
 pub use renewals::with_renewals;
 pub use types::{COMMAND_ERRORS, contributions, description, with_types};
-pub use watches::with_watches;
 
 /// A message, and the names and lengths of the fields in its body. A MessagePack body has none.
 pub struct Sample {
@@ -66,10 +64,6 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::Cluster | Kind::Policies => with_policy(kind),
         Kind::ClusterAnswer => placement(),
         Kind::Results => results(),
-        Kind::Watched => watches::watched(),
-        Kind::ReadJournal => watches::read_journal(),
-        Kind::JournalPage => watches::journal_page(),
-        Kind::EndWait => watches::between_members(WaitMessage::EndWait),
         Kind::WriteBatch => write_batch(None),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {

@@ -289,7 +289,7 @@ impl World {
                     self.clients.note_answer(&self.cluster, origin.request, coordinator);
                     self.reply(node, origin, frame);
                 }
-                Effect::Gathered(..) | Effect::FeedPart(..) => {}
+                Effect::Gathered(..) => {}
                 Effect::Report(report) => {
                     self.moves.note_report(&mut self.cluster, node, shard, report)
                 }
