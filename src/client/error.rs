@@ -216,6 +216,11 @@ impl RequestError {
             Self::Command(CommandError::WrongType(_)) => {
                 "use the commands for that type, or delete the key first"
             }
+            Self::Command(CommandError::Siblings) => {
+                "read the key, and write with its version as the condition"
+            }
+            Self::Command(CommandError::NotALease) => "use another key for the lease",
+            Self::Command(CommandError::OperationReused) => "use a new operation ID for each write",
             Self::Command(_) => "read the value, and replace it if it is wrong",
             Self::Invalid(_) => "change the request as the message says",
             Self::Unknown(unknown) if unknown.repeatable && unknown.operation == 0 => {

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::time::Duration;
 
+use super::lease::LEASE_TTL_MAX;
 use crate::key::VALUE_BYTES_MAX;
 use crate::wire::{BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError};
 
@@ -32,6 +34,26 @@ pub enum InvalidRequest {
     LevelZero,
     /// The writer's name or the TTL of a write is invalid.
     Writer(BadWriter),
+    /// A conditional write or a serial read has an option that only plain requests have.
+    #[non_exhaustive]
+    NotForSerial {
+        /// The option, in English.
+        option: &'static str,
+    },
+    /// The TTL of a lease is less than a millisecond, or more than a year.
+    #[non_exhaustive]
+    LeaseTtl {
+        /// The TTL, in whole milliseconds.
+        ttl: Duration,
+    },
+    /// The clock tolerance of a lease leaves nothing of its TTL.
+    #[non_exhaustive]
+    ClockTolerance {
+        /// The clock tolerance.
+        tolerance: Duration,
+        /// The TTL.
+        ttl: Duration,
+    },
     /// The connected node has a release that cannot serve the request.
     #[non_exhaustive]
     NodeTooOld {
@@ -72,6 +94,18 @@ impl InvalidRequest {
             Self::ScoreIsNan => ("a score is NaN".to_owned(), Some("use a number".into())),
             Self::LevelZero => ("level 0 is invalid".to_owned(), Some("use at least 1".into())),
             Self::Writer(error) => (error.to_string(), None),
+            Self::NotForSerial { option } => (
+                format!("a conditional write or a serial read cannot have {option}"),
+                Some("leave that option out".into()),
+            ),
+            Self::LeaseTtl { ttl } => (
+                format!("a lease cannot have a TTL of {ttl:?}"),
+                Some(format!("use 1 ms to {} days", LEASE_TTL_MAX.as_secs() / 86_400).into()),
+            ),
+            Self::ClockTolerance { tolerance, ttl } => (
+                format!("a clock tolerance of {tolerance:?} leaves nothing of a TTL of {ttl:?}"),
+                Some("use a longer TTL".into()),
+            ),
             Self::NodeTooOld { node, ability } => (
                 format!("node {node} has an earlier release, which cannot {ability}"),
                 Some("upgrade all nodes first".into()),

@@ -36,6 +36,22 @@
 //! # }
 //! ```
 //!
+//! # Conditions and leases
+//!
+//! A write with a condition, a [serial read](GetRequest::serial) and a [`Lease`] are *serial
+//! operations*: those on one key are linearizable. They need a majority of the key's replicas.
+//!
+//! ```no_run
+//! # use ringdove::client::{Client, Key};
+//! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+//! let name = Key::new("users", b"ann")?;
+//! if !client.put(&name, "17").if_absent().await?.is_applied() {
+//!     println!("the name belongs to {:?}", client.get(&name).serial().await?.bytes());
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # Failover
 //!
 //! When the connection breaks, or a reply does not come in time, the next request connects to
@@ -84,14 +100,17 @@
 //! which nodes are the replicas of a key. Every node takes every request, and forwards it if
 //! necessary.
 
+mod backoff;
 mod checks;
 mod client_error;
+mod conditional;
 mod connection;
 mod dial;
 mod error;
 mod failover;
 mod heartbeat;
 mod invalid;
+mod lease;
 mod permits;
 mod policies;
 mod pool;
@@ -100,6 +119,7 @@ mod request;
 mod response;
 mod retry_policy;
 mod ring_changes;
+mod serial;
 mod spares;
 mod stable;
 mod staggered;
@@ -115,11 +135,16 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use client_error::{ClientError, EndpointError};
+pub use conditional::{ConditionalRequest, ConditionalResponse};
 pub use error::{DialFailure, NotStable, RequestError, Unknown};
 pub use invalid::InvalidRequest;
+pub use lease::{
+    AcquireRequest, Acquisition, Lease, LeaseGrant, LeaseGuard, LeaseLoss, LeaseRenewal,
+};
 pub use renew::{RenewRequest, RenewResponse};
 pub use request::{GetRequest, PutRequest};
 pub use response::{GetResponse, PutResponse};
+pub use serial::{SerialGetRequest, Versioned};
 pub use stable::StableRequest;
 pub use submit::Pending;
 #[cfg(feature = "cli")]
@@ -142,13 +167,13 @@ pub use crate::security::Credentials;
 pub use crate::types::{Amount, Content, Contribution, DataType, Decimal, Score};
 #[doc(inline)]
 pub use crate::wire::{
-    Answer, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet, CommandError, Denial,
-    Description, Explanation, Failure, FailureCode, FailureReason, Finding, Get, GetReply,
-    HintInfo, KeyInfo, KeyPage, Level, LogStats, MemberInfo, Message, OtherFailure, Outcome,
-    PartitionInfo, PlacementInfo, PlanInfo, PlanWarning, PlannedLink, PlannedMember,
-    ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo, RingMember,
-    RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Welcome, ZoneChange,
-    ZoneInfo,
+    Answer, BadVersion, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet, CommandError,
+    Condition, Denial, Description, Explanation, Failure, FailureCode, FailureReason, Finding, Get,
+    GetReply, HintInfo, KeyInfo, KeyPage, LeaseInfo, Level, LogStats, MemberInfo, Message,
+    OtherFailure, Outcome, PartitionInfo, PlacementInfo, PlanInfo, PlanWarning, PlannedLink,
+    PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo,
+    RingMember, RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Version, Welcome,
+    ZoneChange, ZoneInfo,
 };
 
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::causality::{Dot, Value};
-use crate::wire::{GetReply, Outcome, PutReply, Source};
+use crate::wire::{GetReply, Outcome, PutReply, Source, Version};
 
 /// A value shorter than this is copied out of its frame, so that keeping the value does not keep
 /// the whole receive buffer alive.
@@ -44,6 +44,14 @@ impl GetResponse {
     /// Whether there is more than one value.
     pub fn is_conflict(&self) -> bool {
         self.values.len() + usize::from(self.omitted) > 1
+    }
+
+    /// The version of what was read, for [`if_version`](super::PutRequest::if_version) and for
+    /// watches. It is `None` if siblings were omitted, and for a counter, whose version a
+    /// [serial read](super::GetRequest::serial) tells.
+    pub fn version(&self) -> Option<Version> {
+        let is_counter = self.context.is_empty() && !self.values.is_empty();
+        (self.omitted == 0 && !is_counter).then(|| Version::of(self.values.iter().map(|it| it.0)))
     }
 
     /// The bytes of the only value. `None` if the key has no value, or has siblings.
@@ -102,6 +110,20 @@ impl PutResponse {
     /// Whether an available write succeeded with fewer acknowledgements than its level needs.
     pub fn is_short(&self) -> bool {
         self.outcome == Outcome::Ok && self.owners.saturating_add(self.fallbacks) < self.needed
+    }
+
+    /// The version that the write has given its key, for
+    /// [`if_version`](super::PutRequest::if_version) and for watches. It is `None` if the outcome
+    /// is unknown, or if the coordinator sees siblings.
+    ///
+    /// If a delete has spared a concurrent value, this is a version that the key never has, so a
+    /// condition on it is not met.
+    pub fn version(&self) -> Option<Version> {
+        match (self.outcome, self.siblings) {
+            (Outcome::Ok, 0) => Some(Version::ABSENT),
+            (Outcome::Ok, 1) => self.dot.map(|dot| Version::of([dot])),
+            _ => None,
+        }
     }
 
     pub(super) fn from_reply(reply: PutReply, operation: u128) -> Self {

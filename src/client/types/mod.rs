@@ -14,6 +14,7 @@ pub use counter::Counter;
 pub use map::Map;
 #[cfg(feature = "cli")]
 pub(crate) use request::Terms;
+pub(super) use request::after_write;
 pub use request::{CommandRequest, CommandResponse};
 pub use results::Page;
 pub use set::Set;

@@ -199,7 +199,7 @@ impl<E: From<RequestError>> Client<E> {
 }
 
 /// The error of a request that may have written something before it failed.
-fn after_write(has_written: bool, error: RequestError) -> RequestError {
+pub(in crate::client) fn after_write(has_written: bool, error: RequestError) -> RequestError {
     match has_written && !error.may_have_applied() {
         true => retry_policy::unknown(0, false, error.problem(), None),
         false => error,
