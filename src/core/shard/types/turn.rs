@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use crate::causality::{Dot, DotSet};
+use crate::ring::Epoch;
 use crate::wire::Mark;
 
 /// The step of the protocol that a group is in.
@@ -43,6 +44,8 @@ pub(super) struct TurnState {
     pub(super) orphans: Vec<Dot>,
     /// How often the group has had to give way. It then waits longer, and gets a higher ballot.
     pub(super) losses: u32,
+    /// The epoch of the replica set when the latest claim was written.
+    pub(super) claimed_in: Epoch,
     /// When the latest write began.
     pub(super) write_began: Duration,
     /// How long the latest finished write took.

@@ -13,6 +13,10 @@ use crate::wire::{Command, FailureReason};
 /// The failure of a request that has not been in a decision before its deadline.
 pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
 
+/// What an epoch adds to a fencing number. A forced ring skips a million epochs or more, and the
+/// numbers should still be exact in a double.
+const FENCES_PER_EPOCH: u64 = 1_000_000_000;
+
 impl<D: Disk> Shard<D> {
     /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those
     /// requests are then finished. If none is although some are left, an order is being built.
@@ -53,9 +57,10 @@ impl<D: Disk> Shard<D> {
     fn draft_of(&mut self, group: &Group, actor: Actor, deltas: Vec<(Key, Delta<Value>)>) -> Draft {
         let mut draft = Draft::on_scratch(actor, self.core.store.clock(group.slot()).clone());
         if deltas.is_empty() {
-            // After a loss of data the turns go back, but then the epoch goes up.
+            // After a loss of data the turns go back, but a new replica raises the epoch.
             let (slot, turns) = (group.slot(), self.core.last_turn(group.slot()) + 1);
-            draft.fence = Some((u64::from(self.core.replica_set_epoch(slot).0) << 32) + turns);
+            draft.fence =
+                Some(u64::from(self.core.replica_set_epoch(slot).0) * FENCES_PER_EPOCH + turns);
         }
         if let Some(job) = group.finished.first() {
             let (key, commands) = ((group.token, &group.key), &job.request.commands);

@@ -170,6 +170,11 @@ impl<D: Disk> Shard<D> {
                 group.state().losses += 1;
                 self.claim(id, group, marks)
             }
+            // A fencing number contains the epoch, so a majority must have taken the claim in it.
+            // Otherwise a later turn could still be decided in an earlier epoch.
+            Phase::Claiming(_) if group.state().claimed_in != self.core.replica_set_epoch(slot) => {
+                self.claim(id, group, marks)
+            }
             Phase::Claiming(claim) => self.propose(id, group, claim, marks),
             Phase::Proposing(decided) => self.commit(id, group, decided),
             Phase::Confirming | Phase::Committing(_) | Phase::Waiting(..) => {
@@ -248,6 +253,7 @@ impl<D: Disk> Shard<D> {
         // Of those that claim at once, the one that has waited longest wins.
         let highest = rivals().map(|it| it.ballot.number).max().unwrap_or(0);
         let number = highest.saturating_add(1 + u64::from(state.losses));
+        state.claimed_in = self.core.replica_set_epoch(slot);
         let ballot = Ballot { number, claim: self.core.next_dot(slot) };
         let claim = Mark { turn, ballot, key: group.key.clone(), decision: None };
         self.write(id, group, Phase::Claiming(claim.clone()), |shard| {
