@@ -180,6 +180,10 @@ fn the_tour_and_the_examples_run_to_their_ends() {
     output_of(Command::new(env!("CARGO_BIN_EXE_ringdove")).args(["demo", "--tour"]));
     assert!(example("embedded").contains("hello from inside"));
     sold(&example("cart"));
+    let leader = example("leader");
+    let verdicts = Vec::from_iter(leader.lines().filter_map(|line| line.split(" (").next()));
+    let expected = ["ann is accepted", "bob is accepted", "ann is refused"];
+    assert_eq!(verdicts, expected.map(|it| format!("the write of {it}")));
 }
 
 /// An example's output; Cargo builds it with the tests.

@@ -11,7 +11,6 @@ mod disks;
 mod endpoints;
 mod expiry;
 mod failures;
-mod feed;
 mod fronts;
 mod full_disk;
 mod growing;

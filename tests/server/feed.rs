@@ -1,1 +1,0 @@
-//! Watches and the feed of changes, as requests of the binary protocol.
