@@ -8,7 +8,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::connection::{Carries, Connection};
+use super::connection::Connection;
 use super::dial::{ClientIdentity, DialError, DialedConnection, dial};
 use super::error::{DialFailure, RequestError};
 use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
@@ -16,7 +16,6 @@ use super::heartbeat::Heartbeat;
 use super::permits::Permits;
 use super::spares::Spares;
 use super::staggered::Staggered;
-use super::watch::WaitPools;
 use crate::rt;
 use crate::wire::Welcome;
 
@@ -38,9 +37,6 @@ pub(super) struct Pool {
     dialling: Permits,
     /// Apart from `dialling`, because a search for a spare must not hold up a failover.
     dialling_spare: Permits,
-    carries: Carries,
-    /// The pools for this client's waits for a change.
-    pub(super) waits: WaitPools,
 }
 
 #[derive(Debug)]
@@ -105,43 +101,19 @@ impl Pool {
         identity: ClientIdentity,
         connect_timeout: Duration,
     ) -> Self {
-        Pool::carrying(Carries::Requests, endpoints, Arc::new(identity), connect_timeout)
-    }
-
-    /// A pool for waits, with the endpoints and the identity of this one.
-    pub(super) fn for_waits(&self) -> Self {
-        let (endpoints, identity) = (self.endpoints.clone(), Arc::clone(&self.identity));
-        Pool::carrying(Carries::Waits, endpoints, identity, self.connect_timeout)
-    }
-
-    fn carrying(
-        carries: Carries,
-        endpoints: Vec<String>,
-        identity: Arc<ClientIdentity>,
-        connect_timeout: Duration,
-    ) -> Self {
         let failover = FailoverOrder::new(endpoints.len());
         let spares = Spares::new(endpoints.len());
         let current = Mutex::new(Current { connection: None, failover, spares, moved_on_at: None });
-        let waits = WaitPools::default();
+        let identity = Arc::new(identity);
         let (dialling, dialling_spare) = (Permits::new(1), Permits::new(1));
-        Pool {
-            endpoints,
-            identity,
-            connect_timeout,
-            current,
-            dialling,
-            dialling_spare,
-            carries,
-            waits,
-        }
+        Pool { endpoints, identity, connect_timeout, current, dialling, dialling_spare }
     }
 
     fn start(&self, at: usize, opened: DialedConnection) -> Arc<Connection> {
         // Heartbeats are of no use without another node to go to.
         let heartbeat =
             (self.len() > 1).then(|| Heartbeat::new(self.connect_timeout, Instant::now()));
-        Arc::new(Connection::start(at, opened, heartbeat, self.carries))
+        Arc::new(Connection::start(at, opened, heartbeat))
     }
 
     /// The number of endpoints.
