@@ -15,7 +15,7 @@ use ringdove::wire::{
     encode_for, with_ttl,
 };
 
-use super::samples::{Sample, sample, with_renewals, with_types};
+use super::samples::{Sample, sample, with_leases, with_renewals, with_types};
 use super::{Spoken, read};
 
 const HEADER: [(&str, usize); 8] = [
@@ -115,6 +115,16 @@ fn the_forms_of_data_types_keep_to_their_vectors() {
     for (name, sample) in with_types() {
         let name = format!("../vectors/types-{name}.txt");
         check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
+    }
+}
+
+#[test]
+fn versions_and_leases_keep_to_their_vectors() {
+    for (name, sample) in with_leases() {
+        check(
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../vectors/{name}.txt")),
+            &sample,
+        );
     }
 }
 

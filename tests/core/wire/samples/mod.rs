@@ -5,6 +5,7 @@ mod lanes;
 mod parts;
 mod renewals;
 mod requests;
+mod serial;
 mod types;
 
 use ringdove::ring::{ClusterId, MemberNumber, NodeId, Token};
@@ -20,6 +21,7 @@ use crate::Spoken;
 
 pub use parts::framed;
 pub use renewals::with_renewals;
+pub use serial::with_leases;
 pub use types::{COMMAND_ERRORS, contributions, description, with_types};
 
 /// A message, and the names and lengths of the fields in its body. A MessagePack body has none.
