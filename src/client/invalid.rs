@@ -4,9 +4,11 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use super::lease::LEASE_TTL_MAX;
 use crate::key::VALUE_BYTES_MAX;
 use crate::wire::{BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError};
+
+/// The longest TTL of a lease.
+pub(super) const LEASE_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Why a request was not sent.
 #[derive(Debug, Clone, PartialEq, Eq)]

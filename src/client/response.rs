@@ -46,8 +46,8 @@ impl GetResponse {
         self.values.len() + usize::from(self.omitted) > 1
     }
 
-    /// The version of what was read, for [`if_version`](super::PutRequest::if_version) and for
-    /// watches. It is `None` if siblings were omitted, and for a counter, whose version a
+    /// The version of what was read, for [`if_version`](super::PutRequest::if_version). It is
+    /// `None` if siblings were omitted, and for a counter, whose version a
     /// [serial read](super::GetRequest::serial) tells.
     pub fn version(&self) -> Option<Version> {
         let is_counter = self.context.is_empty() && !self.values.is_empty();
@@ -113,8 +113,8 @@ impl PutResponse {
     }
 
     /// The version that the write has given its key, for
-    /// [`if_version`](super::PutRequest::if_version) and for watches. It is `None` if the outcome
-    /// is unknown, or if the coordinator sees siblings.
+    /// [`if_version`](super::PutRequest::if_version). It is `None` if the outcome is unknown, or
+    /// if the coordinator sees siblings.
     ///
     /// If a delete has spared a concurrent value, this is a version that the key never has, so a
     /// condition on it is not met.

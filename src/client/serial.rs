@@ -72,7 +72,7 @@ impl<'a, E: From<RequestError>> IntoFuture for SerialGetRequest<'a, E> {
     }
 }
 
-/// A key of any type with its version, as a serial read or a watch shows it.
+/// A key of any type with its version, as a serial read shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Versioned {

@@ -12,6 +12,7 @@ pub use guard::{LeaseGuard, LeaseLoss};
 use std::time::{Duration, Instant};
 
 use super::backoff::Backoff;
+use super::invalid::LEASE_TTL_MAX;
 use super::request::{millis, whole_millis};
 use super::serial::{Serial, unfitting};
 use super::{Client, ClientError, InvalidRequest, RequestError};
@@ -19,8 +20,6 @@ use crate::key::Key;
 use crate::rt;
 use crate::wire::{Command, CommandResult, LeaseCommand, LeaseInfo};
 
-/// The longest TTL of a lease.
-pub(super) const LEASE_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// The default clock tolerance is the TTL divided by this.
 const TOLERANCE_DIVISOR: u32 = 10;
 

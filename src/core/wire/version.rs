@@ -1,5 +1,4 @@
-//! Versions, which conditions and watches compare, and the state of a key that a read shows with
-//! its version.
+//! Versions, which conditions compare, and the state of a key that a read shows with its version.
 //!
 //! Invariant: a version depends only on the writes that a key shows, so every replica and every
 //! client computes the same one.

@@ -1,6 +1,6 @@
 //! The commands for leases. They run only in serial requests.
 //!
-//! Invariant: a renewal writes a new value. An expiry that is under way covers only the old one, so
+//! Invariant: a renewal writes a new value. An expiry in progress covers only the old one, so
 //! it cannot end a lease that was renewed in time.
 
 use super::{Execution, Progress, Stop};
