@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ringdove::client::{ClientError, LeaseRenewal, Level};
+use ringdove::client::{ClientError, LeaseLoss, LeaseRenewal, Level};
 use ringdove::rt;
 
-use crate::{Cluster, TIMEOUT, key};
+use crate::{Cluster, TIMEOUT, eventually, key};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -94,4 +94,21 @@ fn a_guard_notices_that_its_lease_is_gone() -> Result<(), ClientError> {
         assert!(!guard.is_valid());
         Ok(())
     })
+}
+
+#[test]
+fn a_guard_renews_with_one_node_dead_and_is_lost_with_two() {
+    let (mut cluster, key) = (Cluster::start(&[1; 3]), key("leader"));
+    cluster.wait_until_whole();
+    let lease = cluster.client(0).lease(&key);
+    let guard = rt::block_on(lease.acquire(Duration::from_secs(12)).hold());
+    let guard = guard.unwrap().acquired().unwrap();
+    cluster.nodes[2].take().unwrap().stop();
+    let first = guard.valid_until();
+    eventually("a renewal", || (guard.valid_until() > first).then_some(()).ok_or_else(String::new));
+
+    cluster.nodes[1].take().unwrap().stop();
+    let loss = rt::block_on(guard.lost());
+    assert!(matches!(loss, LeaseLoss::NotRenewed { .. }), "{loss:?}");
+    assert!(rt::block_on(lease.acquire(HOUR).send()).is_err(), "granted without a majority");
 }
