@@ -88,9 +88,10 @@ fn a_guard_notices_that_its_lease_is_gone() -> Result<(), ClientError> {
     let (cluster, key) = (Cluster::start(&[1; 3]), key("leader"));
     let lease = cluster.client(0).lease(&key);
     rt::block_on(async {
-        let guard = lease.acquire(Duration::from_secs(3)).hold().await?.acquired().unwrap();
+        let guard = lease.acquire(Duration::from_secs(12)).hold().await?.acquired().unwrap();
         lease.release(guard.fence()).await?;
-        guard.lost().await;
+        let loss = guard.lost().await;
+        assert!(matches!(loss, LeaseLoss::Ended { .. }), "{loss:?}");
         assert!(!guard.is_valid());
         Ok(())
     })
