@@ -28,6 +28,7 @@ mod output;
 mod reads;
 mod redact;
 mod ring_change;
+mod serial;
 mod settings;
 mod terminal;
 #[cfg(test)]

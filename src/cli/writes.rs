@@ -41,7 +41,7 @@ pub(crate) async fn write(
                         None => render::put_json(&unknown_outcome(unknown.operation), None),
                     }),
                     RequestError::NotStable(unstable) => {
-                        output.print(render::put_json(&unstable.done, Some(false)));
+                        output.print(render::versioned_put_json(&unstable.done, Some(false)));
                     }
                     _ => {}
                 }
@@ -57,7 +57,7 @@ pub(crate) async fn write(
         }
     };
     match output.format {
-        Format::Json => output.print(render::put_json(&done, wait.map(|_| true))),
+        Format::Json => output.print(render::versioned_put_json(&done, wait.map(|_| true))),
         Format::Table => {
             let text = format!("{} {verb}: {}\n", output.paint.good("ok"), acks(&done));
             output.print(text);

@@ -7,6 +7,7 @@
 
 mod backup;
 pub(crate) mod columns;
+mod conditional;
 mod doctor;
 mod explain;
 mod keys;
@@ -28,6 +29,7 @@ pub(crate) use backup::{
     Detached, backed_up_json, backed_up_text, checked_json, checked_text, coverage_text,
     restored_json, restored_text,
 };
+pub(crate) use conditional::{applied_json, not_met_json, unknown_json};
 pub(crate) use doctor::doctor_text;
 #[cfg(feature = "http")]
 pub(crate) use explain::{Remarks, explain_json_with};
@@ -43,9 +45,11 @@ pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};
 pub(crate) use ring::{partitions_text, ring_text};
 pub(crate) use siblings::{siblings_json, siblings_text};
 pub(crate) use status::status_text;
+#[cfg(feature = "http")]
+pub(crate) use values::get_json;
 pub(crate) use values::{
-    LiveValue, NumberedValues, get_form, get_json, key_argument, key_command, put_command,
-    put_json, siblings_lines,
+    LiveValue, NumberedValues, get_form, key_argument, key_command, put_command, put_json,
+    siblings_lines, state_form, versioned_get_json, versioned_put_json, with_version,
 };
 
 /// Compact JSON of an answer on one line.

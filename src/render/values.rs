@@ -8,10 +8,10 @@ use serde::Serialize;
 use super::paint::Paint;
 use super::words;
 use super::{JsonBytes, json_line};
-use crate::client::{GetResponse, PutResponse};
+use crate::client::{GetResponse, PutResponse, Versioned};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::shell;
-use crate::wire::{Outcome, Source};
+use crate::wire::{Outcome, Source, Version};
 
 /// A key's live values in the order of their displayed numbers: by timestamp, then by dot.
 #[derive(Debug, Clone)]
@@ -125,11 +125,18 @@ struct GetJson<'a> {
     context: String,
     values: Vec<ValueJson>,
     omitted: u16,
+    #[serde(flatten)]
+    replicas: Option<Answered>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    short: bool,
+}
+
+/// The replicas that have answered a plain read.
+#[derive(Serialize)]
+struct Answered {
     answered: u8,
     needed: u8,
     source: Source,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    short: bool,
 }
 
 #[derive(Serialize)]
@@ -147,12 +154,40 @@ struct ValueJson {
 
 /// A read as `{bucket, key, context, values: [{value | value_base64, dot, written_at, written_by,
 /// expires_at}], …}`. A value that does not expire has no `expires_at`.
+#[cfg(feature = "http")]
 pub(crate) fn get_json(key: &Key, reply: &GetResponse) -> String {
     json_line(&get_form(key, reply))
 }
 
-/// The object that [`get_json`] prints, for embedding in a larger document.
+/// The object that `get_json` prints, for embedding in a larger document.
 pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize + use<'a> {
+    read_form(key, reply)
+}
+
+/// The state that a serial read or a watch has found, like [`get_form`]. A state does not tell
+/// which replicas have answered, so those fields are left out.
+pub(crate) fn state_form<'a>(key: &'a Key, state: &Versioned) -> impl Serialize + use<'a> {
+    GetJson { replicas: None, ..read_form(key, &state.clone().into()) }
+}
+
+/// Adds the field `version` to the object of a read or a write, if the version is known.
+pub(crate) fn with_version(form: impl Serialize, version: Option<Version>) -> impl Serialize {
+    #[derive(Serialize)]
+    struct WithVersion<T> {
+        #[serde(flatten)]
+        form: T,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<String>,
+    }
+    WithVersion { form, version: version.map(|version| version.to_string()) }
+}
+
+/// A read as the command prints it: [`get_form`] with the version.
+pub(crate) fn versioned_get_json(key: &Key, reply: &GetResponse) -> String {
+    json_line(&with_version(get_form(key, reply), reply.version()))
+}
+
+fn read_form<'a>(key: &'a Key, reply: &GetResponse) -> GetJson<'a> {
     let values = NumberedValues::of(reply).values.into_iter().map(|shown| {
         let encoded = JsonBytes::of(&shown.bytes);
         ValueJson {
@@ -172,9 +207,11 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
         context: data_encoding::BASE64URL_NOPAD.encode(&reply.context),
         values: values.collect(),
         omitted: reply.omitted,
-        answered: reply.answered,
-        needed: reply.needed,
-        source: reply.source,
+        replicas: Some(Answered {
+            answered: reply.answered,
+            needed: reply.needed,
+            source: reply.source,
+        }),
         short: reply.is_short(),
     }
 }
@@ -191,6 +228,15 @@ pub(super) struct Acks {
 /// counts replicas. The dot is null if it is unknown, and `stable` is there only if the command
 /// waited for every replica.
 pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
+    json_line(&put_form(reply, stable))
+}
+
+/// A write as the command prints it: [`put_json`] with the version.
+pub(crate) fn versioned_put_json(reply: &PutResponse, stable: Option<bool>) -> String {
+    json_line(&with_version(put_form(reply, stable), reply.version()))
+}
+
+fn put_form(reply: &PutResponse, stable: Option<bool>) -> impl Serialize + use<> {
     #[derive(Serialize)]
     struct PutJson {
         outcome: Outcome,
@@ -207,7 +253,7 @@ pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
         #[serde(skip_serializing_if = "Option::is_none")]
         stable: Option<bool>,
     }
-    json_line(&PutJson {
+    PutJson {
         outcome: reply.outcome,
         dot: reply.dot.map(|dot| dot.to_string()),
         context: data_encoding::BASE64URL_NOPAD.encode(&reply.context),
@@ -217,5 +263,5 @@ pub(crate) fn put_json(reply: &PutResponse, stable: Option<bool>) -> String {
         siblings: reply.siblings,
         operation: (reply.outcome == Outcome::Unknown).then(|| format!("{:x}", reply.operation)),
         stable,
-    })
+    }
 }

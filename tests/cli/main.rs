@@ -9,6 +9,7 @@ mod backup;
 mod bench;
 mod bucket;
 mod changes;
+mod conditions;
 mod console;
 mod copies;
 mod data_types;

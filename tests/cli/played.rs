@@ -95,6 +95,11 @@ impl Played {
         self.next().expect("a request")
     }
 
+    /// Waits for the next request, which may be of a kind that [`Message`] does not have.
+    pub fn raw_request(&mut self) {
+        self.frame().expect("a request");
+    }
+
     /// The next request other than a heartbeat; `None` once the command has closed the connection.
     pub fn next(&mut self) -> Option<Frame> {
         loop {

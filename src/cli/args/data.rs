@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::serial::{self, ConditionArgs, GetLevel};
 use super::{positive_duration, switch};
 use crate::key::DEFAULT_BUCKET;
 use crate::render::words::parse_ttl;
-use crate::wire::{Consistency, Level};
+use crate::wire::{Condition, Consistency, Level};
 
 /// Names one key.
 #[derive(Debug, Clone, Args)]
@@ -51,7 +52,14 @@ impl BucketArgs {
 pub(crate) struct ReadArgs {
     /// How many replicas must answer: one, quorum, all or a number
     /// [default: the bucket's policy, or quorum]
-    #[arg(short, long, value_name = "LEVEL", env = "RINGDOVE_READ_LEVEL", hide_env = true)]
+    #[arg(
+        short,
+        long,
+        value_name = "LEVEL",
+        env = "RINGDOVE_READ_LEVEL",
+        hide_env = true,
+        value_parser = serial::plain_level
+    )]
     pub read_level: Option<Level>,
 }
 
@@ -149,8 +157,9 @@ const GET_EXAMPLES: &str = "\
 Examples:
   ringdove get cart/ann                 the value and nothing else: pipe it anywhere
   ringdove get cart/ann -r all          ask every replica
+  ringdove get cart/ann -r serial       linearizable with the conditional writes
   ringdove get cart/ann --all           all values, if they conflict
-  ringdove get cart/ann -o json         values, dots, and the context to write back with
+  ringdove get cart/ann -o json         values, dots, and the context and version to write with
   ringdove get --lines keys.txt         one key a line in, key<TAB>value out
 
 If values conflict, the command lists them on standard error and exits with 4. If there is no
@@ -172,8 +181,10 @@ pub(crate) struct GetArgs {
     pub encoding: KeyEncoding,
     #[command(flatten)]
     pub bucket: BucketArgs,
-    #[command(flatten)]
-    pub level: ReadArgs,
+    /// How many replicas must answer: one, quorum, all or a number; or serial, for a linearizable
+    /// read [default: the bucket's policy, or quorum]
+    #[arg(short, long, value_name = "LEVEL", env = "RINGDOVE_READ_LEVEL", hide_env = true)]
+    pub read_level: Option<GetLevel>,
     #[command(flatten)]
     pub options: OptionArgs,
     /// Wait until the replicas have all that this context covers, so that you read your own writes
@@ -183,11 +194,26 @@ pub(crate) struct GetArgs {
     /// If values conflict, print all, each on a line
     #[arg(long)]
     pub all: bool,
+    /// Print the key's version, which --if-version takes, on a line before the value
+    #[arg(long)]
+    pub with_version: bool,
     /// Read many keys, one a line, from a file or standard input
-    #[arg(long, value_name = "FILE|-", conflicts_with = "all")]
+    #[arg(long, value_name = "FILE|-", conflicts_with_all = ["all", "with_version"])]
     pub lines: Option<PathBuf>,
     #[command(flatten)]
     pub many: LinesArgs,
+}
+
+impl GetArgs {
+    /// The level and the options of a plain read; `None` for a serial read.
+    pub(crate) fn consistency(&self) -> Option<Consistency> {
+        let read_level = match self.read_level {
+            Some(GetLevel::Serial) => return None,
+            Some(GetLevel::Plain(level)) => Some(level),
+            None => None,
+        };
+        Some(ReadArgs { read_level }.with(self.options))
+    }
 }
 
 /// The format of the input of `--lines`, and how many lines are in flight at once.
@@ -239,6 +265,8 @@ Examples:
   ringdove put cart/ann '[\"tea\"]' --blind           replaces nothing, adds a sibling
   ringdove put session/ann open --ttl 90s           gone after 90 seconds
   ringdove put cart/ann '[\"tea\"]' --wait stable     returns when every replica has it
+  ringdove put user/ann 17 --if-absent              exits with 9 if the key exists
+  ringdove put stock 4 --if-value 5                 compare and set
   ringdove put --lines words.tsv                    many: one key<TAB>value a line
   ringdove put --lines words.csv --format csv --skip-header
 
@@ -246,6 +274,9 @@ Without --context or --blind, put replaces the values on the replicas that it re
 use --strict at quorum, that is every value that was acknowledged before it. A write at the same
 time, or on the other side of a network split, is kept as a sibling. `get -o json` prints the
 context that --context takes.
+
+Of several conditional writes that race, only those succeed whose condition still holds. They need a
+majority of the key's replicas. If the condition does not hold, the command exits with 9.
 
 --lines reads UTF-8 and UTF-16, with any line ends, and gzip. A file that looks like another format
 is refused before anything is written. Values keep their `expires_at` or `ttl`, and those that have
@@ -286,8 +317,13 @@ pub(crate) struct PutArgs {
     )]
     pub context: Option<String>,
     /// Replace nothing: the value becomes a sibling of the others
-    #[arg(long)]
+    #[arg(long, conflicts_with = serial::CONDITION)]
     pub blind: bool,
+    /// Only if the key does not exist
+    #[arg(long, group = serial::CONDITION, help_heading = serial::HEADING)]
+    pub if_absent: bool,
+    #[command(flatten)]
+    pub condition: ConditionArgs,
     /// Delete the value after this time, by the clocks of the nodes. With --lines it replaces the
     /// expiries in the file
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
@@ -303,11 +339,19 @@ pub(crate) struct PutArgs {
     pub many: LinesArgs,
 }
 
+impl PutArgs {
+    /// The condition, if one was given.
+    pub(crate) fn chosen_condition(&self) -> Option<Condition> {
+        self.if_absent.then_some(Condition::Absent).or_else(|| self.condition.chosen())
+    }
+}
+
 const DELETE_EXAMPLES: &str = "\
 Examples:
   ringdove delete cart/ann
   ringdove delete cart/ann --context AQAB   deletes only what you had read
   ringdove delete cart/ann --wait stable    returns when every replica has it
+  ringdove delete job/7 --if-value done     exits with 9 if it has another value
   ringdove delete --lines old.txt           many: one key a line
   ringdove delete --prefix session/         counts the keys, and asks before it deletes them
 
@@ -347,6 +391,8 @@ pub(crate) struct DeleteArgs {
     #[arg(long, value_name = "CONTEXT", conflicts_with_all = ["lines", "prefix"])]
     pub context: Option<String>,
     #[command(flatten)]
+    pub condition: ConditionArgs,
+    #[command(flatten)]
     pub retry: RetryArgs,
     #[command(flatten)]
     pub wait: WaitArgs,
@@ -354,7 +400,11 @@ pub(crate) struct DeleteArgs {
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["wait", "retry", "prefix"])]
     pub lines: Option<PathBuf>,
     /// Delete all keys of the bucket that begin with this. The command counts them first
-    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["wait", "retry", "key_base64"])]
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        conflicts_with_all = ["wait", "retry", "key_base64", serial::CONDITION]
+    )]
     pub prefix: Option<OsString>,
     /// With --prefix: do not ask
     #[arg(long)]

@@ -16,6 +16,7 @@ mod manual;
 mod parse;
 mod plan;
 mod secret;
+mod serial;
 mod ttl;
 mod typed;
 
@@ -332,6 +333,10 @@ mod tests {
         "format",
         "from",
         "from_line",
+        "if_absent",
+        "if_present",
+        "if_value",
+        "if_version",
         "keep_id",
         "key_base64",
         "left",
@@ -366,6 +371,7 @@ mod tests {
         "unsorted",
         "value",
         "wait",
+        "with_version",
         "yes",
     ];
 

@@ -14,6 +14,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches, ValueEnum};
 
+use super::serial::ignored_by_serial;
 use super::{Cli, Format};
 use crate::cli::terminal;
 use crate::cli::words::fitted;
@@ -107,7 +108,7 @@ fn first_ignored_flag<'a>(
         (None, Some((flag, other))) => {
             format!("{} has no effect with {}", shown(flag), shown(other))
         }
-        (None, None) => return None,
+        (None, None) => ignored_by_serial(matches)?,
     };
     Some((command, what))
 }

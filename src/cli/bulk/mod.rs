@@ -132,7 +132,8 @@ pub(crate) async fn get(
     path: &Path,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let request = BulkAction::Get { chosen: args.level.with(args.options) };
+    let chosen = args.consistency().expect("the parser refuses a serial read with --lines");
+    let request = BulkAction::Get { chosen };
     let bucket = args.bucket.bucket.as_deref();
     let job = Job { common, bucket, lines: args.many, request };
     let mut summary = Summary::of_reads();

@@ -300,7 +300,7 @@ impl Summary {
             LineOutcome::Read(read) => {
                 let (key, got) = *read;
                 if output.format == Format::Json {
-                    output.print(render::get_json(&key, &got));
+                    output.print(render::versioned_get_json(&key, &got));
                 }
                 if got.is_missing() {
                     add_one(&mut self.not_found);

@@ -7,9 +7,12 @@ use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::reads::{not_found, note_omitted, note_short};
-use crate::cli::render::{self, NumberedValues, key_command};
-use crate::client::GetResponse;
+use crate::cli::render::{self, NumberedValues, json_line, key_command};
+use crate::cli::serial::serial_error;
+use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
+use crate::types::DataType;
+use crate::wire::{CommandError, Version};
 
 /// Reads one key, or many with `--lines`.
 pub(crate) async fn get(
@@ -24,30 +27,89 @@ pub(crate) async fn get(
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let floor = args.floor.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
-    let chosen = args.level.with(args.options);
+    let Some(chosen) = args.consistency() else {
+        return get_serial(&client, &key, args, output).await;
+    };
     let got = match client.get(&key).consistency(chosen).floor(floor.unwrap_or_default()).await {
         Ok(got) => got,
         Err(error) => return Err(read_error(&client, &key, chosen, error).await),
     };
     note_short(&got, output);
     if output.format == Format::Json {
-        output.print(render::get_json(&key, &got));
+        output.print(render::versioned_get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
+    }
+    if args.with_version {
+        print_version(&key, got.version(), output)?;
     }
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
-    if got.is_conflict() && !args.all {
-        return Err(conflict(&client, &key, &got, output).await);
+    print_values(&client, &key, &got, args.all, output).await
+}
+
+/// Reads one key at the level `serial`.
+async fn get_serial(
+    client: &Client,
+    key: &Key,
+    args: &GetArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let state = client.get(key).serial().await.map_err(|error| serial_error(key, error))?;
+    if let Some(collection) = state.data_type.filter(|it| *it != DataType::String) {
+        return Err(serial_error(key, RequestError::Command(CommandError::WrongType(collection))));
     }
-    let shown = NumberedValues::of(&got);
+    if output.format == Format::Json {
+        output.print(json_line(&render::with_version(
+            render::state_form(key, &state),
+            state.version,
+        )));
+        return Ok(if state.is_missing() { Exit::NotFound } else { Exit::Ok });
+    }
+    if args.with_version {
+        print_version(key, state.version, output)?;
+    }
+    let got = GetResponse::from(state);
+    if got.is_missing() {
+        let mut failure = not_found(key, &got);
+        failure.state = "nothing was changed; a majority of the replicas answered".to_owned();
+        return Err(failure);
+    }
+    print_values(client, key, &got, args.all, output).await
+}
+
+fn print_version(key: &Key, version: Option<Version>, output: &mut Output) -> Result<(), CliError> {
+    let version = version.ok_or_else(|| {
+        CliError::new(
+            Exit::Error,
+            format!("{key} is a counter or has too many values, so this read shows no version"),
+            "nothing was changed",
+            format!("read it serially:\n{}", key_command("get", key, "-r serial --with-version")),
+        )
+    })?;
+    output.print(format!("{version}\n"));
+    Ok(())
+}
+
+/// Prints the only value of a key, or with `all` each of its values.
+async fn print_values(
+    client: &Client,
+    key: &Key,
+    got: &GetResponse,
+    all: bool,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    if got.is_conflict() && !all {
+        return Err(conflict(client, key, got, output).await);
+    }
+    let shown = NumberedValues::of(got);
     for value in &shown.values {
         output.print(&value.bytes);
         if output.newline || shown.values.len() > 1 {
             output.print("\n");
         }
     }
-    note_omitted(&got, output);
+    note_omitted(got, output);
     Ok(Exit::Ok)
 }
 

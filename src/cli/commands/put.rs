@@ -6,6 +6,7 @@ use crate::cli::connection::{connect, context_of, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::serial::{WriteKind, write_if};
 use crate::cli::writes::{note_conflict, value_of, write};
 
 /// Writes one key, or many with `--lines`.
@@ -22,7 +23,7 @@ pub(crate) async fn put(
     let context = args.context.as_deref().map(context_of).transpose()?;
     let value = value_of(args.value.as_deref().unwrap_or_default(), output)?;
     let client = connect(common).await?;
-    let mut request = client.put(&key, value).consistency(args.level.with(args.options));
+    let mut request = client.put(&key, value);
     request = match context {
         Some(context) => request.context(context),
         None if args.blind => request.blind(),
@@ -34,6 +35,11 @@ pub(crate) async fn put(
     if let Some(operation) = args.retry.retry {
         request = request.retry(operation);
     }
+    // A level or an option from the environment is a default for plain writes only.
+    if let Some(condition) = args.chosen_condition() {
+        return write_if(&key, request, condition, WriteKind::Put, output).await;
+    }
+    let request = request.consistency(args.level.with(args.options));
     let done = write(&key, request, args.wait.stable(), output, "written").await?;
     note_conflict(&key, &done, output);
     Ok(Exit::Ok)

@@ -228,5 +228,5 @@ fn golden_values() {
     let text =
         siblings_lines(&NumberedValues::of(&reply), &names, 60, Paint::Plain).join("\n") + "\n";
     golden("siblings-show.txt", &text);
-    golden("get.json", &get_json(&key(), &reply));
+    golden("get.json", &versioned_get_json(&key(), &reply));
 }

@@ -9,6 +9,7 @@ use crate::cli::connection::{connect, context_of, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::serial::{WriteKind, write_if};
 use crate::cli::writes::{note_conflict, write};
 
 /// Deletes one key, or many with `--lines` or `--prefix`.
@@ -26,7 +27,17 @@ pub(crate) async fn delete(
     let bytes = args.key.as_ref().map(|key| key.as_encoded_bytes()).unwrap_or_default();
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let context = args.context.as_deref().map(context_of).transpose()?;
+    let condition = args.condition.chosen();
+    if condition.is_some() && args.retry.retry.is_some() {
+        return Err(CliError::usage(
+            "a conditional delete leaves nothing by which --retry could recognise it",
+            "leave out --retry; with --if-version, a repeated delete cannot remove a newer value",
+        ));
+    }
     let client = connect(common).await?;
+    if let Some(condition) = condition {
+        return write_if(&key, client.delete(&key), condition, WriteKind::Delete, output).await;
+    }
     let mut request = client.delete(&key).consistency(args.level.with(args.options));
     if let Some(context) = context {
         request = request.context(context);

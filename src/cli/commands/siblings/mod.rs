@@ -68,7 +68,7 @@ async fn show_one(
     let got = client.get(&key).consistency(chosen).await.map_err(|error| key_error(&key, error))?;
     note_short(&got, output);
     if output.format == Format::Json {
-        output.print(render::get_json(&key, &got));
+        output.print(render::versioned_get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
     }
     if got.is_missing() {
