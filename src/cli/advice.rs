@@ -15,12 +15,13 @@ use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
-const KEY_COMMANDS: [&str; 13] = [
+const KEY_COMMANDS: [&str; 14] = [
     "get",
     "put",
     "delete",
     "expire",
     "persist",
+    "lease",
     "counter",
     "map",
     "set",

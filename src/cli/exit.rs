@@ -27,6 +27,10 @@ pub enum Exit {
     Degraded,
     /// A condition of the request does not hold, so nothing was changed.
     ConditionNotMet,
+    /// `lease run` has stopped its command, because the lease could not be kept.
+    LeaseLost,
+    /// The command of `lease run` has ended with this exit code, as a shell would show it.
+    Command(u8),
     /// Ctrl-C or SIGTERM ended the command early.
     Interrupted,
 }
@@ -45,6 +49,8 @@ impl Exit {
             Exit::Refused => 7,
             Exit::Degraded => 8,
             Exit::ConditionNotMet => 9,
+            Exit::LeaseLost => 10,
+            Exit::Command(code) => code,
             // The number that shells use for a process ended by SIGINT.
             Exit::Interrupted => 130,
         }
@@ -63,6 +69,8 @@ impl Exit {
             Exit::Refused => "refused",
             Exit::Degraded => "degraded",
             Exit::ConditionNotMet => "condition not met",
+            Exit::LeaseLost => "lease lost",
+            Exit::Command(_) => "command",
             Exit::Interrupted => "interrupted",
         }
     }
@@ -80,6 +88,8 @@ impl Exit {
             Exit::Refused => "refused",
             Exit::Degraded => "degraded",
             Exit::ConditionNotMet => "condition_not_met",
+            Exit::LeaseLost => "lease_lost",
+            Exit::Command(_) => "command",
             Exit::Interrupted => "interrupted",
         }
     }

@@ -30,6 +30,8 @@ mod redact;
 mod ring_change;
 mod serial;
 mod settings;
+#[cfg(target_os = "linux")]
+mod supervisor;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -52,6 +54,10 @@ pub use exit::Exit;
 
 /// Runs the command line of this process, and returns its exit code.
 pub fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if let Some(exit) = supervisor::run_if_internal() {
+        return exit.into();
+    }
     let cli = match args::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return usage(&error).into(),

@@ -26,6 +26,7 @@ pages! {
     getting_started: "getting-started.md",
     consistency: "consistency.md",
     conditions: "conditions.md",
+    leases: "leases.md",
     conflicts: "conflicts.md",
     console: "console.md",
     data_types: "data-types.md",

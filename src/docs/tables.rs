@@ -90,6 +90,7 @@ fn every_exit_code_has_its_row() {
         Exit::Refused,
         Exit::Degraded,
         Exit::ConditionNotMet,
+        Exit::LeaseLost,
         Exit::Interrupted,
     ];
     assert_eq!(told, all.map(Exit::number));

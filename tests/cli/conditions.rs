@@ -11,11 +11,6 @@ use super::stable::Three;
 
 const ABSENT: &str = "0000000000000000";
 
-/// Runs a command whose words have no blanks.
-fn at(peer: &Peer, line: &str) -> Ended {
-    peer.run(&Vec::from_iter(line.split(' ')))
-}
-
 fn version_in(ended: &Ended) -> String {
     ended.json()["version"].as_str().unwrap_or_else(|| panic!("{}", ended.out)).to_owned()
 }
@@ -24,7 +19,7 @@ fn version_in(ended: &Ended) -> String {
 fn a_write_is_done_only_if_its_condition_holds() {
     let dir = directory();
     let peer = Peer::start(dir.path());
-    let run = |line: &str| at(&peer, line);
+    let run = |line: &str| peer.typed(line);
     for line in ["put k v --if-present", "put k v --if-value v", "delete k --if-present"] {
         let told = run(line).with(9);
         assert!(told.err.contains("not met, because k has no value\n"), "{}", told.err);
@@ -71,7 +66,7 @@ fn a_write_is_done_only_if_its_condition_holds() {
 fn siblings_other_types_and_odd_bytes_meet_conditions() {
     let dir = directory();
     let peer = Peer::start(dir.path());
-    let run = |line: &str| at(&peer, line);
+    let run = |line: &str| peer.typed(line);
     run("put cart tea").with(0);
     let blind = run("put cart milk --blind -o json").with(0);
     assert!(blind.json().get("version").is_none(), "{}", blind.out);
@@ -167,7 +162,7 @@ fn racing_commands_have_one_winner_also_with_a_dead_node() {
             codes.iter().position(|code| *code == 0).expect("a winner")
         };
         let winner = race(&|racer| format!("put {key} {racer} --if-absent"));
-        let read = at(three.at(1), &format!("get {key} -r serial --with-version")).with(0).out;
+        let read = three.at(1).typed(&format!("get {key} -r serial --with-version")).with(0).out;
         let (version, value) = read.split_once('\n').expect("two lines");
         assert_eq!(value, winner.to_string());
         let winner = race(&|racer| format!("put {key} then-{racer} --if-version {version}"));
@@ -215,8 +210,8 @@ fn a_write_without_an_answer_is_unknown_and_can_be_retried() {
 
     let peer = Peer::start(dir.path());
     let retry = format!("put k v --if-absent --retry {operation}");
-    assert_eq!(at(&peer, &retry).with(0).out, at(&peer, &retry).with(0).out);
-    at(&peer, "put k v --if-absent").with(9);
+    assert_eq!(peer.typed(&retry).with(0).out, peer.typed(&retry).with(0).out);
+    peer.typed("put k v --if-absent").with(9);
 
     // Levels and options from the environment are for plain requests.
     let mut put = ringdove(&["put", "k", "w", "--if-present", "--endpoint", &peer.addr]);

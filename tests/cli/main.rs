@@ -18,6 +18,9 @@ mod failover;
 mod files;
 mod interrupts;
 mod keys;
+#[cfg(target_os = "linux")]
+mod lease_run;
+mod leases;
 mod lines;
 mod logs;
 mod played;

@@ -3,10 +3,10 @@
 //! Invariant: every wait is for a condition, with a timeout. A node's process is ended when its
 //! handle is dropped.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -74,6 +74,73 @@ pub fn fed(args: &[&str], input: &[u8]) -> Ended {
     ended
 }
 
+/// Reads the lines of a stream on a thread, so that a wait for one can have a timeout.
+fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
+    let (sender, lines) = channel();
+    std::thread::spawn(move || {
+        for line in BufReader::new(stream).lines().map_while(Result::ok) {
+            if sender.send(line).is_err() {
+                return;
+            }
+        }
+    });
+    lines
+}
+
+/// A command that runs beside the test. It is killed when this is dropped.
+pub struct Running {
+    child: Child,
+    out: Receiver<String>,
+    err: Receiver<String>,
+}
+
+impl Running {
+    pub fn start(mut command: Command) -> Self {
+        let mut child = command.spawn().expect("it runs");
+        let out = lines_of(child.stdout.take().expect("piped"));
+        let err = lines_of(child.stderr.take().expect("piped"));
+        Running { child, out, err }
+    }
+
+    pub fn id(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(self.id(), signal).expect("its child");
+    }
+
+    /// Waits for the next line of standard output.
+    pub fn line(&self) -> String {
+        let line = self.out.recv_timeout(PATIENCE);
+        line.unwrap_or_else(|error| panic!("{error}: {:?}", Vec::from_iter(self.err.try_iter())))
+    }
+
+    /// Waits for its end. The result has the lines that were not read before.
+    pub fn end(mut self) -> Ended {
+        let rest = |lines: &Receiver<String>| {
+            let mut text = String::new();
+            loop {
+                match lines.recv_timeout(PATIENCE) {
+                    Ok(line) => text += &format!("{line}\n"),
+                    Err(RecvTimeoutError::Disconnected) => return text,
+                    Err(RecvTimeoutError::Timeout) => panic!("it does not end: {text}"),
+                }
+            }
+        };
+        let (out, err) = (rest(&self.out), rest(&self.err));
+        let code = self.child.wait().expect("it ends").code().expect("it was not killed");
+        Ended { code, out, err }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
 /// A node in a process of its own.
 pub struct Peer {
     pub child: Child,
@@ -104,15 +171,7 @@ impl Peer {
     pub fn run_by(mut command: Command) -> Self {
         let pages = tempfile::tempdir().expect("a temporary directory");
         let mut child = command.env("RINGDOVE_PAGES", pages.path()).spawn().expect("it runs");
-        let (sender, lines) = channel();
-        let out = BufReader::new(child.stdout.take().expect("piped"));
-        std::thread::spawn(move || {
-            for line in out.lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
-        });
+        let lines = lines_of(child.stdout.take().expect("piped"));
         let mut peer = Peer { child, _pages: pages, lines, addr: String::new() };
         let listening = peer.says("listening on ");
         let words: Vec<&str> = listening.split([' ', ',']).collect();
@@ -133,6 +192,11 @@ impl Peer {
 
     pub fn run(&self, args: &[&str]) -> Ended {
         run(&[args, &["--endpoint", &self.addr]].concat())
+    }
+
+    /// Runs a command whose words have no blanks.
+    pub fn typed(&self, line: &str) -> Ended {
+        self.run(&Vec::from_iter(line.split(' ')))
     }
 
     pub fn fed(&self, args: &[&str], input: &[u8]) -> Ended {

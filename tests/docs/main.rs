@@ -92,6 +92,7 @@ pages! {
     data_types_run: "src/docs/data-types.md",
     #[ignore = "needs redis-cli"]
     scripts_run: "src/docs/scripts.md",
+    leases_run: "src/docs/leases.md",
     expiry_runs: "src/docs/expiry.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",

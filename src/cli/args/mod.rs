@@ -12,6 +12,7 @@ mod bucket;
 mod cluster;
 mod data;
 mod keys;
+mod lease;
 mod manual;
 mod parse;
 mod plan;
@@ -42,6 +43,9 @@ pub(crate) use data::{
     WriteArgs,
 };
 pub(crate) use keys::{ExportArgs, ImportArgs, KeysArgs};
+#[cfg(target_os = "linux")]
+pub(crate) use lease::RunArgs;
+pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
 pub(crate) use manual::ManualArgs;
 pub(crate) use plan::{
     AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, DoctorArgs, ForceArgs, Joins, LeaveArgs,
@@ -80,6 +84,7 @@ Exit codes:
   2  usage                    7  refused
   3  not found                8  degraded
   4  conflicting values       9  condition not met
+                              10  lease lost
                               130  interrupted
 
 Most flags can also be set by an environment variable: RINGDOVE_ENDPOINT for --endpoint, and so on.
@@ -216,6 +221,8 @@ pub(crate) enum Command {
     Expire(ExpireArgs),
     /// Remove the TTL of a key, so that it never expires
     Persist(PersistArgs),
+    /// Hold a lock that ends by itself, or run a command under one
+    Lease(LeaseArgs),
     /// Add to and read counters, which count every increment
     Counter(CounterArgs),
     /// Write and read maps, whose fields merge
@@ -333,6 +340,8 @@ mod tests {
         "format",
         "from",
         "from_line",
+        "grace",
+        "holder",
         "if_absent",
         "if_present",
         "if_value",

@@ -24,7 +24,7 @@ use crate::wire::Level;
 const RISKY_COMMANDS: [&str; 9] =
     ["bucket", "abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// The names that other stores use for a command, each with Ringdove's name.
-const SYNONYMS: [(&str, &str); 18] = [
+const SYNONYMS: [(&str, &str); 19] = [
     ("incr", "counter"),
     ("hash", "map"),
     ("hset", "map"),
@@ -43,6 +43,7 @@ const SYNONYMS: [(&str, &str); 18] = [
     ("list", "keys"),
     ("scan", "keys"),
     ("dump", "export"),
+    ("lock", "lease"),
 ];
 
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
@@ -248,6 +249,14 @@ fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> 
         }
         ErrorKind::UnknownArgument => {
             let named = |word: &str| typed.iter().any(|typed| typed == OsStr::new(word));
+            // The words of the command for `lease run` may be those of any other command.
+            if command_at(table, typed).is_some_and(|at| typed[at] == "lease") {
+                if named("run") && !named("--") {
+                    let tip = "put -- between the name of the lease and the command".into();
+                    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+                }
+                return error;
+            }
             let (path, takes): (&[&str], _) = if named("resolve") && named("siblings") {
                 (&["siblings", "resolve"], "resolve takes one KEY, and its value after --value")
             } else if named("put") {

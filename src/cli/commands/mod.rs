@@ -18,6 +18,7 @@ mod get;
 mod import;
 mod inspect;
 mod keys;
+mod lease;
 mod manual;
 mod members;
 mod plan;
@@ -30,7 +31,7 @@ mod status;
 mod ttl;
 mod typed;
 
-use super::args::{Command, Common};
+use super::args::{Command, Common, LeaseArgs, LeaseCommand};
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
@@ -47,6 +48,7 @@ pub(super) fn run(
         Command::Demo(args) => demo::demo(common, args, output),
         #[cfg(feature = "http")]
         Command::Console(args) => rt::block_on(console::console(common, args, output)),
+        Command::Lease(args) => rt::block_on(lease::lease(common, args, output)),
         asking => rt::block_on(dispatch(common, asking, output)),
     }
 }
@@ -63,6 +65,12 @@ async fn dispatch(
         Command::Delete(args) => delete::delete(common, args, output).await,
         Command::Expire(args) => ttl::expire(common, args, output).await,
         Command::Persist(args) => ttl::persist(common, args, output).await,
+        // It would take over the signals and the child processes of the demo.
+        Command::Lease(LeaseArgs { command: LeaseCommand::Run(_) }) => Err(CliError::usage(
+            "the demo cannot run other programs",
+            "try `lease acquire NAME` here, or `lease run` with a node of `ringdove start`",
+        )),
+        Command::Lease(args) => lease::lease(common, args, output).await,
         Command::Counter(args) => typed::counter(common, args, output).await,
         Command::Map(args) => typed::map(common, args, output).await,
         Command::Set(args) => typed::set(common, args, output).await,
