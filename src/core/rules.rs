@@ -295,6 +295,8 @@ pub enum Rule {
     SerialConfirm,
     /// A beaten coordinator runs its commands again only if its proposal has not won.
     SerialOnce,
+    /// A replica that may be part of a lost majority votes only under a new epoch.
+    SerialNewEpoch,
     /// A replica finishes or deletes the marks that a coordinator has left.
     SweepMarks,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
@@ -350,7 +352,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 148] = [
+    pub const ALL: [Rule; 149] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -477,6 +479,7 @@ impl Rule {
         Rule::SerialOpen,
         Rule::SerialConfirm,
         Rule::SerialOnce,
+        Rule::SerialNewEpoch,
         Rule::SweepMarks,
         Rule::EqualIsQuiet,
         Rule::StripResidual,

@@ -24,7 +24,7 @@ use super::upgrade;
 use super::zones::final_zone;
 use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
-    plan_around,
+    plan_around, record_restores,
 };
 use crate::ring::{MemberNumber, Ring};
 use crate::wire::control::ControlMessage;
@@ -123,11 +123,12 @@ impl RingDriver {
     /// The next ring that the leader wants, by the first of these rules that applies:
     ///
     /// 1. The cluster switches to a newer protocol.
-    /// 2. Ready nodes join, and partitions are planned again.
-    /// 3. Partitions that were meant for a missing member get other goals.
-    /// 4. Partitions take the steps that members have reported ready, and leaving members with
+    /// 2. The partitions of members that have lost data get a new epoch.
+    /// 3. Ready nodes join, and partitions are planned again.
+    /// 4. Partitions that were meant for a missing member get other goals.
+    /// 5. Partitions take the steps that members have reported ready, and leaving members with
     ///    nothing left are removed.
-    /// 5. Actor IDs are retired.
+    /// 6. Actor IDs are retired.
     fn next_ring(
         &self,
         core: &Core,
@@ -136,6 +137,9 @@ impl RingDriver {
     ) -> Result<Option<Ring>, Refused> {
         let Phase::Member(members) = &core.phase else { return Ok(None) };
         if let Some(next) = upgrade::switched(members, ring) {
+            return Ok(Some(next));
+        }
+        if let Some(next) = record_restores(ring, &self.progress.all()) {
             return Ok(Some(next));
         }
         let up = |number| members.is_up(number);
@@ -183,7 +187,9 @@ impl RingDriver {
         let said = self.partial_reports.entry(report).or_default();
         said.insert(shard);
         // A partition's slots are spread over the shards, so the node is done only when all are.
-        if said.len() == usize::from(core.me.config.shards) {
+        // A restore is the matter of one shard.
+        let is_restore = matches!(report.stage, steps::Stage::Restored(_));
+        if is_restore || said.len() == usize::from(core.me.config.shards) {
             self.partial_reports.remove(&report);
             self.next_report = self.next_report.min(core.me.now + REPORT_SEND_INTERVAL);
             self.on_reports(core, &[report]);

@@ -43,6 +43,7 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
         away: Vec::new(),
         policies: Default::default(),
         placement: Default::default(),
+        restores: Vec::new(),
         secret,
         dead,
         highest,

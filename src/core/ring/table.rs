@@ -89,6 +89,10 @@ pub struct Ring {
     /// is before the switch.
     #[serde(default, skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
+    /// The random numbers of the latest [restores](super::steps::Stage::Restored) for which
+    /// partitions got a new epoch, oldest first. Not serialized while empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<u64>,
 }
 
 /// A member that left while it did not answer. Only its disk may hold some writes, so its actors

@@ -50,6 +50,7 @@ impl<D: Disk> Shard<D> {
                 Ready::Renew(renewing) => self.write_renewal(*renewing),
                 Ready::Typed(typed) => self.begin_typed(typed.0, typed.1),
                 Ready::Surveyed(id, survey) => self.on_surveyed(id, survey),
+                Ready::Voted(id, clocks) => self.on_voted(id, clocks),
                 Ready::GroupAnswered(id, response) => self.on_group_answered(id, *response),
                 Ready::NextInQueue(slot) => self.start_queued(slot),
             }
@@ -123,7 +124,14 @@ impl<D: Disk> Shard<D> {
                 self.puts.on_local_failed(core, id);
             }
             AfterFsync::SerialVoted(member, head) => {
-                self.after_fsync(AfterFsync::Voted(member, head), durable)
+                let vote = if !durable {
+                    PeerMessage::Declined(Decline::ReadOnly)
+                } else if core.abstains(head.slot) {
+                    PeerMessage::Declined(Decline::Unsettled)
+                } else {
+                    PeerMessage::StoredBeside(core.store.clock(head.slot).clone())
+                };
+                core.send(member, head, vote);
             }
             AfterFsync::SerialLocalAck(id) => self.after_fsync(AfterFsync::LocalAck(id), durable),
             AfterFsync::Answer(id) => core.on_answer_durable(id, durable),

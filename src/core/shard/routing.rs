@@ -246,6 +246,7 @@ impl<D: Disk> Shard<D> {
         let before = self.core.view.replace(view.clone());
         self.core.start_recovery_if_needed();
         self.core.update_recovery(&view);
+        self.core.ask_for_new_epoch();
         self.update_transitions(&view);
         self.anti_entropy.on_view(&mut self.core, &self.outgoing);
         self.hints.redirect_to_replicas(&self.core, &view);

@@ -23,6 +23,8 @@ pub enum PeerMessage {
     /// The replica has made an overwrite durable, but has other live values that it did not cover.
     /// The set has their dots and their writers' contexts. Only sent if [`Store::overwrites`] asks
     /// for it.
+    ///
+    /// It is also the answer to the batch of a serial operation. The set is then the slot's clock.
     StoredBeside(DotSet),
     /// The member has declined a request, or its answer does not count.
     Declined(Decline),

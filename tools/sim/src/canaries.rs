@@ -114,6 +114,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_ttl_record_deletes_no_member"),
     (Rule::SerialAdopt, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialOpen, "a_decision_that_only_its_coordinator_committed_is_adopted"),
+    (Rule::SerialNewEpoch, "a_lost_majority_votes_again_only_under_a_new_epoch"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
 ];
 
@@ -216,6 +217,7 @@ const SERIAL: &[Rule] = &[
     Rule::SerialOpen,
     Rule::SerialConfirm,
     Rule::SerialOnce,
+    Rule::SerialNewEpoch,
     Rule::SweepMarks,
 ];
 

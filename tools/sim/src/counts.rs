@@ -180,6 +180,8 @@ counts! {
     unknown_calls "unknown calls",
     /// Serial calls that were put in a linear order.
     ordered_calls "serial calls in order",
+    /// Rings that gave a new epoch to the partitions of a restored shard.
+    new_epochs "new epochs after a restore",
     /// Pairs of an increment or a member and a read that had to know of it, and showed it.
     additions_read "additions held to a later read",
     /// Stages of directed histories.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ringdove::causality::Actor;
 use ringdove::ring::MemberNumber;
+use ringdove::ring::steps::Report;
 use ringdove::shard::Origin;
 use ringdove::storage::{MemoryMake, MemorySync, ReadTicket, SegmentJob, SyncJob};
 use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect};
@@ -65,6 +66,8 @@ pub(crate) enum SimEvent {
     RetirementRound,
     /// Some partitions of the ring take a step.
     Move,
+    /// The leader gives a new epoch to the partitions of a shard that has reported a restore.
+    NewEpoch(Report),
     /// A node learns of the newest ring.
     Learn { node: usize },
     /// A fault happens, or is repaired.
@@ -113,6 +116,7 @@ impl SimEvent {
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound
             | SimEvent::Move
+            | SimEvent::NewEpoch(_)
             | SimEvent::Learn { .. }
             | SimEvent::Fault
             | SimEvent::Resume { .. }

@@ -178,6 +178,9 @@ pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
                 if more == 1 { "actor ID is" } else { "actor IDs are" }
             )
         }
+        (true, true) if new.restores != old.restores => {
+            format!("epoch {}: replicas that have lost data vote again", new.epoch)
+        }
         (true, true) => format!("epoch {}: partitions changed", new.epoch),
         (false, true) => format!("epoch {}: {come} joins", new.epoch),
         (true, false) => format!("epoch {}: {gone} leaves", new.epoch),

@@ -36,6 +36,7 @@ pub(super) fn ring_of(ids: &[u128]) -> Ring {
         away: Vec::new(),
         policies: Default::default(),
         placement: Default::default(),
+        restores: Vec::new(),
         protocol: 0,
     }
 }

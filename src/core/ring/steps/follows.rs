@@ -37,9 +37,10 @@ pub fn replica_sets_follow(next: &Ring, ring: &Ring) -> Result<(), RingError> {
             return refuse("it is split while its replicas change", new);
         }
         // The epoch is the fence for requests, so it must change exactly when the replicas or the
-        // step do.
+        // step do, or when a replica was restored.
         if (&new.row, &new.change) == (&old.row, &old.change) {
-            if new.since != old.since {
+            let is_restored = next.restores != ring.restores && new.since == next.epoch;
+            if new.since != old.since && !is_restored {
                 return refuse("it is marked as changed, but is the same", new);
             }
         } else if new.since != next.epoch {

@@ -13,6 +13,7 @@ mod advance;
 mod change;
 mod follows;
 mod refusal;
+mod restores;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -21,12 +22,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cover, Epoch, MemberNumber, Partition, Ring, Slot};
+use super::{Cover, Epoch, Feature, MemberNumber, Partition, Ring, Slot};
 
 pub use advance::{Limits, advance};
 pub use change::{Newcomer, RingChange, apply_changes, plan_around, retire_actors, set_goals};
 pub use follows::replica_sets_follow;
 pub use refusal::Refused;
+pub use restores::record_restores;
 pub use setting::SettingChange;
 
 crate::released_names!(ring::steps);
@@ -45,6 +47,10 @@ pub enum Stage {
     /// The member is leaving, and has no hints left. This concerns no partition, so it is reported
     /// for the first.
     Delivered,
+    /// A shard of the member has lost data that no other replica may have, and waits for a new
+    /// epoch of all its partitions. It recognizes that ring by this random number. The report names
+    /// no particular partition or step.
+    Restored(u64),
 }
 
 /// A member's report on a partition. It is valid until the partition takes its next step.
@@ -72,6 +78,11 @@ impl Report {
             Stage::Covered => !at.before().is_empty() && at.row.contains(&self.by),
             Stage::Dropped => at.former.contains(&self.by),
             Stage::Delivered => ring.member(self.by).is_some_and(|member| member.leaving),
+            Stage::Restored(nonce) => {
+                return ring.has(Feature::Serial)
+                    && ring.member(self.by).is_some()
+                    && !ring.restores.contains(&nonce);
+            }
         };
         awaited && (at.first, at.since) == (self.first, self.since)
     }

@@ -295,7 +295,7 @@ impl AntiEntropy {
         if !recovers {
             core.on_transition_pulled(slot, with, epoch);
         }
-        core.on_recovery_pulled(slot, with, recovers);
+        core.on_recovery_pulled(slot, (with, epoch), recovers);
     }
 
     /// Calls [`Self::note_caught_up`] for each slot of a partition that lies in a class.

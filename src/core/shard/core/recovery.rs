@@ -14,6 +14,21 @@ pub(in crate::shard) struct Recovery {
     pub(in crate::shard) begun: bool,
     /// For each slot that has not caught up, the members that this process has copied it from.
     pub(in crate::shard) slots: BTreeMap<Slot, CopiedFrom>,
+    pub(in crate::shard) new_epoch: NewEpoch,
+}
+
+/// Whether a shard needs a new epoch for its partitions before it votes in serial operations.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(in crate::shard) enum NewEpoch {
+    /// It has lost nothing, or has found all of it again so far.
+    #[default]
+    NotNeeded,
+    /// It needs one, and has not asked yet, because the cluster has no serial operations.
+    Needed,
+    /// It has asked for one with this random number.
+    Awaited(u64),
+    /// The ring has given one since the shard lost its data.
+    Given,
 }
 
 /// The members from which a slot was copied completely, each with whether its own copy was
@@ -97,6 +112,16 @@ pub(in crate::shard) fn may_count(
 /// Whether a slot has been copied from enough members to count for all quorums again.
 pub(in crate::shard) fn has_caught_up(view: &View, slot: Slot, copied_from: &CopiedFrom) -> bool {
     [Scope::Cluster, Scope::Zone].into_iter().all(|scope| may_count(view, slot, copied_from, scope))
+}
+
+/// Whether the members that a slot was copied from hold everything that a majority has
+/// acknowledged. If not, a majority has lost data.
+pub(in crate::shard) fn has_lost_nothing(
+    view: &View,
+    slot: Slot,
+    copied_from: &CopiedFrom,
+) -> bool {
+    source_sets(view.ring.partition(slot)).all(|set| overlaps_quorums(copied_from, set, view))
 }
 
 /// Whether the members that were copied from hold everything that a quorum of this set can have

@@ -119,6 +119,9 @@ pub(in crate::shard) enum Ready {
     Typed(Box<(TypedRequest, Option<Survey>)>),
     /// The survey of the group with this ID has met its level.
     Surveyed(u64, Survey),
+    /// A majority has the batch of the serial group with this ID. These are the clocks of the other
+    /// replicas in it.
+    Voted(u64, Vec<(MemberNumber, DotSet)>),
     /// The survey of the group with this ID has failed, or its batch has ended.
     GroupAnswered(u64, Box<Response>),
     /// The first group of serial requests in this slot may begin.

@@ -16,18 +16,22 @@
 //! replica that lost data copies nothing, and counts for nothing until its copy is no longer
 //! needed. If copies are counted by zone, the same applies to local quorums within the zone.
 //!
-//! Invariant: the store is marked as recovering until every slot has caught up. The progress is
-//! kept only in memory, so after a restart the node copies again. Not here: how data loss is
-//! detected (`server`, `control`), and the copying itself (`anti_entropy`).
+//! In the second case a majority may have lost data, and the shard needs a new epoch before it
+//! votes in serial operations again (`turns`).
+//!
+//! Invariant: the store is marked as recovering until every slot has caught up, and the ring has
+//! given that epoch. The progress is kept only in memory, so after a restart the node copies again.
+//! Not here: how data loss is detected (`server`, `control`), and the copying itself
+//! (`anti_entropy`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::causality::DotSet;
 use crate::key::Key;
-use crate::ring::{MemberNumber, Ring, Scope, Slot, View};
+use crate::ring::{Epoch, MemberNumber, Ring, Scope, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::core::recovery::{CopiedFrom, has_caught_up, may_count};
+use crate::shard::core::recovery::{NewEpoch, has_caught_up, has_lost_nothing, may_count};
 use crate::storage::Disk;
 
 impl<D: Disk> Core<D> {
@@ -43,11 +47,13 @@ impl<D: Disk> Core<D> {
         view.map_or_else(BTreeSet::new, |view| self.recovery.waits_for(view, class, classes))
     }
 
-    /// Whether any slot of a partition has not caught up.
+    /// Whether any slot of a partition has not caught up, or the shard waits for a new epoch.
+    /// Another replica that catches up with such a copy must not conclude that nothing is lost.
     pub(in crate::shard) fn is_recovering_partition(&self, ring: &Ring, index: usize) -> bool {
         let first = ring.partitions[index].first;
         let next = self.recovery.slots.range(first..).next();
         next.is_some_and(|(slot, _)| ring.partition_index(*slot) == index)
+            || self.awaits_new_epoch()
     }
 
     /// Whether the local replica of a slot counts for no read of this scope, because it is
@@ -90,9 +96,17 @@ impl<D: Disk> Core<D> {
             self.config.shard,
             self.recovery.len()
         );
-        // The mark is in the log, so that a restart does not end the recovery early.
-        if self.is_recovering() != self.store.recovering() {
-            self.store.stage_recovering(self.is_recovering());
+        if view.ring.partitions.iter().any(|partition| partition.row == [view.me]) {
+            self.need_new_epoch();
+        }
+        self.mark_recovery();
+    }
+
+    /// Records in the log whether the recovery goes on, so that a restart does not end it early.
+    pub(super) fn mark_recovery(&mut self) {
+        let goes_on = self.is_recovering() || self.awaits_new_epoch();
+        if goes_on != self.store.recovering() {
+            self.store.stage_recovering(goes_on);
             self.staged();
         }
     }
@@ -103,10 +117,16 @@ impl<D: Disk> Core<D> {
         if !self.is_recovering() {
             return;
         }
-        let waits = |slot: &Slot, copied_from: &CopiedFrom| {
-            is_party(view, *slot) && !has_caught_up(view, *slot, copied_from)
-        };
-        self.recovery.slots.retain(|slot, copied_from| waits(slot, copied_from));
+        let mut has_lost = false;
+        self.recovery.slots.retain(|slot, copied_from| {
+            let waits = is_party(view, *slot) && !has_caught_up(view, *slot, copied_from);
+            has_lost |=
+                !waits && view.is_replica(*slot) && !has_lost_nothing(view, *slot, copied_from);
+            waits
+        });
+        if has_lost {
+            self.need_new_epoch();
+        }
         self.end_recovery();
     }
 
@@ -114,8 +134,7 @@ impl<D: Disk> Core<D> {
     fn end_recovery(&mut self) {
         if !self.is_recovering() {
             log::info!("shard {}: caught up with other replicas", self.config.shard);
-            self.store.stage_recovering(false);
-            self.staged();
+            self.mark_recovery();
         }
     }
 
@@ -141,12 +160,12 @@ impl<D: Disk> Core<D> {
         self.recovery.slots.contains_key(&slot)
     }
 
-    /// Records that a slot was copied completely from the replica `with`. `recovers` says whether
-    /// that replica was catching up itself.
+    /// Records that a slot was copied completely from the replica `with`, whose ring had this
+    /// epoch. `recovers` says whether that replica was catching up itself.
     pub(in crate::shard) fn on_recovery_pulled(
         &mut self,
         slot: Slot,
-        with: MemberNumber,
+        (with, epoch): (MemberNumber, Epoch),
         recovers: bool,
     ) {
         let Some(view) = &self.view else { return };
@@ -155,7 +174,12 @@ impl<D: Disk> Core<D> {
         // A settling replica may lack acknowledged writes too, so it is no complete source either.
         let settles = partition.settling().is_some_and(|(settling, _)| settling == with);
         copied_from.insert(with, !recovers && !settles);
-        if has_caught_up(view, slot, copied_from) {
+        let is_done = has_caught_up(view, slot, copied_from);
+        // A replica with a newer ring may have lost data too, and vote only under a newer epoch.
+        if epoch > view.ring.epoch || is_done && !has_lost_nothing(view, slot, copied_from) {
+            self.need_new_epoch();
+        }
+        if is_done {
             self.recovery.slots.remove(&slot);
             self.end_recovery();
         }
@@ -166,6 +190,10 @@ impl<D: Disk> Core<D> {
         // If recovery has not begun yet, `start_recovery_if_needed` adds the slot when it does.
         if self.recovery.begun {
             self.recovery.slots.insert(slot, BTreeMap::new());
+            // An epoch that was given before this loss does not stand for it.
+            if self.recovery.new_epoch == NewEpoch::Given {
+                self.recovery.new_epoch = NewEpoch::NotNeeded;
+            }
         }
     }
 }

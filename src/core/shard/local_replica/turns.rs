@@ -1,13 +1,19 @@
-//! Commits the decisions of serial operations to the local replica, and keeps track of the dots
-//! that this shard has used for them.
+//! The local replica's part in serial operations: it commits their decisions, keeps track of the
+//! dots that this shard has used for them, and knows whether it may vote.
 //!
 //! Invariant: a turn enters the clock after all of its deltas. Not here: how a turn is decided
 //! (`types::serial`).
 
+use rand::RngExt;
+
 use crate::causality::{Actor, Delta, Dot, DotSet, Value};
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::steps::{Report, Stage};
+use crate::ring::{Epoch, Feature, Scope, Slot};
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
+use crate::shard::core::recovery::NewEpoch;
+use crate::shard::event::Effect;
 use crate::storage::Disk;
 use crate::types::Subkey;
 use crate::wire::{Mark, WriteBatch};
@@ -46,6 +52,51 @@ impl<D: Disk> Core<D> {
         if clock.base(actor) < used {
             self.give_up_actor();
         }
+    }
+
+    /// Whether the local copy of a slot has no vote in serial operations. A vote is also a read, so
+    /// a copy that may lack earlier votes must not give one.
+    pub(in crate::shard) fn abstains(&self, slot: Slot) -> bool {
+        self.has_no_vote(slot, Scope::Cluster)
+            || self.is_catching_up(slot, Scope::Cluster)
+            || self.awaits_new_epoch()
+    }
+
+    /// Whether the shard has asked for a new epoch, which the ring has not given yet.
+    pub(super) fn awaits_new_epoch(&self) -> bool {
+        matches!(self.recovery.new_epoch, NewEpoch::Awaited(_))
+    }
+
+    /// Notes that turns may be lost for good. They will be counted again, so fencing numbers would
+    /// repeat under the present epoch.
+    pub(super) fn need_new_epoch(&mut self) {
+        if self.recovery.new_epoch == NewEpoch::NotNeeded && holds(Rule::SerialNewEpoch) {
+            self.recovery.new_epoch = NewEpoch::Needed;
+            self.ask_for_new_epoch();
+        }
+    }
+
+    /// Asks for a new epoch if one is needed, or notes that the current ring has given it.
+    pub(in crate::shard) fn ask_for_new_epoch(&mut self) {
+        let Some(view) = self.view.clone().filter(|it| it.ring.has(Feature::Serial)) else {
+            return;
+        };
+        let nonce = match self.recovery.new_epoch {
+            NewEpoch::NotNeeded | NewEpoch::Given => return,
+            // A ring with a number that was drawn after the loss is newer than all lost turns. The
+            // ring that this node has may be from a backup, so a higher epoch alone proves nothing.
+            NewEpoch::Needed => self.rng.random(),
+            NewEpoch::Awaited(nonce) => nonce,
+        };
+        if view.ring.restores.contains(&nonce) {
+            self.recovery.new_epoch = NewEpoch::Given;
+        } else {
+            self.recovery.new_epoch = NewEpoch::Awaited(nonce);
+            let (first, stage) = (view.ring.partitions[0].first, Stage::Restored(nonce));
+            let report = Report { first, since: Epoch(0), by: view.me, stage };
+            self.effects.push(Effect::Report(report));
+        }
+        self.mark_recovery();
     }
 
     /// Whether this shard knows of all that will ever be added to the runs of an actor. That holds

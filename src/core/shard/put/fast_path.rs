@@ -515,6 +515,7 @@ impl Puts {
             routes: put.routes,
             batch,
             met_subkeys: false,
+            clocks: Vec::new(),
         };
         self.waiting.insert(id, wake, bytes, request);
     }

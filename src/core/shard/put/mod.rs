@@ -45,7 +45,7 @@ use bytes::Bytes;
 
 use super::core::Core;
 use super::hints::Hints;
-use super::in_flight::continuations::Coordinator;
+use super::in_flight::continuations::{Coordinator, Ready};
 use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
 use super::local_replica::LiveValues;
@@ -145,6 +145,8 @@ pub(super) struct PutRequest {
     batch: Option<Box<WriteBatch>>,
     /// Whether a replica has answered an overwrite by reporting subkeys of the key.
     met_subkeys: bool,
+    /// The clocks with which replicas have acknowledged the batch of a serial operation.
+    clocks: Vec<(MemberNumber, DotSet)>,
 }
 
 /// The writes that a shard coordinates.
@@ -359,6 +361,7 @@ impl Puts {
             routes: None,
             batch,
             met_subkeys: false,
+            clocks: Vec::new(),
         };
         core.metrics.puts += 1;
         // The delta leaves before the local fsync, so that all replicas write in parallel.
@@ -404,7 +407,7 @@ impl Puts {
     }
 
     /// Handles a replica's acknowledgement. `uncovered` holds the values that it reports for an
-    /// overwrite.
+    /// overwrite, or its clock for a serial operation.
     pub(super) fn on_stored<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -427,9 +430,13 @@ impl Puts {
             if put.is_in_scope(core, from) {
                 put.acks.add_replica(from);
             }
-            if let Some(uncovered) = uncovered.filter(|_| put.overwrites) {
-                put.met_subkeys |= uncovered.is_empty();
-                put.uncovered.union(&uncovered);
+            match uncovered {
+                Some(uncovered) if put.overwrites => {
+                    put.met_subkeys |= uncovered.is_empty();
+                    put.uncovered.union(&uncovered);
+                }
+                Some(clock) if put.is_serial() => put.clocks.push((from, clock)),
+                Some(_) | None => {}
             }
         }
         self.advance(core, id, put);
@@ -560,6 +567,10 @@ impl Puts {
                 return core.refuse(reply_to, put.token, reason);
             }
         }
+        if let (ReplyTo::Group(group), Outcome::Ok, true) = (reply_to, outcome, put.is_serial()) {
+            core.ready.push_back(Ready::Voted(group, std::mem::take(&mut put.clocks)));
+            return self.end(core, id, put, outcome);
+        }
         let (owners, fallbacks) = put.reported_acks(outcome);
         let reply = PutReply {
             outcome,
@@ -606,6 +617,7 @@ fn count_local_ack<D: Disk>(core: &Core<D>, put: &mut PutRequest) {
     } else if view.is_replica(slot) {
         if core.is_unsettled(slot, put.options.scope())
             || put.applied_while_copying
+            || put.is_serial() && core.abstains(slot)
             || !ack_counts(core, put, me)
         {
             // The write is on this disk, which is as good as a hint until the replica counts.

@@ -150,6 +150,7 @@ pub(super) fn reset_acks<D: Disk>(
 ) {
     put.acks.clear();
     put.ack_states.clear();
+    put.clocks.clear();
     put.pending_hints.clear();
     put.to_retry.clear();
     put.routes = None;

@@ -5,8 +5,8 @@
 //!
 //! - Only members of the replica set that this node knows count, and a new one only after it has
 //!   settled. A write waits for that until its deadline.
-//! - All acknowledgements that count for the first write of an overwrite were given under one epoch
-//!   of the replica set.
+//! - All acknowledgements that count for the first write of an overwrite, or for the batch of a
+//!   serial operation, were given under one epoch of the replica set.
 //!
 //! Not here: how a replica settles (`replica_sets::transitions`), and fallbacks for unreachable
 //! replicas (`send`).
@@ -17,7 +17,7 @@ use super::{AckState, PutRequest, Puts, check_uncovered, count_local_ack};
 use crate::ring::{MemberNumber, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
+use crate::shard::in_flight::continuations::Coordinator;
 use crate::shard::zones;
 use crate::storage::Disk;
 use crate::wire::Outcome;
@@ -39,8 +39,8 @@ impl Puts {
     /// Adapts a write to a new view. If its replica set has changed, the write is sent to the
     /// current replicas.
     ///
-    /// The first write of an overwrite starts again. Any other write keeps the acknowledgements of
-    /// members that are still replicas.
+    /// A write whose acknowledgements are also a read starts again. Any other write keeps the
+    /// acknowledgements of members that are still replicas.
     pub(in crate::shard) fn on_view<D: Disk>(
         &mut self,
         core: &mut Core<D>,
@@ -68,8 +68,8 @@ impl Puts {
         // before they fenced the old epoch, so a new replica copies it from them.
         let needed = zones::needed(view, put.slot(), put.level, put.options);
         put.acks.change_replica_set(&replica_set, settling, needed);
-        if put.overwrites && holds(Rule::AskAgain) {
-            return self.restart_overwrite(core, view, id, put);
+        if (put.overwrites || put.is_serial()) && holds(Rule::AskAgain) {
+            return self.restart(core, view, id, put);
         }
         put.ack_states.retain(|member, _| replica_set.contains(member));
         // A pending hint cannot count if its target has left the set, or its holder has joined it.
@@ -101,35 +101,31 @@ impl Puts {
     }
 
     /// Resends the first write of an overwrite, with the same dot, and counts only the new answers.
+    /// The same is done with the batch of a serial operation.
     ///
     /// An acknowledgement of an overwrite also reports which other values the replica held. A
     /// quorum of such answers reports every acknowledged value only if all were given under one
     /// replica set, because after a change replicas copy values that their earlier answers could
     /// not report. Values that were reported already stay reported.
-    fn restart_overwrite<D: Disk>(
-        &mut self,
-        core: &mut Core<D>,
-        view: &View,
-        id: u64,
-        mut put: PutRequest,
-    ) {
+    fn restart<D: Disk>(&mut self, core: &mut Core<D>, view: &View, id: u64, mut put: PutRequest) {
         // Answers, disk reads and fsyncs that are still in flight must match no request.
         let id = self.waiting.change_id(id, core.ids.draw());
         let (slot, key, dot) = (put.slot(), put.key.clone(), put.dot);
         // Fallbacks must be asked again, too, early enough to answer before the deadline.
         let time_left = put.deadline.saturating_sub(core.now.elapsed);
         reset_acks(core, view, &mut put, time_left);
-        let is_replica = view.is_replica(slot);
-        put.checking_uncovered = is_replica;
-        put.applied_while_copying = core.is_still_copying(slot, put.options.scope());
+        let (reports, local_ack) = (put.overwrites && view.is_replica(slot), put.local_ack(id));
+        put.checking_uncovered = reports;
+        put.applied_while_copying =
+            put.overwrites && core.is_still_copying(slot, put.options.scope());
         replicate(core, view, id, &mut put, Fanout::Direct);
         self.rearm(core, id, &put);
         self.waiting.restore(id, put);
-        if is_replica {
+        if reports {
             // The local replica is one of the answers, so it must report what it has copied since.
             check_uncovered(core, slot, key, dot, Coordinator::Own(id));
         } else {
-            core.when_synced(AfterFsync::LocalAck(id));
+            core.when_synced(local_ack);
         }
     }
 

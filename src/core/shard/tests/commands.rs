@@ -5,10 +5,10 @@ use std::error::Error;
 use bytes::Bytes;
 
 use crate::types::{Content, DataType};
-use crate::wire::{Command, CommandResult, Condition, Conditions, Expiry, Increment};
+use crate::wire::{Command, CommandResult, Condition, Conditions, Expiry, Increment, LeaseCommand};
 
-/// Parses `get`, `setnx V`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M`, `smembers` or
-/// `scard`.
+/// Parses `get`, `setnx V`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M`, `smembers`,
+/// `scard` or `acquire HOLDER`.
 pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
     let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
     let member = Bytes::from(argument.to_owned());
@@ -31,6 +31,10 @@ pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
         "srem" => Command::Remove { data_type: DataType::Set, members: vec![member] },
         "smembers" => Command::all(DataType::Set, false),
         "scard" => Command::Count { data_type: DataType::Set },
+        "acquire" => {
+            let holder = argument.to_owned();
+            Command::Lease(LeaseCommand::Acquire { holder, ttl_ms: 600_000, id: 0 })
+        }
         other => return Err(format!("no such command for a key: {other}").into()),
     })
 }
@@ -47,6 +51,9 @@ pub(super) fn describe(result: &CommandResult) -> String {
             let mut names = Vec::from_iter(members.iter().map(|(name, _)| text(name)));
             names.sort();
             format!("members [{}]", names.join(" "))
+        }
+        CommandResult::Lease { lease: Some(lease), .. } => {
+            format!("{} holds it with fence {}", lease.holder, lease.fence)
         }
         other => format!("{other:?}"),
     }

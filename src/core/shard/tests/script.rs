@@ -44,6 +44,7 @@
 //!   leave n1 · left n1             a member is leaving; it has left
 //!   zone n1 a                      a member changes its zone at once
 //!   apply-zone n1 a                an operator asks for that
+//!   restores                       the restores that were reported get their new epoch
 //!   give-up n1                     an operator gives up the data of a member
 //!
 //! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1

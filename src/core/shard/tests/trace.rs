@@ -5,7 +5,7 @@ use std::fmt::Display;
 use super::commands;
 use crate::causality::{Delta, Dot, DotSet, Renewals, Value};
 use crate::ring::MemberNumber;
-use crate::ring::steps::Report;
+use crate::ring::steps::{Report, Stage};
 use crate::shard::Effect;
 use crate::wire::{
     Action, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Relay, Relayed, Request,
@@ -274,6 +274,9 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
             format!("n{node} => client {}", describe_response(&frame.message))
         }
         Effect::Send(to, frame) => message(node, to.0, frame, false),
+        Effect::Report(Report { stage: Stage::Restored(_), .. }) => {
+            format!("n{node} => node asks for a new epoch")
+        }
         Effect::Report(report) => {
             let Report { first, since, stage, by: _ } = report;
             format!("n{node} => node {stage:?} partition {first} since epoch {since}")

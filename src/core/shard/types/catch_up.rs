@@ -40,7 +40,8 @@ impl<D: Disk> Shard<D> {
                 let share =
                     if group.terms.options.available { self.core.config.hedge_divisor } else { 1 };
                 let until = now + group.deadline.saturating_sub(now) / share;
-                (group.stage, group.had) = (Stage::CatchingUp(until), clock.clone());
+                group.stage = Stage::CatchingUp(until);
+                group.had.union(clock);
                 // A write that a later one has overtaken is not in flight.
                 let has_gap = group.survey.ahead.iter().any(|(_, theirs)| clock.has_gap_in(theirs));
                 if has_gap {
@@ -58,6 +59,9 @@ impl<D: Disk> Shard<D> {
         let (missed, (answered, needed)) = (group.survey.ahead.len(), group.survey.answered);
         if missed > 0 {
             let answered = answered.saturating_sub(missed as u8).min(needed.saturating_sub(1));
+            if group.turn.is_some() {
+                return self.fail_group(id, group, &FailureReason::SerialNotDecided);
+            }
             if !group.terms.options.available {
                 let (answered, needed) = (answered.into(), needed.into());
                 return self.fail_group(

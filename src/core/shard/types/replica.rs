@@ -46,6 +46,10 @@ impl<D: Disk> Shard<D> {
         let vote = match batch.turn {
             Some(turn) => {
                 self.core.commit(head.slot, batch.deltas, turn);
+                if self.core.abstains(head.slot) {
+                    self.on_clock_grown(head.slot);
+                    return self.core.send(from, head, PeerMessage::Declined(Decline::Unsettled));
+                }
                 AfterFsync::SerialVoted(from, head)
             }
             None => {

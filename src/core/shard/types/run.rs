@@ -305,21 +305,9 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) fn on_group_answered(&mut self, id: u64, response: Response) {
         let Some(mut group) = self.types.groups.take(id) else { return };
         match (group.stage, response) {
-            (Stage::Writing, Response::PutReply(reply)) if group.turn.is_some() => {
-                self.on_turn_written(id, group, &reply);
-            }
-            // The advice to use a lower level is of no use to a serial operation.
-            (Stage::Surveying, Response::Failure(reason)) if group.turn.is_some() => {
-                let reason = match reason {
-                    FailureReason::TooFewReplicasForRead { needed, reachable, .. } => {
-                        FailureReason::NoMajority { needed, reachable }
-                    }
-                    _ if reason.code() == FailureCode::LevelNotMet => {
-                        FailureReason::SerialNotDecided
-                    }
-                    _ => reason,
-                };
-                self.fail_group(id, group, &reason);
+            // The batch of a serial group that has met its level ends in `on_voted` instead.
+            (Stage::Writing, Response::PutReply(_)) if group.turn.is_some() => {
+                self.fail_group(id, group, &FailureReason::SerialNotDecided);
             }
             (Stage::Surveying, Response::Failure(reason)) => {
                 self.end_survey(group.token, id);

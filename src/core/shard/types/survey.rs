@@ -77,6 +77,9 @@ impl<D: Disk> Shard<D> {
             return self.pass_on_group(id, group);
         }
         self.types.behind.remove(&(token.slot(), id));
+        if group.turn.is_some() {
+            return self.repeat_round(id, group);
+        }
         let (level, options) = match group.asks_majority {
             true => (Level::Quorum, Options::NONE.with_available(true)),
             false => (group.terms.read, group.terms.options.with_available(group.makes_do())),
@@ -92,10 +95,8 @@ impl<D: Disk> Shard<D> {
             forwarded: false,
         };
         let floor = group.stabilises.clone().unwrap_or_default();
-        if group.turn.is_none() {
-            let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
-            self.types.surveys.insert((token, id), open);
-        }
+        let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
+        self.types.surveys.insert((token, id), open);
         group.stage = Stage::Surveying;
         self.types.groups.rearm(id, self.timer_after(&group));
         self.types.groups.restore(id, group);

@@ -11,19 +11,26 @@ use crate::wire::Mark;
 /// The step of the protocol that a group is in.
 #[derive(Debug, Default)]
 pub(super) enum Phase {
-    /// It reads a majority, and has no claim.
+    /// It writes an empty batch to read a majority, and has no claim.
     #[default]
     Looking,
     /// It makes sure that a majority has what it has read, because its requests write nothing.
     Confirming,
     /// It leaves this turn to another coordinator, at most until this time.
     Waiting(u64, Duration),
-    /// It writes this claim, and then reads a majority.
+    /// It writes this claim, and catches up with the replicas that have taken it.
     Claiming(Mark),
-    /// It writes this proposal, and then reads a majority.
+    /// It does the same with this proposal.
     Proposing(Mark),
     /// It writes the decision of this turn to the key.
     Committing(u64),
+}
+
+impl Phase {
+    /// Whether the group catches up with the replicas that acknowledge its batch.
+    pub(super) fn reads(&self) -> bool {
+        matches!(self, Phase::Looking | Phase::Claiming(_) | Phase::Proposing(_))
+    }
 }
 
 /// The state of a group of serial requests.
@@ -35,10 +42,12 @@ pub(super) struct TurnState {
     pub(super) own: Option<Mark>,
     /// Whether the current proposal or commit is that of `own`.
     pub(super) is_own: bool,
-    /// The last turn in the local clock when the latest survey began.
+    /// The last turn in the local clock when the latest round began that reads.
     pub(super) surveyed_turn: u64,
     /// All dots that the entry of the marks covered at that time.
     pub(super) surveyed: DotSet,
+    /// The local clock when the latest round began. After that round a majority has all of it.
+    pub(super) shared: DotSet,
     /// The marks of later turns that were there when `own` was judged. If `own` wins, they are from
     /// before a loss of data.
     pub(super) orphans: Vec<Dot>,

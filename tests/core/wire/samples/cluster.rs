@@ -71,6 +71,7 @@ pub(super) fn vote() -> ControlMessage {
         away: Vec::new(),
         policies: Default::default(),
         placement: Default::default(),
+        restores: Vec::new(),
         protocol: 0,
     };
     let after = RingId { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };

@@ -72,6 +72,7 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         away: Vec::new(),
         policies: Default::default(),
         placement: Default::default(),
+        restores: Vec::new(),
         protocol: 0,
     }
 }

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove::ring::MemberNumber;
+use ringdove::ring::steps::Stage;
 use ringdove::shard::{Effect, Event};
 use ringdove::wire::{Frame, Payload, Response};
 
@@ -200,6 +201,7 @@ impl World {
             }
             SimEvent::RetirementRound => self.run_retirement_round(),
             SimEvent::Move => self.move_on(),
+            SimEvent::NewEpoch(report) => self.give_new_epoch(report),
             SimEvent::Learn { node } => self.learn(node),
             SimEvent::Fault => self.fault(),
             SimEvent::Resume { node, start } => self.cluster.resume(node, start),
@@ -290,6 +292,9 @@ impl World {
                     self.reply(node, origin, frame);
                 }
                 Effect::Gathered(..) => {}
+                Effect::Report(report) if matches!(report.stage, Stage::Restored(_)) => {
+                    self.schedule_new_epoch(report)
+                }
                 Effect::Report(report) => {
                     self.moves.note_report(&mut self.cluster, node, shard, report)
                 }

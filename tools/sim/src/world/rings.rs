@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::ring::steps::replica_sets_follow;
+use ringdove::ring::steps::{Report, record_restores, replica_sets_follow};
 use ringdove::ring::{Epoch, Member, Partition, Ring, Slot};
 
 use crate::cluster::Cluster;
@@ -41,6 +41,25 @@ impl World {
             self.cluster.counts.moves += 1;
             self.decide(next, whole);
         }
+    }
+
+    /// Lets a shard's report of a restore reach the leader after a while.
+    pub(crate) fn schedule_new_epoch(&mut self, report: Report) {
+        let wait = self.actor_gc.rng.around(Duration::from_millis(300));
+        self.cluster.schedule_in(wait, SimEvent::NewEpoch(report));
+    }
+
+    /// Decides the ring that a restored shard waits for, unless that is done.
+    pub(crate) fn give_new_epoch(&mut self, report: Report) {
+        let Some(next) = record_restores(&self.cluster.ring, &[report]) else { return };
+        if self.cluster.zones_are_cut {
+            return self.schedule_new_epoch(report);
+        }
+        if let Err(why) = replica_sets_follow(&next, &self.cluster.ring) {
+            return self.cluster.violate("ring", why.to_string());
+        }
+        self.cluster.counts.new_epochs += 1;
+        self.decide(next, []);
     }
 
     /// Makes `ring` the next ring, and checks the slots in `whole`, whose replicas have just

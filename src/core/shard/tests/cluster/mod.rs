@@ -138,6 +138,7 @@ impl Cluster {
             settings: Settings { copies: plan.replica_set.len() as u8, ..Settings::default() },
             policies: plan.policies.clone(),
             placement: Default::default(),
+            restores: Vec::new(),
             ..ring_of((1..=plan.nodes).map(member))
         };
         if plan.is_switched {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::super::steps::{member, step};
 use super::Cluster;
 use crate::causality::{Actor, RetiredActors};
-use crate::ring::steps::{Report, RingChange, Verdict, apply_changes};
+use crate::ring::steps::{Report, RingChange, Verdict, apply_changes, record_restores};
 use crate::ring::{Copies, Epoch, Ring};
 use crate::shard::Event;
 
@@ -93,6 +93,10 @@ impl Cluster {
                     }
                     (partition.change, partition.since) = (None, epoch);
                 }
+            }
+            ["restores"] => {
+                let reports = Vec::from_iter(self.reports.iter().copied());
+                next = record_restores(&next, &reports).ok_or("no restore was reported")?;
             }
             ["give-up", name] => next.lost.push(member(name)?),
             _ => next

@@ -57,7 +57,7 @@ impl<D: Disk> Shard<D> {
     fn draft_of(&mut self, group: &Group, actor: Actor, deltas: Vec<(Key, Delta<Value>)>) -> Draft {
         let mut draft = Draft::on_scratch(actor, self.core.store.clock(group.slot()).clone());
         if deltas.is_empty() {
-            // After a loss of data the turns go back, but a new replica raises the epoch.
+            // After a loss of data the turns go back, but the epoch has been raised.
             let (slot, turns) = (group.slot(), self.core.last_turn(group.slot()) + 1);
             draft.fence =
                 Some(u64::from(self.core.replica_set_epoch(slot).0) * FENCES_PER_EPOCH + turns);

@@ -1,26 +1,28 @@
 //! Serial operations: commands that exclude each other, although no node is a leader.
 //!
 //! The serial operations of a slot take *turns*. For each turn a majority agrees on a *decision*:
-//! the deltas that some commands make. The agreement is Disk Paxos, and its only tools are strict
-//! quorum writes and quorum reads. Replicas keep no other state for it than ordinary values
-//! ([`Mark`](crate::wire::Mark)s) and the number of the last turn in the slot's clock.
+//! the deltas that some commands make. The agreement is Disk Paxos, and its only tool is the
+//! *round*: a strict quorum write that each replica acknowledges with its clock. If one has more
+//! than the coordinator, the coordinator catches up with it, and has then read a majority. Replicas
+//! keep no other state for it than ordinary values ([`Mark`](crate::wire::Mark)s) and the number of
+//! the last turn in the slot's clock.
 //!
 //! ```text
-//! claim ─▶ survey ─▶ judge or adopt ─▶ propose ─▶ survey ─▶ commit ─▶ answers, and tidy
-//!   ▲         │ beaten                              │ beaten
-//!   └─────────┴─────────────────────────────────────┘
+//! claim ─▶ judge or adopt ─▶ propose ─▶ commit ─▶ answers, and tidy
+//!  ▲ │ beaten                   │ beaten
+//!  └─┴──────────────────────────┘
 //! ```
 //!
-//! 1. The coordinator writes a *claim* of the next turn, with a ballot, and reads a majority.
+//! 1. The coordinator writes a *claim* of the next turn, with a ballot, in a round.
 //! 2. If it finds proposals for the turn, it *adopts* the decision with the highest ballot.
 //!    Otherwise it *judges*: it runs its commands on a scratch copy of the key (`judge`).
-//! 3. It writes the decision as a *proposal*, and reads a majority. Unless that shows a higher
-//!    ballot, the turn is decided.
+//! 3. It writes the decision as a *proposal*, in a round. Unless that shows a higher ballot, the
+//!    turn is decided.
 //! 4. It *commits* the deltas to the key, and adds the turn to the clock. Then it answers, and
 //!    deletes the marks.
 //!
-//! Of two coordinators that each write and then read, at least one sees the other. So either the
-//! higher claim beats the lower proposal, or it finds and adopts it.
+//! Two majorities share a replica, which shows the earlier of two marks to the writer of the later.
+//! So either the higher claim beats the lower proposal, or it finds and adopts it.
 //!
 //! The dots of a decision belong to a second actor ID of the node that has judged
 //! ([`Actor::serial`](crate::causality::Actor::serial)), and follow those that the slot's clock has

@@ -8,26 +8,23 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::judge::{NO_TURN, requeue};
-use crate::causality::{Actor, Delta, Dot, Resolve, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Resolve, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
-use crate::shard::in_flight::typed::timeout_ms;
+use crate::shard::in_flight::typed::{Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::shard::types::group::{Group, Job, Stage};
 use crate::shard::types::run::STEP_PAUSE;
 use crate::shard::types::turn::Phase;
 use crate::storage::Disk;
-use crate::wire::{
-    Ballot, Command, FailureReason, Level, Mark, Options, Outcome, PutReply, StoreReason,
-    WriteBatch,
-};
+use crate::wire::{Ballot, Command, FailureReason, Level, Mark, Options, StoreReason, WriteBatch};
 
 /// The least time that a coordinator gives a rival to finish its turn.
 const PATIENCE_MIN: Duration = Duration::from_millis(25);
-/// It also gives it the time of this many writes, because a turn takes five round trips.
+/// It also gives it the time of this many writes, because a turn takes three, and waits in between.
 const PATIENCE_WRITES: u32 = 8;
 /// After this many losses a coordinator claims the next turn even if a rival is there first.
 const LOSSES_MAX: u32 = 6;
@@ -59,7 +56,9 @@ impl<D: Disk> Shard<D> {
             return self.end_group(id, group.slot());
         }
         match may_look {
-            true => self.survey_in(id, group, Phase::Looking),
+            true => {
+                self.in_turn(id, group, |shard, id, group, _| shard.read(id, group, Phase::Looking))
+            }
             false => self.in_turn(id, group, Self::claim),
         }
     }
@@ -73,11 +72,19 @@ impl<D: Disk> Shard<D> {
         writes_nothing
     }
 
-    /// Continues a group whose survey or pause has ended. The local copy has all that the survey
-    /// has found.
+    /// Continues a group whose round or pause has ended. The local copy has all that the replicas
+    /// had when they acknowledged that round.
     pub(in crate::shard::types) fn continue_turn(&mut self, id: u64, group: Group) {
         self.types.behind.remove(&(group.slot(), id));
         self.in_turn(id, group, Self::next_step);
+    }
+
+    /// Asks a majority again, because the group cannot catch up with the one that has answered.
+    pub(in crate::shard::types) fn repeat_round(&mut self, id: u64, mut group: Group) {
+        let phase = std::mem::take(&mut group.state().phase);
+        if let Err(failed) = self.read(id, group, phase) {
+            self.fail_group(id, failed.0, &failed.1);
+        }
     }
 
     /// Takes a step with the local marks, and fails the group if that is impossible.
@@ -113,7 +120,7 @@ impl<D: Disk> Shard<D> {
     /// Whether the local copy has the decision of a turn, whichever that was.
     fn knows_decision(&self, group: &Group, turn: u64) -> bool {
         let surveyed = group.turn.as_ref().map_or(0, |it| it.surveyed_turn);
-        // A majority had the decision before a later turn began, so the survey has brought it.
+        // A majority had the decision before a later turn began, so the round has brought it.
         self.core.last_turn(group.slot()) == turn || surveyed > turn
     }
 
@@ -139,11 +146,10 @@ impl<D: Disk> Shard<D> {
             }
             return self.claim_after(id, group, marks, turn);
         }
-        // Marks may have been deleted during the survey, of a turn that this copy lacks. A majority
-        // has that turn then, so the next survey brings it.
+        // Marks may have been deleted during the round, of a turn that this copy lacks. A majority
+        // has that turn then, so the next round brings it.
         if covered.highest(Actor::TURNS) > last && covered != group.state().surveyed {
-            self.survey_in(id, group, phase);
-            return Ok(());
+            return self.read(id, group, phase);
         }
         match phase {
             Phase::Looking => {
@@ -151,9 +157,10 @@ impl<D: Disk> Shard<D> {
                 if is_open || group.state().own.is_some() || !self.writes_nothing(&mut group) {
                     return self.claim(id, group, marks);
                 }
+                let is_shared = self.core.store.clock(slot).is_within(&group.state().shared);
                 if group.finished.is_empty() {
                     self.pause(id, group, Phase::Waiting(0, now), STEP_PAUSE);
-                } else if holds(Rule::SerialConfirm) {
+                } else if !is_shared && holds(Rule::SerialConfirm) {
                     group.state().surveyed_turn = last;
                     let key = group.key.clone();
                     return self.write(id, group, Phase::Confirming, |_| (key, Vec::new(), 0));
@@ -178,16 +185,16 @@ impl<D: Disk> Shard<D> {
             Phase::Claiming(claim) => self.propose(id, group, claim, marks),
             Phase::Proposing(decided) => self.commit(id, group, decided),
             Phase::Confirming | Phase::Committing(_) | Phase::Waiting(..) => {
-                unreachable!("no survey follows these")
+                unreachable!("these read nothing")
             }
         }
     }
 
-    fn survey_in(&mut self, id: u64, mut group: Group, phase: Phase) {
-        let (slot, state) = (group.slot(), group.state());
-        (state.phase, state.surveyed_turn) = (phase, self.core.last_turn(slot));
-        state.surveyed = self.core.covered_by_marks(slot);
-        self.begin_survey(id, group);
+    /// Reads a majority with an empty batch. A plain survey would not do: each replica must be read
+    /// after it has got the group's marks, and it acknowledges a batch only when it has.
+    fn read(&mut self, id: u64, group: Group, phase: Phase) -> Result<(), Box<Failed>> {
+        let key = group.key.clone();
+        self.write(id, group, phase, |_| (key, Vec::new(), 0))
     }
 
     fn pause(&mut self, id: u64, mut group: Group, phase: Phase, pause: Duration) {
@@ -228,10 +235,7 @@ impl<D: Disk> Shard<D> {
                 }
                 // The clock no longer tells the single dots of a retired actor.
                 Some(dot) if clock.contains(dot) => Err(Box::new((group, NO_TURN))),
-                Some(_) | None => {
-                    self.survey_in(id, group, Phase::Looking);
-                    Ok(())
-                }
+                Some(_) | None => self.read(id, group, Phase::Looking),
             };
         }
         let rivals = || marks.iter().map(|(_, it)| it).filter(|it| it.turn == turn);
@@ -360,8 +364,15 @@ impl<D: Disk> Shard<D> {
             Err(reason) => return Err(Box::new((group, reason))),
         };
         // A majority gets all that the coordinator has seen, so that no later read shows less.
-        let needs = self.core.store.clock(group.slot()).clone();
+        let slot = group.slot();
+        let needs = self.core.store.clock(slot).clone();
         let (key, deltas, turn) = apply(self);
+        if phase.reads() {
+            (group.survey.began_ms, group.had) = (self.core.now.wall_ms, needs.clone());
+            let state = group.state();
+            (state.surveyed_turn, state.shared) = (self.core.last_turn(slot), needs.clone());
+            state.surveyed = self.core.covered_by_marks(slot);
+        }
         let state = group.state();
         (state.phase, state.write_began) = (phase, now);
         let until = self.timer_after(&group);
@@ -371,30 +382,29 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Continues a group whose batch has ended.
-    pub(in crate::shard::types) fn on_turn_written(
-        &mut self,
-        id: u64,
-        mut group: Group,
-        reply: &PutReply,
-    ) {
-        if reply.outcome == Outcome::Unknown {
-            return self.fail_group(id, group, &NO_TURN);
-        }
+    /// Continues a group whose batch a majority has, whose other replicas had these `clocks`.
+    pub(in crate::shard) fn on_voted(&mut self, id: u64, clocks: Vec<(MemberNumber, DotSet)>) {
+        let Some(mut group) = self.types.groups.take(id) else { return };
         let (key, slot, state) = (group.key.clone(), group.slot(), group.state());
         state.write_took = self.core.now.elapsed - state.write_began;
-        match std::mem::take(&mut state.phase) {
-            phase @ (Phase::Claiming(_) | Phase::Proposing(_)) => self.survey_in(id, group, phase),
+        match state.phase {
+            Phase::Looking | Phase::Claiming(_) | Phase::Proposing(_) => {
+                let (voters, began_ms) = (clocks.len() as u8 + 1, group.survey.began_ms);
+                let answered = (voters, voters);
+                let survey = Survey { began_ms, ahead: clocks, answered, is_majority: true };
+                self.catch_up(id, Group { survey, stage: Stage::Surveying, ..group });
+            }
             Phase::Confirming => {
                 let turn = state.surveyed_turn;
                 self.finish_turn(id, group, turn);
             }
             Phase::Committing(turn) if state.is_own => self.finish_turn(id, group, turn),
             Phase::Committing(turn) => {
+                state.phase = Phase::Looking;
                 self.tidy(&key, slot, turn, &[]);
                 self.begin_turn(id, group);
             }
-            Phase::Looking | Phase::Waiting(..) => unreachable!("these write nothing"),
+            Phase::Waiting(..) => unreachable!("it writes nothing"),
         }
     }
 
