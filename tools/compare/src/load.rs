@@ -82,7 +82,7 @@ impl<P: Protocol> Client for Polled<P> {
         let source = |batch: &mut Vec<u32>, limit: usize| {
             batch.extend((0..limit).map(|_| data.random_key()));
         };
-        let work = Work { write: cell.write, command: cell.command, value: &data.value };
+        let work = Work { write: cell.writes(), command: cell.command(), value: &data.value };
         let mut pool = ConnectionPool::dial(self, work, cell.connections)?;
         let mut window = Window::new(servers, seconds)?;
         pool.drive(cell.pipe.into(), source, |requests, sent_at| {

@@ -2,6 +2,7 @@
 //!
 //! `README.md` says how each store is run, and what the columns mean.
 
+mod conditional;
 mod load;
 mod null_node;
 mod options;

@@ -21,6 +21,13 @@ pub struct Options {
     /// Measure these Redis commands, on the stores that have them, in place of puts and gets
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub commands: Vec<RedisCommand>,
+    /// Measure these conditional writes, on the stores that have them, in place of puts and gets
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',',
+        conflicts_with_all = ["commands", "synced", "keys"])]
+    pub conditional: Vec<Conditional>,
+    /// Send all conditional writes to one node of a store, instead of spreading the connections
+    #[arg(long, requires = "conditional")]
+    pub one_node: bool,
     /// Sizes of values
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100",
         value_parser = clap::value_parser!(u32).range(1..=1_048_576))]
@@ -133,6 +140,36 @@ impl RedisCommand {
             RedisCommand::Hget => RedisCommand::Hset,
             writes => writes,
         }
+    }
+}
+
+/// A workload of conditional writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Conditional {
+    /// Compare-and-set of keys that each connection has to itself
+    Cas,
+    /// Compare-and-set of one key, repeated until it succeeds
+    HotCas,
+    /// The same, with a random pause and a read before each attempt
+    HotJitter,
+    /// A script that reads and writes one key
+    HotScript,
+}
+
+impl Conditional {
+    /// The name in the table and in options.
+    pub fn name(self) -> &'static str {
+        match self {
+            Conditional::Cas => "cas",
+            Conditional::HotCas => "hot-cas",
+            Conditional::HotJitter => "hot-jitter",
+            Conditional::HotScript => "hot-script",
+        }
+    }
+
+    /// Whether all connections compete for one key.
+    pub fn is_hot(self) -> bool {
+        self != Conditional::Cas
     }
 }
 

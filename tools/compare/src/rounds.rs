@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use crate::Fallible;
+use crate::conditional::{DIGITS, Load, Values};
 use crate::load::Client;
 use crate::options::{Options, Store, Synced, distinct};
 use crate::ports::Ports;
 use crate::process::{check_interrupted, is_interrupted};
 use crate::stores::{Cluster, Environment};
-use crate::window::{Cell, Data, Run};
+use crate::window::{Cell, Data, Run, Window, Workload};
 
 /// A measurement of a store, repeated in each round.
 pub struct Row {
@@ -28,6 +29,9 @@ impl Row {
 
 /// Measures everything. The rows of one cell follow each other, in the order of the stores.
 pub fn run(options: &Options) -> Fallible<Vec<Row>> {
+    if !options.conditional.is_empty() && options.bytes.iter().any(|it| (*it as usize) < DIGITS) {
+        return Err(format!("--conditional needs values of at least {DIGITS} bytes").into());
+    }
     let home = tempfile::Builder::new().prefix("ringdove-compare-").tempdir_in(&options.data);
     let home = home.map_err(|error| format!("{}: {error}", options.data.display()))?;
     let home = home.path().canonicalize().map(|path| (home, path))?;
@@ -35,7 +39,9 @@ pub fn run(options: &Options) -> Fallible<Vec<Row>> {
     let mut env = Environment { ports: Ports::new()?, home: &home.1, ringdove, cassandra };
     let stores = installed(options, &env)?;
     let mut clusters = Vec::new();
-    for synced in distinct(&options.synced).into_iter().map(|it| it == Synced::Yes) {
+    // Conditional writes are always fsynced.
+    let synced = if options.conditional.is_empty() { &options.synced[..] } else { &[Synced::Yes] };
+    for synced in distinct(synced).into_iter().map(|it| it == Synced::Yes) {
         for store in &stores {
             if synced || store.can_sync_later() {
                 eprintln!("Starting {}, {}", store.name(), sync_words(synced));
@@ -66,6 +72,11 @@ fn installed(options: &Options, env: &Environment<'_>) -> Fallible<Vec<Store>> {
             eprintln!("{} has no Redis commands, and is left out.", store.name());
             continue;
         }
+        let conditional = &options.conditional;
+        if !conditional.is_empty() && !conditional.iter().any(|it| store.has_conditional(*it)) {
+            eprintln!("The chosen conditional writes are not measured on {}.", store.name());
+            continue;
+        }
         match store.missing(env)? {
             None => installed.push(store),
             Some(missing) if options.skip_missing => {
@@ -88,7 +99,9 @@ fn measure_size(
 ) -> Fallible<Vec<Row>> {
     let keys = options.keys.min((256 << 20) / bytes).max(1);
     let data = Data::new(keys, bytes);
-    let mut rows = if options.commands.is_empty() {
+    let mut rows = if !options.conditional.is_empty() {
+        plan_conditional(options, clusters, bytes)
+    } else if options.commands.is_empty() {
         fill(clusters, stores, &data)?;
         plan(options, clusters, stores, bytes)
     } else {
@@ -100,17 +113,30 @@ fn measure_size(
         for (at, row) in &mut rows {
             check_interrupted()?;
             let cluster = &mut clusters[*at];
-            let client: &mut dyn Client = match &mut cluster.commands {
-                Some(commands) if row.cell.command.is_some() => commands,
-                _ => &mut *cluster.client,
-            };
-            let run = client.measure(row.cell, &data, options.seconds, &cluster.servers);
+            let run = measure(options, cluster, row.cell, &data);
             row.runs.push(run.map_err(|error| failed(cluster, &*error))?);
             // The store's work on its last requests must not disturb the next store's measurement.
             std::thread::sleep(Duration::from_millis(50));
         }
     }
     Ok(rows.into_iter().map(|(_, row)| row).collect())
+}
+
+/// Runs one measurement with the client that its workload needs.
+fn measure(options: &Options, cluster: &mut Cluster, cell: Cell, data: &Data) -> Fallible<Run> {
+    let client: &mut dyn Client = match cell.workload {
+        Workload::Put | Workload::Get => &mut *cluster.client,
+        Workload::Command(_) => cluster.commands.as_mut().expect("other stores are left out"),
+        Workload::Conditional(workload) => {
+            let (measure, all) = cluster.conditional.as_ref().expect("other stores are left out");
+            let nodes = if options.one_node { &all[..1] } else { all };
+            let Cell { connections, pipe, .. } = cell;
+            let load =
+                Load { workload, nodes, connections, pipe, values: Values::like(&data.value) };
+            return measure(&load, &|| Window::new(&cluster.servers, options.seconds));
+        }
+    };
+    client.measure(cell, data, options.seconds, &cluster.servers)
 }
 
 fn fill(clusters: &mut [Cluster], stores: &[Store], data: &Data) -> Fallible<()> {
@@ -182,8 +208,8 @@ fn plan(
         for connections in distinct(&options.connections) {
             for pipe in distinct(&options.pipes) {
                 for (at, synced) in &group {
-                    let cell =
-                        Cell { write: synced.is_some(), command: None, bytes, connections, pipe };
+                    let workload = if synced.is_some() { Workload::Put } else { Workload::Get };
+                    let cell = Cell { workload, bytes, connections, pipe };
                     let store = clusters[*at].store;
                     rows.push((*at, Row { store, synced: *synced, cell, runs: Vec::new() }));
                 }
@@ -204,12 +230,34 @@ fn plan_commands(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(us
         for group in groups {
             for connections in distinct(&options.connections) {
                 for pipe in distinct(&options.pipes) {
-                    let cell = Cell { write, command: Some(command), bytes, connections, pipe };
+                    let cell =
+                        Cell { workload: Workload::Command(command), bytes, connections, pipe };
                     rows.extend(group.iter().map(|(at, cluster)| {
                         let synced = write.then_some(cluster.synced);
                         (*at, Row { store: cluster.store, synced, cell, runs: Vec::new() })
                     }));
                 }
+            }
+        }
+    }
+    rows
+}
+
+/// The rows of the chosen conditional writes for one value size, each with the index of its
+/// cluster.
+fn plan_conditional(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(usize, Row)> {
+    let mut rows = Vec::new();
+    for chosen in distinct(&options.conditional) {
+        // A client that competes for a key needs each reply before its next request.
+        let pipes = if chosen.is_hot() { vec![1] } else { distinct(&options.pipes) };
+        for connections in distinct(&options.connections) {
+            for &pipe in &pipes {
+                let cell =
+                    Cell { workload: Workload::Conditional(chosen), bytes, connections, pipe };
+                let stores = clusters.iter().map(|it| it.store).enumerate();
+                rows.extend(stores.filter(|(_, it)| it.has_conditional(chosen)).map(
+                    |(at, store)| (at, Row { store, synced: Some(true), cell, runs: Vec::new() }),
+                ));
             }
         }
     }

@@ -5,15 +5,24 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 
 use crate::Fallible;
-use crate::options::RedisCommand;
+use crate::options::{Conditional, RedisCommand};
 use crate::process::{Process, total_time};
 
-/// The requests of a measurement: one operation on random keys.
+/// What the requests of a measurement do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// The store's own put.
+    Put,
+    /// The store's own get.
+    Get,
+    Command(RedisCommand),
+    Conditional(Conditional),
+}
+
+/// The requests of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cell {
-    pub write: bool,
-    /// The command, if it is not the store's own put or get.
-    pub command: Option<RedisCommand>,
+    pub workload: Workload,
     pub bytes: u32,
     pub connections: u16,
     pub pipe: u16,
@@ -22,8 +31,38 @@ pub struct Cell {
 impl Cell {
     /// The name of the operation.
     pub fn name(&self) -> &'static str {
-        self.command.map_or(if self.write { "put" } else { "get" }, RedisCommand::name)
+        match self.workload {
+            Workload::Put => "put",
+            Workload::Get => "get",
+            Workload::Command(command) => command.name(),
+            Workload::Conditional(conditional) => conditional.name(),
+        }
     }
+
+    pub fn writes(&self) -> bool {
+        match self.workload {
+            Workload::Put | Workload::Conditional(_) => true,
+            Workload::Get => false,
+            Workload::Command(command) => command.writer() == command,
+        }
+    }
+
+    pub fn command(&self) -> Option<RedisCommand> {
+        match self.workload {
+            Workload::Command(command) => Some(command),
+            Workload::Put | Workload::Get | Workload::Conditional(_) => None,
+        }
+    }
+}
+
+/// How the connections fared that competed for one key.
+#[derive(Debug, Clone, Copy)]
+pub struct Contention {
+    /// The fewest and the most successes of a connection.
+    pub fewest: u64,
+    pub most: u64,
+    /// The writes of all connections, including those whose condition did not hold.
+    pub attempts: u64,
 }
 
 /// The result of one measurement.
@@ -35,6 +74,7 @@ pub struct Run {
     pub p99_us: f64,
     /// The CPU time of all the store's processes per operation, in microseconds.
     pub server_us: f64,
+    pub contention: Option<Contention>,
 }
 
 impl Run {
@@ -105,6 +145,11 @@ impl Window {
         Ok(())
     }
 
+    /// Whether the warm-up is over, and requests are still counted.
+    pub fn is_open(&self) -> bool {
+        self.opened.is_some() && self.closed.is_none()
+    }
+
     /// Whether enough was counted, so that no more requests are needed.
     pub fn is_closed(&self) -> bool {
         self.closed.is_some()
@@ -122,6 +167,7 @@ impl Window {
             p50_us: us(0.5),
             p99_us: us(0.99),
             server_us: server.as_secs_f64() * 1e6 / self.operations as f64,
+            contention: None,
         })
     }
 }

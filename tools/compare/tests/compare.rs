@@ -153,3 +153,66 @@ fn measures_each_redis_command() {
     let measured = table.lines().skip(2).filter_map(|line| line.split(' ').nth(1));
     assert_eq!(Vec::from_iter(measured).join(","), commands);
 }
+
+/// Measures all conditional writes on a store, and returns the workload and pipeline of each run.
+fn measure_conditional(store: &str) -> Vec<String> {
+    let (_turn, data) = (in_turn(), tempfile::tempdir().unwrap());
+    let json = data.path().join("runs.json");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove-compare"));
+    command.args(["--conditional", "cas,hot-cas,hot-jitter,hot-script"]);
+    command.args(["--stores", &format!("{store},null")]);
+    command.args(["--seconds", "0.2", "--connections", "4", "--rounds", "1"]);
+    let output = command.arg("--data").arg(data.path()).arg("--json").arg(&json).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let table = String::from_utf8(output.stdout).unwrap();
+    assert!(table.contains(&format!("| hot-cas | 100 | 4 | {store} |")), "{table}");
+    let json: Value = serde_json::from_str(&read_to_string(json).unwrap()).unwrap();
+    let describe = |run: &Value| {
+        let (name, number) = (run["operation"].as_str().unwrap(), |it: &str| run[it].as_u64());
+        let operations = number("operations").unwrap();
+        assert!(operations > 0 && number("most").is_some() == name.starts_with("hot"), "{run}");
+        if let (Some(fewest), Some(most)) = (number("fewest"), number("most")) {
+            assert!((4 * fewest..=4 * most).contains(&operations), "{run}");
+        }
+        format!("{name} {}", run["pipe"])
+    };
+    json["runs"].as_array().unwrap().iter().map(describe).collect()
+}
+
+#[test]
+fn measures_the_transactions_of_etcd() {
+    if Command::new("etcd").arg("--version").output().is_err() {
+        eprintln!("skipped: etcd is not installed");
+        return;
+    }
+    assert_eq!(measure_conditional("etcd"), ["cas 1", "cas 16", "hot-cas 1", "hot-jitter 1"]);
+}
+
+#[test]
+fn measures_the_conditional_writes_of_ringdove() {
+    if std::env::var_os("RINGDOVE").is_none() {
+        eprintln!("skipped: RINGDOVE is not set");
+        return;
+    }
+    assert_eq!(
+        measure_conditional("ringdove"),
+        ["cas 1", "cas 16", "hot-cas 1", "hot-jitter 1", "hot-script 1"]
+    );
+}
+
+#[test]
+fn refuses_options_that_do_not_fit_conditional_writes() {
+    let cases = [
+        ("--conditional cas --bytes 11", "at least 12 bytes"),
+        ("--conditional cas --synced no", "cannot be used with"),
+        ("--conditional hot-script --stores etcd", "no store is left to measure"),
+        ("--one-node", "--conditional"),
+    ];
+    for (options, words) in cases {
+        let data = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove-compare"));
+        let output = command.current_dir(&data).args(options.split(' ')).output().unwrap();
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && message.contains(words), "{options}: {message}");
+    }
+}

@@ -7,7 +7,7 @@ use crate::rounds::Row;
 pub fn json(rows: &[Row]) -> String {
     let runs = rows.iter().flat_map(|row| {
         row.runs.iter().enumerate().map(move |(at, run)| -> Value {
-            json!({
+            let mut fields = json!({
                 "store": row.store.name(),
                 "operation": row.cell.name(),
                 "synced": row.synced,
@@ -20,7 +20,13 @@ pub fn json(rows: &[Row]) -> String {
                 "p50_us": run.p50_us,
                 "p99_us": run.p99_us,
                 "server_us": run.server_us,
-            })
+            });
+            if let Some(contention) = run.contention {
+                fields["fewest"] = contention.fewest.into();
+                fields["most"] = contention.most.into();
+                fields["attempts"] = contention.attempts.into();
+            }
+            fields
         })
     });
     format!("{:#}\n", json!({ "runs": Vec::from_iter(runs) }))

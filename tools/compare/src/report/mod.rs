@@ -58,16 +58,23 @@ fn grouped(number: f64) -> String {
 pub mod tests {
     use super::*;
     use crate::options::Store;
-    use crate::window::Cell;
+    use crate::window::{Cell, Workload};
 
     /// A row with a run for each rate.
     pub fn row(store: Store, synced: Option<bool>, rates: &[u64]) -> Row {
         let run = |operations: &u64| {
             let operations = *operations;
-            Run { operations, seconds: 1.0, p50_us: 500.0, p99_us: 900.0, server_us: 20.0 }
+            Run {
+                operations,
+                seconds: 1.0,
+                p50_us: 500.0,
+                p99_us: 900.0,
+                server_us: 20.0,
+                contention: None,
+            }
         };
-        let cell =
-            Cell { write: synced.is_some(), command: None, bytes: 100, connections: 64, pipe: 1 };
+        let workload = if synced.is_some() { Workload::Put } else { Workload::Get };
+        let cell = Cell { workload, bytes: 100, connections: 64, pipe: 1 };
         Row { store, synced, cell, runs: rates.iter().map(run).collect() }
     }
 

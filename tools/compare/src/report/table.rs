@@ -1,4 +1,4 @@
-//! The Markdown table.
+//! The Markdown tables.
 
 use super::{cells, grouped};
 use crate::rounds::Row;
@@ -9,9 +9,34 @@ const HEAD: &str = "\
 |---|---|---|---|---|---|---|---|---|---|---|---|---|
 ";
 
+const CONTENTION_HEAD: &str = "
+| op | bytes | conns | store | fewest | most | attempts |
+|---|---|---|---|---|---|---|
+";
+
+/// The table of all rows, and a second one for those in which connections compete for a key.
 pub fn table(rows: &[Row]) -> String {
     let lines = cells(rows).flat_map(|cell| cell.iter().map(|row| line(row, &cell[0])));
-    HEAD.to_owned() + &lines.collect::<String>()
+    let contention = String::from_iter(rows.iter().filter_map(contention_line));
+    let contention_head = if contention.is_empty() { "" } else { CONTENTION_HEAD };
+    HEAD.to_owned() + &lines.collect::<String>() + contention_head + &contention
+}
+
+/// The extremes of all rounds, because a median would hide a connection that has starved in one.
+fn contention_line(row: &Row) -> Option<String> {
+    let rounds = || row.runs.iter().filter_map(|run| run.contention);
+    let attempts: u64 = rounds().map(|it| it.attempts).sum();
+    let successes: u64 = row.runs.iter().map(|run| run.operations).sum();
+    let fields = [
+        row.cell.name().to_owned(),
+        row.cell.bytes.to_string(),
+        row.cell.connections.to_string(),
+        row.store.name().to_owned(),
+        grouped(rounds().map(|it| it.fewest).min()? as f64),
+        grouped(rounds().map(|it| it.most).max()? as f64),
+        format!("{:.1}", attempts as f64 / successes as f64),
+    ];
+    Some(format!("| {} |\n", fields.join(" | ")))
 }
 
 fn line(row: &Row, first: &Row) -> String {
@@ -51,6 +76,15 @@ mod tests {
     use super::*;
     use crate::options::Store;
     use crate::report::tests::row;
+    use crate::window::Contention;
+
+    #[test]
+    fn shows_the_extremes_of_contention() {
+        let mut row = row(Store::Etcd, Some(true), &[100, 300]);
+        row.runs[0].contention = Some(Contention { fewest: 0, most: 9, attempts: 400 });
+        row.runs[1].contention = Some(Contention { fewest: 2, most: 20, attempts: 600 });
+        assert!(table(&[row]).ends_with("|\n| put | 100 | 64 | etcd | 0 | 20 | 2.5 |\n"));
+    }
 
     #[test]
     fn ratios_keep_the_digits_that_count() {

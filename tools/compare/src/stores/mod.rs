@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use crate::Fallible;
+use crate::conditional::Measure;
 use crate::load::{Client, Polled};
-use crate::options::Store;
+use crate::options::{Conditional, Store};
 use crate::ports::Ports;
 use crate::process::Process;
 use redis::Redis;
@@ -34,6 +35,8 @@ pub struct Cluster {
     pub client: Box<dyn Client>,
     /// The client for Redis commands, if the store has them.
     pub commands: Option<Polled<Redis>>,
+    /// The client for conditional writes and the addresses of all nodes, if the store has them.
+    pub conditional: Option<(Measure, Vec<SocketAddr>)>,
 }
 
 /// A program that a store needs.
@@ -68,6 +71,11 @@ impl Store {
     /// Whether the store takes Redis commands.
     pub fn has_commands(self) -> bool {
         matches!(self, Store::Ringdove | Store::Redis)
+    }
+
+    /// Whether the store runs this workload linearizably, and this tool has a client for that.
+    pub fn has_conditional(self, workload: Conditional) -> bool {
+        self == Store::Ringdove || self == Store::Etcd && workload != Conditional::HotScript
     }
 
     pub fn start(self, env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {

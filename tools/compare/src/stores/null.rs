@@ -32,7 +32,14 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         })?;
     }
     let client = client(addrs[2]);
-    Ok(Cluster { store: Store::Null, synced, servers, client: Box::new(client), commands: None })
+    Ok(Cluster {
+        store: Store::Null,
+        synced,
+        servers,
+        client: Box::new(client),
+        commands: None,
+        conditional: None,
+    })
 }
 
 fn client(addr: SocketAddr) -> Polled<Null> {

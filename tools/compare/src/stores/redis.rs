@@ -39,7 +39,7 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     wait_until("Redis has two replicas", &mut servers, || Ok(replicas(addr).unwrap_or(0) == 2))?;
     let client = || Polled { addr, protocol: Redis { waits: true } };
     let (client, commands) = (Box::new(client()), Some(client()));
-    Ok(Cluster { store: Store::Redis, synced, servers, client, commands })
+    Ok(Cluster { store: Store::Redis, synced, servers, client, commands, conditional: None })
 }
 
 /// How many replicas have received a write within a moment.
@@ -65,7 +65,7 @@ fn replicas(addr: SocketAddr) -> Fallible<i64> {
     }
 }
 
-fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
+pub fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
     out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
     for word in words {
         out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
@@ -75,7 +75,7 @@ fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Reply {
+pub enum Reply {
     Text,
     Number(i64),
     /// The length of a value.
@@ -84,7 +84,7 @@ enum Reply {
 }
 
 /// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
-fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply)>> {
+pub fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply)>> {
     let Some(end) = unread.windows(2).position(|pair| pair == b"\r\n") else { return Ok(None) };
     let line = std::str::from_utf8(&unread[..end])?;
     let after = end + 2;

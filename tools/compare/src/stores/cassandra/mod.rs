@@ -105,6 +105,7 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         servers,
         client: Box::new(client),
         commands: None,
+        conditional: None,
     })
 }
 

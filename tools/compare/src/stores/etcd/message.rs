@@ -2,7 +2,7 @@
 
 use crate::Fallible;
 
-/// Appends a length-delimited field, the only wire type that is written here.
+/// Appends a length-delimited field.
 fn append(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.push(field << 3 | 2);
     let mut length = bytes.len();
@@ -39,10 +39,38 @@ pub fn transaction(puts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     out
 }
 
-/// The length of the first value in the answer to a read.
-pub fn value_bytes(reply: &[u8]) -> Fallible<Option<usize>> {
+/// A transaction that writes the key if it has the expected value, and otherwise reads it.
+pub fn compare_and_set(key: &[u8], expected: &[u8], value: &[u8]) -> Vec<u8> {
+    // The target is `VALUE`. The comparison is `EQUAL` by default.
+    let mut comparison = vec![2 << 3, 3];
+    append(&mut comparison, 3, key);
+    append(&mut comparison, 7, expected);
+    let (mut out, mut read) = (Vec::new(), Vec::new());
+    append(&mut out, 1, &comparison);
+    out.extend(transaction([put(key, value)].into_iter()));
+    append(&mut read, 1, &get(key));
+    append(&mut out, 3, &read);
+    out
+}
+
+/// The answer to the read of a [`compare_and_set`], or `None` if that has written.
+pub fn read_instead(reply: &[u8]) -> Fallible<Option<&[u8]>> {
+    let response = find(reply, 3)?.ok_or("etcd answered a transaction without a result")?;
+    match (find(response, 1)?, find(response, 2)?) {
+        (None, None) => Err("etcd answered a transaction with neither a read nor a write".into()),
+        (read, _) => Ok(read),
+    }
+}
+
+/// The first value in the answer to a read.
+pub fn value(reply: &[u8]) -> Fallible<Option<&[u8]>> {
     let Some(pair) = find(reply, 2)? else { return Ok(None) };
-    Ok(find(pair, 5)?.map(<[u8]>::len))
+    find(pair, 5)
+}
+
+/// The length of that value.
+pub fn value_bytes(reply: &[u8]) -> Fallible<Option<usize>> {
+    Ok(value(reply)?.map(<[u8]>::len))
 }
 
 /// The first field of bytes with this number.
@@ -98,6 +126,19 @@ mod tests {
         assert!(value_bytes(&reply[..reply.len() - 1]).is_err());
         assert!(value_bytes(&[0xff; 20]).is_err());
         assert!(value_bytes(&[1 << 3 | 3]).is_err());
+    }
+
+    #[test]
+    fn tells_which_branch_a_transaction_has_taken() {
+        let reply = |branch| {
+            let (mut reply, mut response) = (Vec::new(), Vec::new());
+            append(&mut response, branch, b"answer");
+            append(&mut reply, 3, &response);
+            reply
+        };
+        assert_eq!(read_instead(&reply(1)).unwrap(), Some(&b"answer"[..]));
+        assert_eq!(read_instead(&reply(2)).unwrap(), None);
+        assert!(read_instead(&reply(3)).is_err() && read_instead(b"").is_err());
     }
 
     #[test]

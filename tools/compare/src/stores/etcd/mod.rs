@@ -3,6 +3,7 @@
 
 mod grpc;
 mod message;
+mod transactions;
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -18,11 +19,13 @@ use tokio::time::timeout;
 
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
+use crate::conditional::{Measure, measure};
 use crate::load::{Client, REPLY_TIMEOUT};
 use crate::options::Store;
 use crate::process::{Process, check_interrupted, is_installed, wait_until};
 use crate::window::{Cell, Data, Run, Window};
 use grpc::Channel;
+use transactions::Transactions;
 
 const PROGRAM: &str = "etcd";
 /// etcd takes at most 128 operations and 1.5 MiB at once.
@@ -67,6 +70,7 @@ pub fn start(env: &mut Environment<'_>) -> Fallible<Cluster> {
         store: Store::Etcd,
         synced: true,
         servers,
+        conditional: Some((measure::<Transactions> as Measure, client.members.clone())),
         client: Box::new(client),
         commands: None,
     })
@@ -154,7 +158,7 @@ impl Load {
         let mut replies = Vec::new();
         for _ in 0..self.cell.pipe {
             let key = super::key(rand::random_range(0..self.keys));
-            let reply = if self.cell.write {
+            let reply = if self.cell.writes() {
                 channel.send("Put", &message::put(&key, &self.value)).await?
             } else {
                 channel.send("Range", &message::get(&key)).await?
@@ -163,7 +167,7 @@ impl Load {
         }
         for reply in replies {
             let reply = reply.finish().await?;
-            if !self.cell.write && message::value_bytes(&reply)? != Some(self.value.len()) {
+            if !self.cell.writes() && message::value_bytes(&reply)? != Some(self.value.len()) {
                 return Err("etcd answered without the value".into());
             }
         }

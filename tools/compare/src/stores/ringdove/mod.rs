@@ -1,5 +1,7 @@
 //! Ringdove: three nodes with three replicas, written and read at quorum through one of them.
 
+mod serial;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
@@ -14,9 +16,11 @@ use ringdove::wire::{
 use super::redis::Redis;
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
+use crate::conditional::{Measure, measure};
 use crate::load::{Polled, Protocol, Work};
 use crate::options::Store;
 use crate::process::{Process, is_installed};
+use serial::Serial;
 
 const TIMEOUT_MS: u32 = 10_000;
 
@@ -52,7 +56,15 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     let protocol = Ringdove { value: Bytes::new(), request: 0 };
     let client = Polled { addr: loopback(ports[0]), protocol };
     let commands = Some(Polled { addr: client.addr, protocol: Redis { waits: false } });
-    Ok(Cluster { store: Store::Ringdove, synced, servers, client: Box::new(client), commands })
+    let conditional = Some((measure::<Serial> as Measure, ports.map(loopback).to_vec()));
+    Ok(Cluster {
+        store: Store::Ringdove,
+        synced,
+        servers,
+        client: Box::new(client),
+        commands,
+        conditional,
+    })
 }
 
 struct Ringdove {
