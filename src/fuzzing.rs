@@ -7,15 +7,15 @@ use hyper::header::{
     ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
 };
 
-use crate::http::leases;
 use crate::http::negotiation::Preferences;
 use crate::http::preconditions::{Preconditions, Verdict};
 use crate::http::query::Query;
 use crate::http::route::Route;
 use crate::http::typed::{reads, writes};
+use crate::http::{feed, leases};
 use crate::key::Key;
 use crate::security::{HostCertificate, Secrets, token_in};
-use crate::wire::{Condition, Operation, Version};
+use crate::wire::{ChangeQuery, Condition, Operation, Version};
 
 /// The error messages from parsing `file` as a certificate with its key, as secrets, and as a
 /// token.
@@ -125,6 +125,13 @@ pub fn lease_renewal(fence: &[u8], ttl: &[u8]) -> Option<Operation> {
     headers.insert("ringdove-ttl", ttl.try_into().ok()?);
     let key = Key::new("b", b"k").ok()?;
     leases::operation(key, &Method::PUT, Query::default(), &headers).ok().map(|(it, _)| it)
+}
+
+/// The query for the feed of a request with these parameters and this `last-event-id`. `None` if
+/// it is refused.
+pub fn feed_query(parameters: &str, last_event_id: &[u8]) -> Option<ChangeQuery> {
+    let headers = HeaderMap::from_iter([(feed::LAST_EVENT_ID, last_event_id.try_into().ok()?)]);
+    feed::query(None, Query::of(Some(parameters)).ok()?, &headers).ok()
 }
 
 /// The TTL that a text such as `1h 30m` stands for. `None` if it is refused.

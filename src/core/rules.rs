@@ -299,6 +299,12 @@ pub enum Rule {
     SerialNewEpoch,
     /// A replica finishes or deletes the marks that a coordinator has left.
     SweepMarks,
+    /// A watched key that changes while it is being read is read once more.
+    WatchReadsAgain,
+    /// Every change of a key at a replica wakes the watchers there, by whatever path it came.
+    WatchWakes,
+    /// A consumer of the feed is reset if it has missed changes at as many members as a quorum.
+    FeedResets,
     /// Anti-entropy sends nothing more about partitions whose fingerprints are equal.
     EqualIsQuiet,
     /// A residual context is removed once the clock covers it.
@@ -352,7 +358,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 149] = [
+    pub const ALL: [Rule; 152] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -481,6 +487,9 @@ impl Rule {
         Rule::SerialOnce,
         Rule::SerialNewEpoch,
         Rule::SweepMarks,
+        Rule::WatchReadsAgain,
+        Rule::WatchWakes,
+        Rule::FeedResets,
         Rule::EqualIsQuiet,
         Rule::StripResidual,
         Rule::TrimDeletes,

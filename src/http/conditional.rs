@@ -149,3 +149,30 @@ impl ConditionalWrite {
         response
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use hyper::HeaderMap;
+
+    use super::*;
+    use crate::http::query::Query;
+    use crate::http::writes;
+
+    #[test]
+    fn an_unknown_outcome_names_the_key_that_repeats_the_same_operation() {
+        let create = |headers: &HeaderMap| {
+            let key = Key::new("b", b"k").unwrap();
+            let mut write = writes::put(key, Query::default(), headers).unwrap();
+            write.put.value = Some("v".into());
+            operation(write, Condition::Absent)
+        };
+        let (first, write) = create(&HeaderMap::new());
+        let problem = write.unknown("late");
+        assert_eq!(problem.status, StatusCode::GATEWAY_TIMEOUT);
+        assert!(problem.partly_written && !problem.retryable);
+        let mut headers = HeaderMap::new();
+        headers
+            .insert("idempotency-key", problem.hint.rsplit(' ').next().unwrap().parse().unwrap());
+        assert_eq!(create(&headers).0, first);
+    }
+}

@@ -16,6 +16,8 @@
 //! | `reads`, `writes` | requests for one key |
 //! | `conditional` | writes with a condition |
 //! | `leases` | acquiring, renewing, releasing and inspecting a lease |
+//! | `long_poll` | reads that wait for a change of their key |
+//! | `feed` | the feed of changes, as JSON pages and as server-sent events |
 //! | `renewals` | changes of a key's TTL |
 //! | `typed` | counters, maps, sets and sorted sets |
 //! | `batch_lines` | requests in a batch, one per line |
@@ -36,9 +38,11 @@ pub(crate) mod conditional;
 pub(crate) mod console;
 pub(crate) mod content;
 pub(crate) mod exposition;
+pub(crate) mod feed;
 pub(crate) mod guard;
 pub(crate) mod headers;
 pub(crate) mod leases;
+pub(crate) mod long_poll;
 pub(crate) mod negotiation;
 pub(crate) mod openapi;
 pub(crate) mod percent;

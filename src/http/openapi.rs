@@ -19,8 +19,8 @@ mod tests {
     use crate::http::problem::Problem;
     use crate::http::route::Route;
     use crate::wire::{
-        ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, RingInfo,
-        RingMember, Status,
+        ChangeOutcome, ChangePage, ChangedKey, FeedCursor, Finding, HintStats, LogStats,
+        MemberInfo, PartitionInfo, RingInfo, RingMember, Status,
     };
 
     fn parsed() -> Value {
@@ -42,7 +42,7 @@ mod tests {
             }
         }
         let count = document["paths"].as_object().unwrap().len();
-        assert_eq!(count, 30, "a new route needs a path here, and a line in this test");
+        assert_eq!(count, 32, "a new route needs a path here, and a line in this test");
     }
 
     /// A regular expression for all numbers up to `largest`, which has 20 digits.
@@ -154,6 +154,11 @@ mod tests {
             "Renewed",
             &serde_json::from_str::<Value>(&crate::render::renewed_json(1, 0, 2, true)).unwrap(),
         );
+        let mut page =
+            ChangePage::new(vec![ChangedKey::new("b", "k", true)], FeedCursor::seal(vec![1]));
+        page.missing = some();
+        let page = crate::http::feed::page_response(&page);
+        check("ChangePage", &serde_json::from_slice::<Value>(page.body()).unwrap());
         let policies = crate::render::policies_json(&[("a*".parse().unwrap(), Default::default())]);
         check("Policies", &serde_json::from_str::<Value>(&policies).unwrap());
         let problem: Value = serde_json::from_str(&Problem::stopping().document()).unwrap();

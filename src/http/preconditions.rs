@@ -124,6 +124,19 @@ impl Preconditions {
         }
     }
 
+    /// The version that a long poll waits for a change of. `None` if the client has none that a
+    /// node has issued, so that every state is a change.
+    pub(crate) fn known_version(&self) -> Result<Option<Version>, Problem> {
+        match (&self.if_match, &self.if_none_match) {
+            (None, None) => Ok(None),
+            (None, Some(Tags::Listed(all))) if all.len() <= 1 => Ok(all.first().copied()),
+            _ => Err(Problem::invalid(
+                "a long poll takes one entity tag in if-none-match, and no if-match; nothing was read",
+                "send the etag of your last response, also if that was a 404",
+            )),
+        }
+    }
+
     /// The condition that holds exactly when both headers do. `None` if there is neither.
     pub(crate) fn into_condition(self) -> Option<Condition> {
         Some(match (self.if_match, self.if_none_match) {

@@ -206,11 +206,14 @@ impl Problem {
             FailureCode::Damaged => (StatusCode::INTERNAL_SERVER_ERROR, "damaged"),
         };
         let (retryable, mut hint) = (reason.code().is_retryable(), reason.remedy());
+        // The reason's text ends with its remedy, which has a field of its own here.
+        let text = reason.to_string();
+        let message = text.strip_suffix(&format!("; {hint}")).unwrap_or(&text).to_owned();
         let advice = |bucket| reason.availability_advice(bucket, "add ?available to this request");
         if let Some(advice) = bucket.and_then(advice) {
             hint = format!("{hint}; {advice}").into();
         }
-        Problem { retryable, ..Problem::new(status, code, reason.to_string(), hint) }
+        Problem { retryable, ..Problem::new(status, code, message, hint) }
     }
 }
 
@@ -234,6 +237,14 @@ mod tests {
             "code": "outcome_unknown", "message": "late", "retryable": false, "partly_written": true, "hint": "read it",
         }});
         assert_eq!(body, expected);
+    }
+
+    #[test]
+    fn the_message_of_a_refusal_does_not_repeat_its_hint() {
+        let response = Problem::from(FailureReason::QueueFull).response();
+        let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap();
+        assert_eq!(body["error"]["message"], "this node is overloaded; nothing was done");
+        assert_eq!(body["error"]["hint"], "try again later");
     }
 
     #[test]

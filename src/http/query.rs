@@ -9,7 +9,7 @@ use super::percent;
 use super::problem::Problem;
 use crate::render::parse_conditions;
 use crate::render::words::parse_time_span;
-use crate::wire::{Conditions, Consistency, Level};
+use crate::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
 
 /// The timeout of a request whose client names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -114,6 +114,15 @@ impl Query {
         let time =
             time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or(DEFAULT_TIMEOUT);
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
+    }
+
+    /// Takes how long the request may wait for a change, in milliseconds.
+    pub(crate) fn wait(&mut self) -> Result<Option<u32>, Problem> {
+        let Some(text) = self.take("wait") else { return Ok(None) };
+        let time = parse_time_span(&text).map_err(|why| wrong("wait", &why))?;
+        let ms = u32::try_from(time.as_millis()).ok().filter(|ms| *ms <= WAIT_MS_MAX);
+        let too_long = || wrong("wait", &format!("the limit is {} seconds", WAIT_MS_MAX / 1000));
+        ms.map(Some).ok_or_else(too_long)
     }
 
     /// Fails if any parameter has not been consumed.

@@ -32,6 +32,8 @@ pub(crate) enum Route {
     Type(Key),
     /// The keys of a bucket.
     Bucket(String),
+    /// The feed of changes of one bucket, or of all.
+    Changes(Option<String>),
     /// The buckets that have keys.
     Buckets,
     /// The rights of the client.
@@ -103,6 +105,7 @@ impl Route {
             "/v1/doctor" => return view(View::Doctor),
             "/v1/policies" => return Ok(Route::Policies),
             "/v1/buckets" => return Ok(Route::Buckets),
+            "/v1/changes" => return Ok(Route::Changes(None)),
             "/v1/access" => return Ok(Route::Access),
             "/v1/node" => return Ok(Route::Node),
             "/v1/nodes" => return Ok(Route::Nodes),
@@ -140,6 +143,9 @@ impl Route {
                 return Ok(Route::Typed(shape, key_of(bucket, key)?));
             }
         }
+        if let Some(bucket) = path.strip_prefix("/v1/changes/") {
+            return Ok(Route::Changes(Some(bucket_of(bucket)?)));
+        }
         if let Some(pattern) = path.strip_prefix("/v1/policies/") {
             return pattern_of(pattern).map(Route::Policy);
         }
@@ -169,6 +175,7 @@ impl Route {
             | Route::Cluster(_)
             | Route::Policies
             | Route::Buckets
+            | Route::Changes(_)
             | Route::Access
             | Route::Health(_)
             | Route::Metrics

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -135,6 +136,45 @@ fn the_proxy_moves_on_to_the_next_endpoint_and_says_when_none_answers() {
         assert_eq!(node.stop(), 0);
     }
     assert_eq!(json_of(&proxy.ask("GET /v1/status", "", ""))["error"]["code"], "unreachable");
+}
+
+#[test]
+fn the_proxy_passes_on_conditions_and_streams_and_ends_abandoned_waits() {
+    let data = directory();
+    let node = Peer::start(data.path());
+    let proxy = Proxy::start(ringdove(&["console", "--endpoint", &node.addr]));
+    let await_text = |path: &str, text: &str| {
+        // An abandoned stream would end by itself after half a minute.
+        let end = Instant::now() + Duration::from_secs(25);
+        while !get(&node, path, "*/*").contains(text) {
+            assert!(Instant::now() < end, "{path} lacks {text}");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    await_text("/v1/lease/b/k", "nobody holds");
+    let cursor = json_of(&proxy.ask("GET /v1/changes/b", "", ""))["next"].clone();
+    let create = || proxy.ask("PUT /v1/kv/b/k", "if-none-match: *\r\n", "tea");
+    let version = json_of(&create())["version"].clone();
+    assert!(create().starts_with("HTTP/1.1 412"));
+    let unchanged = format!("if-none-match: {version}\r\n");
+    assert!(proxy.ask("GET /v1/kv/b/k", &unchanged, "").starts_with("HTTP/1.1 304"));
+
+    let open = |target: &str, headers: &str| {
+        let mut stream = TcpStream::connect(&proxy.1).expect("it listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        write!(stream, "GET {target} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n").expect("sent");
+        BufReader::new(stream).lines().map(|line| line.expect("a line"))
+    };
+    let cursor = cursor.as_str().expect("text");
+    let resumed = format!("accept: text/event-stream\r\nlast-event-id: {cursor}\r\n");
+    let (mut events, poll) =
+        (open("/v1/changes/b", &resumed), open("/v1/kv/b/k?wait=1m", &unchanged));
+    assert!(events.by_ref().take(40).any(|line| line.contains(r#""key":"k""#)));
+    proxy.ask("PUT /v1/kv/b/later", "", "jam");
+    assert!(events.by_ref().take(40).any(|line| line.contains(r#""key":"later""#)));
+    await_text("/metrics", "ringdove_http_waiting_requests 2\n");
+    drop((events, poll));
+    await_text("/metrics", "ringdove_http_waiting_requests 0\n");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { open, checkUsable, press, follow } = require('./harness.cjs');
+const { open, checkUsable, press, follow, rows } = require('./harness.cjs');
 
 test('JSON is merged exactly, and a value that is written meanwhile stays', async (t) => {
   const { page, run, visit } = await open(t);
@@ -26,6 +26,43 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   assert.equal(run(['get', 'cart']).toString().replace(/\s/g, ''), '{"id":12345678901234567891,"items":["jam","tea","milk","bread"]}');
   await follow(page, 'Conflicts');
   await page.getByText('No key has conflicting values').waitFor();
+});
+
+for (const proxy of [false, true]) {
+  test(`the list follows new and resolved conflicts by itself${proxy ? ', through the proxy' : ''}`, async (t) => {
+    const { page, run, visit } = await open(t, { proxy });
+    const conflict = (...key) => ['tea', 'milk'].forEach((value) => run(['put', ...key, value, '--blind']));
+    const link = (name) => page.getByRole('link', { name, exact: true });
+    await visit('#/conflicts?bucket=default');
+    await page.getByText('This list updates by itself').waitFor();
+    // An empty list is not polled, so only an event can bring the key.
+    await page.getByText('No key has conflicting values').waitFor();
+    await page.getByLabel('Bucket').fill('half a nam');
+    conflict('hidden', '--bucket', 'other');
+    conflict('<b>ann</b>');
+    await link('<b>ann</b>').waitFor();
+    assert.deepEqual(await rows(page, 3), [['<b>ann</b>', 'default', '2']]);
+    assert.equal(await page.getByLabel('Bucket').inputValue(), 'half a nam');
+    await checkUsable(page);
+    run(['put', '<b>ann</b>', 'tea, milk']);
+    await page.getByText('No key has conflicting values').waitFor();
+
+    const closed = page.waitForEvent('requestfailed', (request) => request.url().includes('/v1/changes/default'));
+    await follow(page, 'Keys');
+    await closed;
+  });
+}
+
+test('the list says when its stream is broken, and catches up afterwards', async (t) => {
+  const { page, errors, run, visit } = await open(t);
+  await page.route('**/v1/changes*', (route) => route.abort());
+  await visit('#/conflicts');
+  await page.getByText('The list may be out of date').waitFor();
+  for (const value of ['tea', 'milk']) run(['put', 'ann', value, '--blind']);
+  await page.unrouteAll();
+  await page.getByRole('link', { name: 'ann', exact: true }).waitFor();
+  await page.getByText('This list updates by itself').waitFor();
+  for (const error of errors.splice(0)) assert.match(error, /ERR_FAILED/);
 });
 
 test('hostile keys and values stay text, and a kept value keeps its bytes and its TTL', async (t) => {

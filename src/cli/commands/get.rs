@@ -1,4 +1,6 @@
 //! `get`: reads one key, or each key of a file.
+//!
+//! Not here: waiting for a change, which is an `Action::Watch`.
 
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;

@@ -11,14 +11,15 @@ use super::get::Purpose;
 use super::in_flight::typed::{ReplyForm, TypedRequest, timeout_ms};
 use super::metrics::Metrics;
 use super::replies::{Head, ReplyTo};
+use super::watch::WatchTerms;
 use super::zones;
 use crate::causality::DotSet;
 use crate::key::VALUE_BYTES_MAX;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Action, Basis, FailureReason, Header, KeyFilter, Keyed, Kind, Put, Question, Request,
-    Requirement, SideEffect, Write,
+    self, Action, Basis, ClusterRequest, FailureReason, Header, KeyFilter, Keyed, Kind, Put,
+    Question, Request, Requirement, SideEffect, Write,
 };
 
 impl<D: Disk> Shard<D> {
@@ -112,6 +113,10 @@ impl<D: Disk> Shard<D> {
     /// Handles a request that a client has sent, or that a member has forwarded: refuses it,
     /// forwards it to a replica, or starts to coordinate it.
     pub(super) fn on_request(&mut self, reply_to: ReplyTo, head: Head, mut request: Request) {
+        // A member's frame may arrive twice, and its first copy is still waiting.
+        if request.wait_ms().is_some() && self.core.waits.contains_key(&reply_to) {
+            return;
+        }
         self.apply_policy(reply_to, &mut request);
         let keyed = request.spec().keyed();
         let token = keyed.map_or(head.token, |keyed| Token::of(keyed.key));
@@ -128,10 +133,16 @@ impl<D: Disk> Shard<D> {
             Some(Keyed { forwarded: true, .. }) => {
                 self.core.refuse(reply_to, token, FailureReason::NotAReplica);
             }
-            Some(Keyed { forwarded: false, .. }) => {
-                self.forwards.forward(&mut self.core, reply_to, token, request);
-            }
+            Some(Keyed { forwarded: false, .. }) => self.forward(reply_to, token, request),
         }
+    }
+
+    fn forward(&mut self, reply_to: ReplyTo, token: Token, request: Request) {
+        let forwards = match request.wait_ms() {
+            Some(_) => &mut self.forwarded_watches,
+            None => &mut self.forwards,
+        };
+        forwards.forward(&mut self.core, reply_to, token, request);
     }
 
     /// Passes on a request that has had no effect, because a new ring has taken its key from this
@@ -144,7 +155,7 @@ impl<D: Disk> Shard<D> {
         }
         let hop = request.hop_mut().expect("a request about a key");
         *hop.timeout_ms = timeout_ms(self.core.now.elapsed, deadline);
-        self.forwards.forward(&mut self.core, reply_to, token, request);
+        self.forward(reply_to, token, request);
     }
 
     /// Refuses a request that this shard has no room for, or that no replica would accept. Returns
@@ -160,6 +171,9 @@ impl<D: Disk> Shard<D> {
             Some(_) => self.admit(token, spec.bytes)?,
             None => self.admit_work(spec.bytes)?,
         }
+        if request.wait_ms().is_some() {
+            self.admit_wait()?;
+        }
         // The forwarding node has checked the switch, and may have heard of it before this node.
         if !spec.keyed().is_some_and(|keyed| keyed.forwarded)
             && let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
@@ -171,7 +185,7 @@ impl<D: Disk> Shard<D> {
             self.check_local(reply_to, token, keyed, spec.effect)?;
         }
         match request {
-            Request::Get(read) => self.core.floor_of(&read.get),
+            Request::Get(read) => self.core.floor_of(&read.get.key, &read.get.floor),
             Request::Put(write) => write
                 .check()
                 .map(|()| DotSet::EMPTY)
@@ -179,6 +193,7 @@ impl<D: Disk> Shard<D> {
             Request::Operation(operation) => match &operation.action {
                 Action::Commands(commands) => commands.check_limits().map(|()| DotSet::EMPTY),
                 Action::Renew(_) => Ok(DotSet::EMPTY),
+                Action::Watch(watch) => self.core.floor_of(&operation.key, &watch.floor),
             },
             Request::Question(_) | Request::Cluster(_) => Ok(DotSet::EMPTY),
         }
@@ -229,6 +244,17 @@ impl<D: Disk> Shard<D> {
                 let write = Write::from(operation.to_put()).with_options(operation.options);
                 match operation.action {
                     Action::Renew(renew) => self.begin_renewal(reply_to, write, renew),
+                    Action::Watch(watch) => {
+                        let (key, level, options) =
+                            (operation.key, operation.level, operation.options);
+                        let terms = WatchTerms { key, level, options, bytes: watch.bytes };
+                        self.begin_watch(
+                            (reply_to, head.token),
+                            (terms, operation.timeout_ms),
+                            watch,
+                            floor,
+                        );
+                    }
                     Action::Commands(commands) => {
                         let deadline = core.now.elapsed + core.config.timeout(operation.timeout_ms);
                         let to = (reply_to, ReplyForm::Results);
@@ -240,6 +266,10 @@ impl<D: Disk> Shard<D> {
                 }
             }
             Request::Question(question) => self.on_question(reply_to, head, question),
+            Request::Cluster(ClusterRequest::Changes(query)) => {
+                let ReplyTo::Client(origin) = reply_to else { unreachable!("only clients ask") };
+                self.feeds.on_query(core, origin, &query);
+            }
             Request::Cluster(_) => core.refuse(reply_to, head.token, FailureReason::NotForShards),
         }
     }

@@ -40,6 +40,15 @@ pub struct ShardConfig {
     pub unsynced_max: usize,
     /// The limit on disk reads in flight. Beyond it, requests of peers are declined as overloaded.
     pub loads_max: usize,
+    /// The limit on requests that wait for a change, which do not count as in flight. The same
+    /// number of other members' reads may wait for the journal.
+    pub waits_max: usize,
+    /// How many of the waiting requests may be for the feed.
+    pub feeds_max: usize,
+    /// The limit on the journal of changed keys, in bytes.
+    pub journal_bytes_max: u64,
+    /// A growing journal is dropped when no consumer has read it for this long.
+    pub journal_idle: Duration,
 
     /// The limit on the memory for keys, in bytes. Writes that would add a key beyond it are
     /// refused.
@@ -137,6 +146,10 @@ impl Default for ShardConfig {
             request_bytes_max: 256 << 20,
             unsynced_max: 65_536,
             loads_max: 4_096,
+            waits_max: 65_536,
+            feeds_max: 4_096,
+            journal_bytes_max: 16 << 20,
+            journal_idle: Duration::from_secs(3600),
             siblings_warn: 16,
             siblings_max: 128,
             frame_values_max: (8 << 20) + (256 << 10),

@@ -1,13 +1,13 @@
 //! All events that a shard handles, and all effects that it returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, View};
 use crate::storage::{Batch, ReadTicket};
-use crate::wire::{Frame, Payload, RecoveryState, Request, Response};
+use crate::wire::{Frame, JournalPage, Payload, RecoveryState, Request, Response};
 
 /// The current time, which the driver passes in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +45,11 @@ pub enum Event {
     Client(Origin, Frame<Request>),
     /// A member's frame has arrived on a data lane, which is the connection between two shards.
     Peer(MemberNumber, Frame<Payload>),
+    /// This client's watch or request for changes must be answered now, if it waits here. A request
+    /// for changes goes to every shard, and is answered by [`Effect::FeedPart`] or a failure.
+    EndWait(Origin),
+    /// The same for all clients, because the node is stopping.
+    EndAllWaits,
     /// The lane to this member has broken, so frames that were sent to it may be lost.
     LaneLost(MemberNumber),
     /// All batches up to this one are written to the log, but not fsynced, so the disk may still
@@ -76,6 +81,8 @@ pub enum Effect {
     Send(MemberNumber, Frame<Payload>),
     /// The totals over all members for this shard's class of slots, which are part of a `Status`.
     Gathered(Origin, Gathered),
+    /// This shard's part of a page of changes, for [`merge_changes`](super::merge_changes).
+    FeedPart(Origin, FeedPart),
     /// This shard has durably completed a step of a replica set change. The node has completed it
     /// when all its shards have.
     Report(Report),
@@ -87,6 +94,15 @@ pub enum Effect {
     /// This shard has given up the first actor for the second. The node's other shards must follow,
     /// by [`Event::Retire`], because the ring cannot retire an actor that any of them still uses.
     Retired(Actor, Actor),
+}
+
+/// The changes that one shard has collected for a page of the feed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FeedPart {
+    /// The answers, by member and shard.
+    pub pages: BTreeMap<(MemberNumber, u16), JournalPage>,
+    /// The members that did not answer.
+    pub missing: BTreeSet<MemberNumber>,
 }
 
 /// Counts over all members, for one shard's class of slots.

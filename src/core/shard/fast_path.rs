@@ -348,7 +348,9 @@ impl<D: Disk> Shard<D> {
                 store.delta.resolve(retired)
             }
             batch @ Payload::WriteBatch(_) => batch.resolve(retired),
-            Payload::Request(_) | Payload::Response(_) | Payload::Publish(_) => Ok(()),
+            Payload::Request(_) | Payload::Response(_) | Payload::Publish(_) | Payload::Wait(_) => {
+                Ok(())
+            }
         };
         resolved.expect("the list of retired actors only grows");
         match to {
@@ -360,6 +362,7 @@ impl<D: Disk> Shard<D> {
                     Payload::Request(_)
                     | Payload::Peer(_)
                     | Payload::Publish(_)
+                    | Payload::Wait(_)
                     | Payload::Relay(_)
                     | Payload::Relayed(_)
                     | Payload::WriteBatch(_) => unreachable!("clients get responses"),

@@ -68,6 +68,8 @@ pub struct Metrics {
     pub requests: u64,
     /// The bytes that the requests in flight hold.
     pub request_bytes: u64,
+    /// Watches and requests for changes that wait.
+    pub watchers: u64,
     /// Keys with siblings.
     pub conflicts: u64,
     /// Slots that count for no read, because durable data was lost and they have not caught up with

@@ -18,6 +18,7 @@
 //! - `routing` dispatches all other events, and `admission` accepts or refuses requests.
 //! - `ready` runs the continuations of disk reads and fsyncs.
 //! - `ring_changes` and `slot_reset` apply a new ring to several parts at once.
+//! - `waits` limits and ends the requests that wait for a change.
 //! - `anti_entropy_rounds` schedules the background work.
 //!
 //! **The parts** are the protocols. Each owns its state, and is handed the shared `Core`. A part
@@ -35,6 +36,7 @@
 //! - `actor_gc` retires actor IDs that are out of use.
 //! - `scrub` finds and repairs corrupt values, and `compactor` drives log compaction.
 //! - `gather` asks all members a question, and `keys` lists keys.
+//! - `watch` waits for a key to change, and `feed` reports which keys have.
 //!
 //! **The shared state** is `core`. Its methods are grouped by subject.
 //!
@@ -57,6 +59,7 @@ pub mod event;
 mod expiry;
 mod fast_path;
 mod fast_path_switch;
+mod feed;
 mod flow_control;
 mod forward;
 mod gather;
@@ -83,6 +86,8 @@ mod scrub;
 mod send_buffer;
 mod slot_reset;
 mod types;
+mod waits;
+mod watch;
 mod zones;
 
 use std::collections::BTreeSet;
@@ -90,7 +95,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::causality::Actor;
-use crate::ring::{MemberNumber, Slot};
+use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Store, StoreError, SyncJob};
 use crate::wire::{HintStats, LogStats, ScriptEngine};
 
@@ -99,6 +104,7 @@ use actor_gc::ActorVotes;
 use anti_entropy::AntiEntropy;
 use compactor::Compactor;
 use expiry::Removals;
+use feed::Feeds;
 use forward::Forwards;
 use gather::Gathers;
 use get::Gets;
@@ -108,10 +114,12 @@ use keys::Lists;
 use put::Puts;
 use scrub::Scrub;
 use types::Types;
+use watch::Watches;
 
 pub use config::ShardConfig;
-pub use event::{Effect, Event, Gathered, Now, Origin};
+pub use event::{Effect, Event, FeedPart, Gathered, Now, Origin};
 pub use fast_path::Sender;
+pub use feed::merge_changes;
 pub use keys::merge_pages;
 pub use metrics::Metrics;
 pub use send_buffer::{SendBuffer, To};
@@ -151,6 +159,12 @@ pub struct Shard<D: Disk> {
     removals: Removals,
     /// The commands on counters and collections.
     types: Types,
+    /// The watches that this shard coordinates.
+    watches: Watches,
+    /// The watches that were forwarded to a replica. They are no load, unlike other forwards.
+    forwarded_watches: Forwards,
+    /// The requests for changes, and the reads of this shard's journal.
+    feeds: Feeds,
 }
 
 impl<D: Disk> Shard<D> {
@@ -173,6 +187,9 @@ impl<D: Disk> Shard<D> {
             compactor: Compactor::default(),
             removals: Removals::default(),
             types: Types::default(),
+            watches: Watches::default(),
+            forwarded_watches: Forwards::default(),
+            feeds: Feeds::default(),
             core: Core::new(store, config),
         }
     }
@@ -218,6 +235,7 @@ impl<D: Disk> Shard<D> {
             sweep,
             self.next_sweep_of_marks(),
             self.next_fast_path_timer(),
+            self.next_wait_timer(),
             round,
             hints,
             pull,
@@ -240,6 +258,7 @@ impl<D: Disk> Shard<D> {
             hint_bytes: self.hints.bytes(),
             requests: requests as u64,
             request_bytes,
+            watchers: self.core.waits.len() as u64,
             conflicts: self.core.entry_counts.all_conflicts(),
             deletes_logged: self.core.store.delete_count(),
             recovering: self.core.recovery.len(),
@@ -295,6 +314,11 @@ impl<D: Disk> Shard<D> {
     /// Whether anything waits for an fsync.
     pub fn waits_for_disk(&self) -> bool {
         self.core.waits_for_disk()
+    }
+
+    /// The cluster as this shard knows it. `None` before the first view.
+    pub fn current_view(&self) -> Option<&View> {
+        self.core.view.as_ref()
     }
 
     /// The store, for tests and checkers.

@@ -53,6 +53,9 @@ impl<D: Disk> Shard<D> {
                 Ready::Voted(id, clocks) => self.on_voted(id, clocks),
                 Ready::GroupAnswered(id, response) => self.on_group_answered(id, *response),
                 Ready::NextInQueue(slot) => self.start_queued(slot),
+                Ready::KeyChanged(token) => self.on_key_changed(token),
+                Ready::WatchRead(id, response) => self.on_watch_read(id, *response),
+                Ready::JournalChanged => self.feeds.on_journal_changed(&mut self.core),
             }
         }
     }

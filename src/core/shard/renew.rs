@@ -41,7 +41,7 @@ impl<D: Disk> Shard<D> {
             Get { key, floor: renew.only.clone(), level: renew.read, timeout_ms, forwarded: false };
         // The context is opened like the floor of a read, but only selects values: the read below
         // does not wait for it.
-        let only = match self.core.floor_of(&get) {
+        let only = match self.core.floor_of(&get.key, &get.floor) {
             Ok(only) => (!renew.only.is_empty()).then_some(only),
             Err(reason) => return self.core.refuse(reply_to, token, reason),
         };

@@ -95,6 +95,7 @@ pub(super) fn store_fast<D: Disk>(
     let Some(found) = found.filter(replaces) else { return false };
     core.store.stage_value((slot, token, key), found, dot, value);
     core.staged();
+    core.key_changed(token, key);
     core.when_synced(AfterFsync::Voted(from, head));
     true
 }

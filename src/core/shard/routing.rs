@@ -54,6 +54,8 @@ impl<D: Disk> Shard<D> {
             Event::View(view) => self.on_view(view),
             Event::Client(origin, frame) => self.on_client(origin, frame),
             Event::Peer(from, frame) => self.on_peer(from, frame),
+            Event::EndWait(origin) => self.end_wait(ReplyTo::Client(origin)),
+            Event::EndAllWaits => self.end_all_waits(),
             Event::LaneLost(member) => self.on_lane_lost(member),
             Event::Appended(upto) => self.core.on_appended(upto),
             Event::Synced(upto) => self.core.on_synced(upto),
@@ -138,9 +140,12 @@ impl<D: Disk> Shard<D> {
             Payload::Response(response) => {
                 if let Some(forward) = self.forwards.waiting.take(head.request) {
                     self.forwards.on_answer(&mut self.core, head.request, forward, from, response);
+                } else {
+                    self.on_wait_response(from, head.request, response);
                 }
             }
             Payload::Peer(message) => self.on_peer_message(from, head, message),
+            Payload::Wait(message) => self.on_wait_message(from, head, message),
             Payload::WriteBatch(batch) => self.on_batch(from, head, batch),
             // The server delivers messages to subscribers, and gives none to a shard.
             Payload::Publish(_) => {}
@@ -251,6 +256,7 @@ impl<D: Disk> Shard<D> {
         self.anti_entropy.on_view(&mut self.core, &self.outgoing);
         self.hints.redirect_to_replicas(&self.core, &view);
         self.update_requests(&view, before.as_ref().unwrap_or(&view));
+        self.update_waits(&view, before.as_ref());
         self.run_ready();
         let Some(before) = before else {
             self.look_for_actors_to_retire();
@@ -318,6 +324,7 @@ impl<D: Disk> Shard<D> {
             self.puts.on_relay_lost(&mut self.core, id, member);
             self.on_peer_lost(member, id);
         }
+        self.on_waits_lane_lost(member);
     }
 
     /// Tells the request with this ID that the member will not answer it.
@@ -411,6 +418,7 @@ impl<D: Disk> Shard<D> {
                 .is_some_and(|(wake, next)| next == id && wake <= self.core.now.elapsed);
             assert!(!again, "a timer must end its request or be set to a later time");
         }
+        self.on_wait_timers();
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
         self.anti_entropy_tick();

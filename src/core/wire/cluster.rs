@@ -5,7 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChangePlan, ChangeSet, KeyQuery, PlacementInfo, TypedKeyPage};
+use super::{
+    ChangePage, ChangePlan, ChangeQuery, ChangeSet, KeyQuery, PlacementInfo, TypedKeyPage,
+};
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
 
@@ -29,6 +31,8 @@ pub enum ClusterRequest {
     Placement,
     /// Lists keys with their types. The response is a [`ClusterAnswer::Keys`].
     Keys(KeyQuery),
+    /// Asks which keys have changed since a cursor. The response is a [`ClusterAnswer::Changes`].
+    Changes(ChangeQuery),
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -40,6 +44,8 @@ pub enum ClusterAnswer {
     Placement(Option<PlacementInfo>),
     /// The answer to [`ClusterRequest::Keys`].
     Keys(TypedKeyPage),
+    /// The answer to [`ClusterRequest::Changes`].
+    Changes(ChangePage),
 }
 
 /// The bucket policies in the ring of the node that answers.

@@ -13,7 +13,8 @@ use serde::de::DeserializeOwned;
 use super::frame::{Header, seal, split_raw};
 use super::legacy;
 use super::{
-    Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response, Way, WireError,
+    Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response, WaitMessage, Way,
+    WireError,
 };
 use crate::fields::Malformed;
 
@@ -129,7 +130,7 @@ messages! {
 messages! {
     Response {
         fixed: PutReply GetReply;
-        packed: Answer Policies ClusterAnswer Results;
+        packed: Answer Policies ClusterAnswer Results Watched;
         failure: Failure;
     }
 }
@@ -141,6 +142,13 @@ messages! {
         packed: Summary SlotHashes Count List;
     }
     empty: Stored Kept
+}
+
+messages! {
+    WaitMessage {
+        packed: ReadJournal JournalPage;
+    }
+    empty: EndWait
 }
 
 messages! {
@@ -188,6 +196,7 @@ impl Content for Payload {
             Payload::Response(response) => response.encode(protocol, header, out),
             Payload::Peer(message) => message.encode(protocol, header, out),
             // These have no older form. They are sent only after the ring has switched.
+            Payload::Wait(message) => message.write(protocol, header, out),
             Payload::Relay(relay) => {
                 fixed::write(protocol, Header { kind: Kind::Relay, ..header }, relay, out)
             }
@@ -212,6 +221,9 @@ impl Content for Payload {
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
                 Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
                 Kind::Publish => fixed::read(header, body).map(Payload::Publish),
+                Kind::ReadJournal | Kind::JournalPage | Kind::EndWait => {
+                    WaitMessage::read(header, body).map(Payload::Wait)
+                }
                 _ => PeerMessage::decode(header, body).map(Payload::Peer),
             },
             Way::Opening | Way::Opened | Way::Control => {

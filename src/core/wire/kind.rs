@@ -134,6 +134,8 @@ kinds! {
     ClusterAnswer = 26, Reply, Answers, 0;
     /// The results of commands on a counter or a collection.
     Results = 27, Reply, Answers, 0;
+    /// The answer to a watch. Since protocol 7.
+    Watched = 28, Reply, Answers, 0;
 
     /// Replicates a delta.
     Store = 32, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
@@ -191,6 +193,12 @@ kinds! {
 
     /// A message for the receiver's subscribers. It has no answer. Since protocol 7.
     Publish = 72, Lane, Asks, 0;
+    /// Asks a shard for the keys that it has changed. Since protocol 7.
+    ReadJournal = 73, Lane, Asks, 0;
+    /// The keys that a shard has changed. Since protocol 7.
+    JournalPage = 74, Lane, Answers, 0;
+    /// Ends the wait of a watch or of a `ReadJournal`. It has no answer itself. Since protocol 7.
+    EndWait = 75, Lane, Asks, 0;
 
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].
     Control = 80, Control, Brings, 0;

@@ -27,10 +27,13 @@ mod explanation;
 mod failure;
 mod failure_body;
 mod fast_path;
+mod feed;
+mod feed_positions;
 mod frame;
 pub mod gossip;
 mod handshake;
 mod heartbeat;
+mod journal;
 mod keys;
 mod kind;
 mod lease;
@@ -57,6 +60,7 @@ mod script_engine;
 mod table;
 mod typed_keys;
 mod version;
+mod watch;
 mod write;
 
 pub(crate) use batch::RECORD_BYTES;
@@ -74,11 +78,14 @@ pub use explanation::*;
 pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};
 pub use failure_body::strip_failure_reason;
 pub use fast_path::*;
+pub use feed::{BadFeedCursor, CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, FeedCursor};
+pub use feed_positions::{FEED_CURSOR_BYTES_MAX, FeedPositions, MemberPositions};
 pub use frame::{
     FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,
 };
 pub use handshake::*;
 pub use heartbeat::HEARTBEAT_ID;
+pub use journal::{Gap, JournalPage, JournalPosition, JournalStart, ReadJournal, WaitMessage};
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_DIGEST, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
 pub use lease::{LeaseCommand, LeaseInfo, StoredLease};
@@ -102,6 +109,7 @@ pub use script_engine::{RunCommand, ScriptEngine};
 pub use table::*;
 pub use typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
 pub use version::{BadVersion, KeyState, ShownValue, Version};
+pub use watch::{WAIT_MS_MAX, Watch, Watched};
 pub use write::{BadWriter, Ttl, Write};
 
 pub use crate::ring::Level;

@@ -11,7 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Basis, Commands, Level, Options, Put, Renew};
+use super::{Basis, Commands, Level, Options, Put, Renew, Watch};
 use crate::fields::Malformed;
 use crate::key::Key;
 
@@ -47,6 +47,8 @@ pub enum Action {
     Renew(Renew),
     /// Runs commands on a counter or a collection. The answer is [`Results`](super::Results).
     Commands(Commands),
+    /// Waits until the key has another version. The answer is [`Watched`](super::Watched).
+    Watch(Watch),
 }
 
 impl Operation {
@@ -82,7 +84,7 @@ impl Operation {
                 (commands.read, self.level) = (Level::Quorum, Level::Quorum);
                 (self.strict, self.options) = (true, Options::NONE);
             }
-            Action::Commands(_) | Action::Renew(_) => {}
+            Action::Commands(_) | Action::Renew(_) | Action::Watch(_) => {}
         }
     }
 
@@ -108,6 +110,7 @@ impl Operation {
         let read = match &self.action {
             Action::Renew(renew) => renew.check().map(|()| renew.read)?,
             Action::Commands(commands) => commands.check().map(|()| commands.read)?,
+            Action::Watch(_) => self.level,
         };
         if [self.level, read].contains(&Level::Count(0)) {
             return Err(Malformed("an invalid level"));

@@ -7,9 +7,10 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use super::{
-    Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind, Message,
-    Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question, Read, Relay,
-    Relayed, Results, WireError, Write, WriteBatch, legacy,
+    Action, Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind,
+    Message, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question, Read,
+    Relay, Relayed, Results, WAIT_MS_MAX, WaitMessage, Watched, WireError, Write, WriteBatch,
+    legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -23,7 +24,7 @@ pub enum Request {
     Question(Question),
     /// Does anything else with one key.
     Operation(Operation),
-    /// Lists or changes settings of the cluster, or lists keys with their types.
+    /// Lists or changes settings of the cluster, or lists keys or their changes.
     Cluster(ClusterRequest),
 }
 
@@ -39,10 +40,12 @@ pub enum Response {
     Answer(Answer),
     /// The bucket policies.
     Policies(PolicyList),
-    /// A plan, the copies and zones, or keys with their types.
+    /// A plan, the copies and zones, keys with their types, or a page of changes.
     ClusterAnswer(ClusterAnswer),
     /// The results of commands.
     Results(Results),
+    /// The answer to a watch.
+    Watched(Watched),
     /// The request had no effect.
     Failure(FailureReason),
 }
@@ -65,6 +68,8 @@ pub enum Payload {
     WriteBatch(WriteBatch),
     /// A message for subscribers. The server delivers it, and no shard sees it.
     Publish(Publish),
+    /// A message about a watch or the feed.
+    Wait(WaitMessage),
 }
 
 impl Payload {
@@ -78,6 +83,7 @@ impl Payload {
             Payload::Relayed(_) => Kind::Relayed,
             Payload::WriteBatch(_) => Kind::WriteBatch,
             Payload::Publish(_) => Kind::Publish,
+            Payload::Wait(message) => message.kind(),
         }
     }
 }
@@ -103,6 +109,39 @@ impl Request {
             }
             Request::Question(_) | Request::Cluster(_) => None,
         }
+    }
+
+    /// How long the request may wait for a change, in milliseconds, in addition to its timeout.
+    /// `None` for the kinds of requests that never wait.
+    #[inline]
+    pub fn wait_ms(&self) -> Option<u32> {
+        let wait_ms = match self {
+            Request::Operation(operation) => match &operation.action {
+                Action::Watch(watch) => watch.wait_ms,
+                Action::Renew(_) | Action::Commands(_) => return None,
+            },
+            Request::Cluster(ClusterRequest::Changes(query)) => query.wait_ms,
+            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {
+                return None;
+            }
+        };
+        Some(wait_ms.min(WAIT_MS_MAX))
+    }
+
+    /// Shortens the wait for a change to this many milliseconds, if it is longer. A front calls
+    /// this with the time that the caller's token has left.
+    pub fn limit_wait(&mut self, most_ms: u64) {
+        let wait_ms = match self {
+            Request::Operation(operation) => match &mut operation.action {
+                Action::Watch(watch) => &mut watch.wait_ms,
+                Action::Renew(_) | Action::Commands(_) => return,
+            },
+            Request::Cluster(ClusterRequest::Changes(query)) => &mut query.wait_ms,
+            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {
+                return;
+            }
+        };
+        *wait_ms = u32::try_from(most_ms).unwrap_or(u32::MAX).min(*wait_ms);
     }
 
     /// How the request meets its level. Requests without a key have no options.
@@ -164,6 +203,12 @@ impl From<PeerMessage> for Payload {
     }
 }
 
+impl From<WaitMessage> for Payload {
+    fn from(message: WaitMessage) -> Self {
+        Payload::Wait(message)
+    }
+}
+
 impl TryFrom<Message> for Request {
     type Error = WireError;
 
@@ -188,7 +233,10 @@ impl From<Response> for Message {
             Response::GetReply(reply) => Message::GetReply(reply),
             Response::Answer(answer) => Message::Answer(answer),
             // No `Message` asks for this, so only a faulty node sends it in reply to one.
-            Response::Policies(_) | Response::ClusterAnswer(_) | Response::Results(_) => {
+            Response::Policies(_)
+            | Response::ClusterAnswer(_)
+            | Response::Results(_)
+            | Response::Watched(_) => {
                 let problem = WireError::OutOfPlace { kind: response.kind() }.to_string();
                 Message::Failure(Failure::from(&FailureReason::MalformedFrame { problem }))
             }

@@ -88,13 +88,14 @@ impl Request {
                         let of_policy = options.default_ttl(policy).map(|ttl| ttl.ms);
                         commands.default_ttl_ms = commands.default_ttl_ms.or(of_policy);
                     }
-                    Action::Renew(_) => {}
+                    Action::Renew(_) | Action::Watch(_) => {}
                 }
                 if options.adopt(policy) {
                     (*level, *strict) = (policy.write_level, *strict || policy.strict);
                     match action {
                         Action::Renew(renew) => renew.read = policy.read_level,
                         Action::Commands(commands) => commands.read = policy.read_level,
+                        Action::Watch(_) => *level = policy.read_level,
                     }
                 }
             }

@@ -15,9 +15,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, Get, Kind, Level, Operation,
-    Options, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question, Read,
-    Relay, Relayed, Request, Response, StoreReason, Write,
+    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, FeedCursor, Get, Kind, Level,
+    Operation, Options, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question,
+    Read, Relay, Relayed, Request, Response, StoreReason, Write,
 };
 use crate::causality::DotSet;
 use crate::key::Key;
@@ -133,15 +133,18 @@ pub enum MetricLabel {
     Delete,
     /// A question about the cluster, or a change of the ring.
     Question,
+    /// A watch of a key, or a request for changes. Its duration includes the wait.
+    Watch,
 }
 
 impl MetricLabel {
     /// All labels with their texts, in the order of the variants.
-    pub const ALL: [(MetricLabel, &str); 4] = [
+    pub const ALL: [(MetricLabel, &str); 5] = [
         (MetricLabel::Get, "get"),
         (MetricLabel::Put, "put"),
         (MetricLabel::Delete, "delete"),
         (MetricLabel::Question, "question"),
+        (MetricLabel::Watch, "watch"),
     ];
 }
 
@@ -191,6 +194,7 @@ impl Request {
                 Action::Commands(commands) if commands.is_serial => {
                     Some(switch(Feature::Serial, "run conditional writes and serial reads"))
                 }
+                Action::Watch(_) => Some(switch(Feature::Serial, "watch a key")),
                 Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
                 Action::Commands(_) => {
                     Some(switch(Feature::Types, "run commands on counters and collections"))
@@ -204,6 +208,9 @@ impl Request {
             }
             Request::Cluster(ClusterRequest::Keys(_)) => {
                 Some(protocol(Feature::Types.protocol(), "list keys with their types"))
+            }
+            Request::Cluster(ClusterRequest::Changes(_)) => {
+                Some(switch(Feature::Serial, "report the changes of keys"))
             }
             Request::Cluster(ClusterRequest::Placement) => {
                 Some(protocol(Feature::Copies.protocol(), "show the copies by zone"))
@@ -263,6 +270,14 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
         *operation;
     let scope = Scope::Key(Keyed { key, level, timeout_ms, forwarded, options });
     match action {
+        Action::Watch(watch) => RequestSpec {
+            role: RequiredRole::Read,
+            scope,
+            effect: SideEffect::None,
+            bytes: key.as_bytes().len() + watch.floor.len(),
+            epoch: EpochRule::ReplicaSet,
+            label: MetricLabel::Watch,
+        },
         Action::Renew(_) => RequestSpec {
             role: RequiredRole::Write,
             scope,
@@ -342,6 +357,16 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
             let scope = query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);
             (RequiredRole::Read, scope, SideEffect::None)
         }
+        ClusterRequest::Changes(query) => {
+            return RequestSpec {
+                role: RequiredRole::Read,
+                scope: query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket),
+                effect: SideEffect::None,
+                bytes: query.prefix.len() + query.cursor.as_ref().map_or(0, FeedCursor::size),
+                epoch: EpochRule::Ring,
+                label: MetricLabel::Watch,
+            };
+        }
         ClusterRequest::Change(_) | ClusterRequest::Apply { .. } => {
             (RequiredRole::Admin, Scope::AllBuckets, SideEffect::Ring)
         }
@@ -393,6 +418,7 @@ impl HeaderSpec {
             | Kind::Policies
             | Kind::ClusterAnswer
             | Kind::Results
+            | Kind::Watched
             | Kind::WriteBatch
             | Kind::Hello
             | Kind::Welcome
@@ -426,6 +452,9 @@ impl HeaderSpec {
             | Kind::List
             | Kind::Listed
             | Kind::Publish
+            | Kind::ReadJournal
+            | Kind::JournalPage
+            | Kind::EndWait
             | Kind::Control => None,
         }
     }
@@ -499,8 +528,13 @@ impl Response {
                 is_short: results.is_short,
                 ..if results.wrote { write(RequestOutcome::Ok) } else { read(true) }
             },
+            Response::Watched(watched) => {
+                ResponseSpec { is_short: watched.is_short, ..read(watched.changed.is_some()) }
+            }
             Response::Policies(_) => read(false),
-            Response::ClusterAnswer(answer) => read(matches!(answer, ClusterAnswer::Keys(_))),
+            Response::ClusterAnswer(answer) => {
+                read(matches!(answer, ClusterAnswer::Keys(_) | ClusterAnswer::Changes(_)))
+            }
             Response::Failure(_) => {
                 ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
             }
@@ -559,6 +593,7 @@ impl Payload {
                 Response::PutReply(_)
                 | Response::GetReply(_)
                 | Response::Results(_)
+                | Response::Watched(_)
                 | Response::Failure(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::Requests),
                 Response::Answer(_) | Response::Policies(_) | Response::ClusterAnswer(_) => {
                     LaneSpec::new(None, EpochRule::Ring, Traffic::ClientsOnly)
@@ -570,6 +605,7 @@ impl Payload {
                     if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
                 LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
             }
+            Payload::Wait(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::Requests),
             Payload::Publish(_) => LaneSpec {
                 is_bulk: true,
                 ..LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)

@@ -29,7 +29,8 @@ macro_rules! files {
 /// The files below `/console/`, by name.
 const FILES: &[(&str, &str)] = files! {
     "api.js" "bytes.js" "changes.js" "cluster.js" "conflicts.js" "console.css" "dom.js" "graph.js"
-    "icon.svg" "json.js" "key.js" "keys.js" "main.js" "plots.js" "ring.js" "siblings.js" "typed.js"
+    "icon.svg" "json.js" "key.js" "keys.js" "live.js" "main.js" "plots.js" "ring.js" "siblings.js"
+    "typed.js"
 };
 
 /// The further files of `demo --web`, which no node serves.

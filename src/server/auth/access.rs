@@ -47,6 +47,15 @@ impl Access {
         }
     }
 
+    /// Shortens a request's wait for a change, so that none reaches a caller whose token has
+    /// expired.
+    #[inline]
+    pub(in crate::server) fn limit_wait(&self, request: &mut Request, now_ms: u64) {
+        if let Some(expiry_ms) = self.expiry_ms() {
+            request.limit_wait(expiry_ms.saturating_sub(now_ms));
+        }
+    }
+
     /// The secret that the caller's token was made from.
     pub(in crate::server) fn secret(&self) -> Option<SecretId> {
         match self {
@@ -154,7 +163,8 @@ pub(in crate::server) fn audit(
             ClusterRequest::Policies
             | ClusterRequest::Plan(_)
             | ClusterRequest::Placement
-            | ClusterRequest::Keys(_),
+            | ClusterRequest::Keys(_)
+            | ClusterRequest::Changes(_),
         ) => return,
     };
     let who = match access.token() {

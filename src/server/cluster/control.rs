@@ -464,7 +464,7 @@ impl ControlLoop {
                 let answer = ClusterAnswer::Placement(self.control.placement());
                 self.reply(origin, Response::ClusterAnswer(answer));
             }
-            ClusterRequest::Keys(_) => {
+            ClusterRequest::Keys(_) | ClusterRequest::Changes(_) => {
                 log::error!("a request for the shards has reached the control machine");
                 self.reply(origin, self.no_ring());
             }

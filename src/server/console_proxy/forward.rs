@@ -3,25 +3,43 @@
 //! Invariant: a request that may have arrived is not sent to another node. The browser's cookies,
 //! which belong to every port of its host, reach no node.
 
+use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_lite::stream;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::Frame;
 use hyper::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, TRANSFER_ENCODING,
 };
 use hyper::http::request::Parts;
-use hyper::{Request, StatusCode};
+use hyper::{Request, Response, StatusCode};
 
 use super::NODE;
 use crate::http::FullResponse;
+use crate::http::feed::{LAST_EVENT_ID, wants_events};
 use crate::http::problem::Problem;
+use crate::http::query::Query;
 use crate::rt;
 use crate::security::Credentials;
-use crate::server::network::http_client::{HttpClient, ResponseLimits, SendError};
+use crate::server::network::http_client::{HttpClient, ResponseLimits, SendError, StreamedBody};
 
 /// A ring change may take 22 s. In JSON, the values of a key can take six times their size.
 const LIMITS: ResponseLimits = ResponseLimits { time: Duration::from_secs(30), bytes: 256 << 20 };
+/// A node sends a comment every 15 s, so a stream that is silent for this long is broken.
+const STREAM_SILENCE: Duration = Duration::from_secs(60);
+
+/// A response whose body may still be arriving.
+pub(super) type Forwarded = Response<UnsyncBoxBody<Bytes, Infallible>>;
+
+/// A response whose body is complete.
+pub(super) fn whole(response: FullResponse) -> Forwarded {
+    response.map(|body| Full::new(body).boxed_unsync())
+}
 
 /// The connections to the nodes, and the choice among them.
 #[derive(Debug, Default)]
@@ -40,7 +58,7 @@ impl Forwarder {
         credentials: Option<&Credentials>,
         head: &Parts,
         body: Bytes,
-    ) -> Result<FullResponse, Problem> {
+    ) -> Result<Forwarded, Problem> {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failures = Vec::new();
         for at in (first..first + endpoints.len()).map(|at| at % endpoints.len()) {
@@ -78,17 +96,40 @@ impl Forwarder {
         credentials: Option<&Credentials>,
         head: &Parts,
         body: &Bytes,
-    ) -> Result<FullResponse, SendError> {
+    ) -> Result<Forwarded, SendError> {
         let addrs =
             rt::resolve(endpoint).await.map_err(|why| SendError::NotSent(why.to_string()))?;
         let mut result = Err(SendError::NotSent("the name has no address".to_owned()));
         for addr in addrs {
-            result = self.client.send(addr, credentials, request(head, body), LIMITS).await;
+            result = self.exchange(addr, credentials, request(head, body)).await;
             if !matches!(result, Err(SendError::NotSent(_))) {
                 break;
             }
         }
         result
+    }
+
+    async fn exchange(
+        &self,
+        addr: SocketAddr,
+        credentials: Option<&Credentials>,
+        request: Request<Bytes>,
+    ) -> Result<Forwarded, SendError> {
+        // The node refuses a query that cannot be read.
+        let wait_ms = Query::of(request.uri().query()).and_then(|mut query| query.wait());
+        let time = LIMITS.time + Duration::from_millis(wait_ms.ok().flatten().unwrap_or(0).into());
+        if !wants_events(request.headers()) {
+            let limits = ResponseLimits { time, ..LIMITS };
+            return self.client.send(addr, credentials, request, limits).await.map(whole);
+        }
+        let response = HttpClient::open_stream(addr, credentials, request, time).await?;
+        // The next bytes are read only when the browser has room for them.
+        let frames = |body| {
+            stream::unfold(body, |mut body: StreamedBody| async move {
+                Some((Ok(Frame::data(body.next(STREAM_SILENCE).await?)), body))
+            })
+        };
+        Ok(response.map(|body| StreamBody::new(frames(body)).boxed_unsync()))
     }
 }
 
@@ -115,7 +156,7 @@ fn request(head: &Parts, body: &Bytes) -> Request<Bytes> {
 }
 
 fn is_forwarded(name: &HeaderName) -> bool {
-    [ACCEPT, AUTHORIZATION, CONTENT_TYPE].contains(name)
+    [ACCEPT, AUTHORIZATION, CONTENT_TYPE, LAST_EVENT_ID].contains(name)
         || name == "idempotency-key"
         // Also those that a node refuses, so that no condition is lost on the way.
         || name.as_str().starts_with("if-")

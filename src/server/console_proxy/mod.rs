@@ -16,7 +16,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::HeaderName;
 use hyper::http::request::Parts;
@@ -25,7 +25,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
-use self::forward::Forwarder;
+use self::forward::{Forwarded, Forwarder, whole};
 use crate::http::console::{self, Resource};
 use crate::http::problem::{Problem, wrong_method};
 use crate::http::{FullResponse, guard, json};
@@ -118,10 +118,10 @@ async fn serve(
     };
     let service = service_fn(|request| async {
         let response = match &admitted {
-            Ok(()) => shared.respond(request).await.unwrap_or_else(|problem| problem.response()),
-            Err(problem) => problem.response(),
+            Ok(()) => shared.respond(request).await,
+            Err(problem) => Err(problem.clone()),
         };
-        Ok::<_, Infallible>(response.map(Full::new))
+        Ok::<_, Infallible>(response.unwrap_or_else(|problem| whole(problem.response())))
     });
     let served = http1::Builder::new()
         .timer(SmolTimer::new())
@@ -146,11 +146,13 @@ fn check_owner(from: SocketAddr, to: SocketAddr) -> Result<(), Problem> {
 }
 
 impl Shared {
-    async fn respond(&self, request: Request<Incoming>) -> Result<FullResponse, Problem> {
+    async fn respond(&self, request: Request<Incoming>) -> Result<Forwarded, Problem> {
         let (head, body) = request.into_parts();
         guard::check((&head.uri, head.version, &head.headers), &[])?;
-        match (head.uri.path(), &self.upstream) {
-            (path, _) if path.starts_with("/v1/") => self.forward(&head, read(body).await?).await,
+        if head.uri.path().starts_with("/v1/") {
+            return self.forward(&head, read(body).await?).await;
+        }
+        let response = match (head.uri.path(), &self.upstream) {
             ("/demo", Upstream::Demo(demo)) => control(Arc::clone(demo), &head, body).await,
             _ if ![Method::GET, Method::HEAD].contains(&head.method) => {
                 Ok(wrong_method(&head.method, "GET, HEAD"))
@@ -158,10 +160,11 @@ impl Shared {
             ("/", _) => Ok(console::redirect("console")),
             (path, Upstream::Demo(_)) => file(Resource::of_demo(path)),
             (path, Upstream::Cluster(..)) => file(Resource::of(path)),
-        }
+        };
+        response.map(whole)
     }
 
-    async fn forward(&self, head: &Parts, body: Bytes) -> Result<FullResponse, Problem> {
+    async fn forward(&self, head: &Parts, body: Bytes) -> Result<Forwarded, Problem> {
         match &self.upstream {
             Upstream::Cluster(endpoints, credentials) => {
                 self.forwarder.send(endpoints, credentials.as_ref(), head, body).await

@@ -11,11 +11,12 @@ use bytes::BytesMut;
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use super::in_flight::InFlight;
+use super::in_flight::{InFlight, MAX_CLIENT_WAITS};
 use crate::key::KeyError;
 use crate::server::auth::access::audit;
 use crate::server::queues::inbox::{Completion, DrainGuard, frame_of};
 use crate::server::queues::local_client::LOCAL_CONNECTION;
+use crate::server::requests::feeds::FEED_CONNECTION;
 use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::server::requests::validation::{Destination, validate};
 use crate::shard::event::{Event, Origin};
@@ -30,7 +31,7 @@ impl<D: Disk> Driver<D> {
         // If only the body is invalid, the header can be read, and the client can be told which
         // request failed.
         let request = wire::peek(&bytes).ok().flatten().map_or(0, |header| header.request);
-        let frame = match Frame::<Request>::split(&mut bytes) {
+        let mut frame = match Frame::<Request>::split(&mut bytes) {
             Ok(Some(frame)) => frame,
             Ok(None) => return self.malformed(at, 0, "a frame is shorter than its header says"),
             Err(error) => {
@@ -47,6 +48,7 @@ impl<D: Disk> Driver<D> {
         else {
             return;
         };
+        access.limit_wait(&mut frame.message, self.now.wall_ms);
         let spec = frame.message.spec();
         let allowed = access.check(&spec, self.now.wall_ms);
         // The request is registered before any refusal, because `reply` expects every request to be
@@ -56,12 +58,16 @@ impl<D: Disk> Driver<D> {
             let why = format!("request {request} is already in flight on this connection");
             return self.malformed(at, request, &why);
         }
+        let has_too_many_waits = in_flight.has_too_many_waits();
         let origin = Origin { driver: self.context.number, connection: id, request };
         if self.stopping {
             return self.fail(origin, FailureReason::Stopping);
         }
         if let Err(denied) = allowed {
             return self.fail(origin, FailureReason::Forbidden(denied));
+        }
+        if has_too_many_waits {
+            return self.fail(origin, FailureReason::TooManyWatchers { limit: MAX_CLIENT_WAITS });
         }
         if let Some(client) = self.sockets.connections.get_mut(at) {
             audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
@@ -100,6 +106,7 @@ impl<D: Disk> Driver<D> {
                     self.fail(origin, FailureReason::ShardQueueFull);
                 }
             }
+            Destination::Wait(frame) => self.dispatch_wait(origin, frame),
             Destination::Shards(question, parts) => self.gather(origin, question, parts),
             Destination::Control(question) => {
                 if !self.context.control.ask(origin, question) {
@@ -126,6 +133,12 @@ impl<D: Disk> Driver<D> {
         }
         if origin.connection == GATHER_CONNECTION {
             return self.gather_reply(origin, frame.message);
+        }
+        if origin.connection == FEED_CONNECTION {
+            let Response::Failure(reason) = frame.message else {
+                unreachable!("a part is an effect")
+            };
+            return self.on_feed_part(origin, Err(reason));
         }
         // A client that has closed meanwhile gets no reply.
         let Some(at) = self.sockets.connections.index_of(origin.connection) else { return };
@@ -181,6 +194,7 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn on_stop(&mut self, guard: DrainGuard) {
         self.stopping = true;
         self.drain_guard = Some(guard);
+        self.step(Event::EndAllWaits);
         self.report_drained();
     }
 

@@ -17,7 +17,7 @@
 //!
 //! Not here: the effect of a frame (`shard`), the sockets (`sockets.rs`), the shard's log
 //! (`log_appender.rs`), clients (`clients.rs`), members (`members.rs`), questions to several shards
-//! (`gather.rs`), and handshakes (`listener`).
+//! (`gather.rs`), requests that wait for a change (`waits.rs`), and handshakes (`listener`).
 
 use std::collections::VecDeque;
 use std::io;
@@ -34,6 +34,7 @@ use crate::resp::{Request, Switches, Topology};
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
 use crate::server::queues::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
+use crate::server::requests::feeds::FeedGathers;
 use crate::server::requests::gathers::Gathers;
 use crate::server::state::driver_context::DriverContext;
 use crate::shard::event::{Effect, Event, Now};
@@ -62,6 +63,7 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) sockets: Sockets,
     pub(in crate::server) lanes: Lanes,
     pub(in crate::server) gathers: Gathers,
+    pub(in crate::server) feeds: FeedGathers,
     pub(in crate::server) now: Now,
     /// Whether requests are refused because the node is stopping.
     pub(in crate::server) stopping: bool,
@@ -115,6 +117,7 @@ impl<D: Disk> Driver<D> {
             sockets: Sockets::new(poll, context.client_bytes, Arc::clone(&context.counters)),
             lanes: Lanes::new(context.number, shards),
             gathers: Gathers::default(),
+            feeds: FeedGathers::default(),
             now: context.clock.now(),
             stopping: false,
             drain_guard: None,
@@ -288,6 +291,9 @@ impl<D: Disk> Driver<D> {
                 let (question, parts) = *question;
                 self.gather(origin, question, parts);
             }
+            Completion::Wait(origin, frame) => self.begin_wait(origin, *frame),
+            Completion::EndWaits(origins) => origins.iter().for_each(|it| self.end_wait(*it)),
+            Completion::FeedPart(origin, part) => self.on_feed_part(origin, Ok(part)),
             Completion::Synced(upto) => self.step(Event::Synced(upto)),
             Completion::SyncFailed(why) => self.step(Event::SyncFailed(why)),
             Completion::Segment(made) => {

@@ -194,6 +194,7 @@ impl<D: Disk> Driver<D> {
             Effect::Send(member, frame) => self.send(member, frame),
             Effect::Reply(origin, frame) => self.reply(origin, frame),
             Effect::Gathered(origin, gathered) => self.gathered(origin, gathered),
+            Effect::FeedPart(origin, part) => self.on_feed_part(origin, Ok(part)),
             Effect::Report(report) => {
                 self.context.control.transition_reported(self.context.number, report)
             }

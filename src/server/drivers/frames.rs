@@ -121,6 +121,7 @@ impl<D: Disk> Driver<D> {
     /// Closes a connection. Replies to its requests in flight will be dropped.
     pub(in crate::server) fn close(&mut self, at: usize, why: &str) {
         self.end_subscriptions(at);
+        self.end_waits_of(at);
         let Some(connection) = self.sockets.remove(at) else { return };
         match &connection.role {
             Role::Client(_) | Role::Redis(_) => {

@@ -16,12 +16,19 @@ const MAX_CLIENT_REQUESTS: usize = 256;
 /// node stops reading from it.
 const MAX_CLIENT_BYTES: usize = 16 << 20;
 
+/// The most requests of one client that may wait for a change. They count for no other limit, and
+/// further ones are refused, as are those beyond [`MAX_CLIENT_BYTES`] of their own.
+pub(in crate::server) const MAX_CLIENT_WAITS: usize = 16_384;
+
 /// The requests that one client has in flight.
 #[derive(Debug)]
 pub(in crate::server) struct InFlightRequests {
     /// The requests, by their ID.
     requests: HashMap<u64, InFlight>,
     bytes: usize,
+    /// How many of the requests wait for a change, and their bytes, which are not in `bytes`.
+    waits: usize,
+    wait_bytes: usize,
     /// Counts the client against the node's limit.
     _permit: Permit,
 }
@@ -37,23 +44,45 @@ pub(in crate::server) struct InFlight {
     pub(in crate::server) at: Duration,
 }
 
+impl InFlight {
+    fn is_wait(&self) -> bool {
+        self.kind == MetricLabel::Watch
+    }
+}
+
 impl InFlightRequests {
     pub(in crate::server) fn new(permit: Permit) -> Self {
-        InFlightRequests { requests: HashMap::default(), bytes: 0, _permit: permit }
+        InFlightRequests {
+            requests: HashMap::default(),
+            bytes: 0,
+            waits: 0,
+            wait_bytes: 0,
+            _permit: permit,
+        }
     }
 
     /// Registers a request. Returns `false` if a request with this ID is already in flight.
     pub(in crate::server) fn begin(&mut self, request: u64, entry: InFlight) -> bool {
         let Entry::Vacant(vacant) = self.requests.entry(request) else { return false };
         vacant.insert(entry);
-        self.bytes += entry.bytes;
+        if entry.is_wait() {
+            self.waits += 1;
+            self.wait_bytes += entry.bytes;
+        } else {
+            self.bytes += entry.bytes;
+        }
         true
     }
 
     /// Removes a request. Returns `None` if it is not in flight.
     pub(in crate::server) fn end(&mut self, request: u64) -> Option<InFlight> {
         let entry = self.requests.remove(&request)?;
-        self.bytes -= entry.bytes;
+        if entry.is_wait() {
+            self.waits -= 1;
+            self.wait_bytes -= entry.bytes;
+        } else {
+            self.bytes -= entry.bytes;
+        }
         Some(entry)
     }
 
@@ -64,13 +93,23 @@ impl InFlightRequests {
 
     /// Whether the client has reached [`MAX_CLIENT_REQUESTS`].
     pub(in crate::server) fn is_at_limit(&self) -> bool {
-        self.requests.len() >= MAX_CLIENT_REQUESTS
+        self.requests.len() - self.waits >= MAX_CLIENT_REQUESTS
     }
 
     /// Whether reading from the client must pause. An overloaded node reads past the limit on the
     /// count, in order to shed those requests.
     pub(in crate::server) fn is_full(&self, pressure: Pressure) -> bool {
         self.bytes >= MAX_CLIENT_BYTES || self.is_at_limit() && !pressure.overloaded
+    }
+
+    /// Whether the request that was registered last has exceeded the limits on waiting requests.
+    pub(in crate::server) fn has_too_many_waits(&self) -> bool {
+        self.waits > MAX_CLIENT_WAITS || self.wait_bytes > MAX_CLIENT_BYTES
+    }
+
+    /// The IDs of the requests that wait for a change.
+    pub(in crate::server) fn waits(&self) -> impl Iterator<Item = u64> {
+        self.requests.iter().filter(|(_, entry)| entry.is_wait()).map(|(request, _)| *request)
     }
 
     /// The number of requests in flight.

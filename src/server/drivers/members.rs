@@ -182,6 +182,7 @@ impl<D: Disk> Driver<D> {
             Payload::Request(_)
             | Payload::Response(_)
             | Payload::Peer(_)
+            | Payload::Wait(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::WriteBatch(_) => self.step(Event::Peer(member, frame)),

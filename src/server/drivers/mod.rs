@@ -26,3 +26,4 @@ mod redis_discovery;
 pub(super) mod revocation;
 pub(super) mod slab;
 pub(super) mod sockets;
+mod waits;

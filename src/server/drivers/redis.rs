@@ -151,6 +151,7 @@ impl<D: Disk> Driver<D> {
             // The client may have only half-closed, as `nc -N` does, so it still gets all its
             // replies.
             redis.session.finish();
+            self.end_waits_of(at);
             return self.wants_input(at);
         }
         if redis.session.is_closing() {
@@ -258,14 +259,18 @@ impl<D: Disk> Driver<D> {
     /// Dispatches the queued requests of commands, including those that result from immediate
     /// answers.
     pub(in crate::server) fn dispatch_redis_requests(&mut self) {
-        while let Some((connection, (request, message))) = self.redis_requests.pop_front() {
+        while let Some((connection, (request, mut message))) = self.redis_requests.pop_front() {
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
             let Some(it) = self.sockets.connections.get_mut(at) else { continue };
+            it.access.limit_wait(&mut message, self.now.wall_ms);
             let spec = message.spec();
             let allowed = it.access.check(&spec, self.now.wall_ms);
             let Some((redis, _)) = it.as_redis() else { continue };
             let entry = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
             assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
+            if redis.input.ended {
+                message.limit_wait(0);
+            }
             let origin = Origin { driver: self.context.number, connection, request };
             if self.stopping {
                 self.fail(origin, FailureReason::Stopping);

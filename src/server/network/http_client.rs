@@ -3,12 +3,15 @@
 //! Invariant: a request is sent at most once, and an error says whether it may have arrived. A
 //! token is sent only to a node that has proved that it has the secret.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_lite::FutureExt;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
@@ -54,6 +57,23 @@ struct Connection {
     sender: SendRequest<Full<Bytes>>,
     /// The token for the secret under which the connection was made.
     authorization: Option<HeaderValue>,
+    /// Dropping this closes the connection, also in the middle of a response. That is how a node
+    /// learns that nobody waits for its answer any more.
+    _open: async_channel::Sender<Infallible>,
+}
+
+/// The body of a response that is passed on as it arrives. Dropping it closes its connection.
+#[derive(Debug)]
+pub(in crate::server) struct StreamedBody {
+    body: Incoming,
+    _connection: Connection,
+}
+
+impl StreamedBody {
+    /// The next bytes. `None` at the end, after an error, and if nothing arrives within `limit`.
+    pub(in crate::server) async fn next(&mut self, limit: Duration) -> Option<Bytes> {
+        rt::timeout(limit, self.body.frame()).await.ok()??.ok()?.into_data().ok()
+    }
 }
 
 impl HttpClient {
@@ -71,13 +91,26 @@ impl HttpClient {
             None => Connection::open(to, credentials).await.map_err(SendError::NotSent)?,
         };
         let response = rt::timeout(limits.time, connection.exchange(request, limits.bytes)).await;
-        let late = |_| SendError::NoAnswer(format!("no answer within {:?}", limits.time));
-        let response = response.map_err(late)??;
+        let response = response.map_err(|_| late(limits.time))??;
         // After a change of the secrets, only a new connection would be accepted.
         if ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status()) {
             self.idle().push((connection, Instant::now()));
         }
         Ok(response)
+    }
+
+    /// Like [`HttpClient::send`], but returns when the head of the response has arrived. The
+    /// request gets a connection of its own.
+    pub(in crate::server) async fn open_stream(
+        to: SocketAddr,
+        credentials: Option<&Credentials>,
+        request: Request<Bytes>,
+        limit: Duration,
+    ) -> Result<Response<StreamedBody>, SendError> {
+        let mut connection = Connection::open(to, credentials).await.map_err(SendError::NotSent)?;
+        let response = rt::timeout(limit, connection.begin(request)).await;
+        let response = response.map_err(|_| late(limit))??;
+        Ok(response.map(|body| StreamedBody { body, _connection: connection }))
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
@@ -110,27 +143,39 @@ impl Connection {
         };
         let (sender, driver) =
             http1::handshake(FuturesIo::new(stream)).await.map_err(|why| why.to_string())?;
-        // The task ends when the sender is dropped. Its errors reach the request that they affect.
-        rt::spawn(async move { drop(driver.await) }).detach();
-        Ok(Connection { to, sender, authorization })
+        let (open, closed) = async_channel::bounded(1);
+        // The driver's errors reach the request that they affect.
+        let driving = async move { drop(driver.await) };
+        rt::spawn(driving.or(async move { _ = closed.recv().await })).detach();
+        Ok(Connection { to, sender, authorization, _open: open })
     }
 
     async fn exchange(
         &mut self,
-        mut request: Request<Bytes>,
+        request: Request<Bytes>,
         most: usize,
     ) -> Result<FullResponse, SendError> {
+        let (head, body) = self.begin(request).await?.into_parts();
+        let body = Limited::new(body, most).collect().await.map_err(no_answer)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    async fn begin(
+        &mut self,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, SendError> {
         // Every node accepts this name, whatever its address and its setting `hosts` are.
         request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
         if let Some(bearer) = &self.authorization {
             request.headers_mut().entry(AUTHORIZATION).or_insert_with(|| bearer.clone());
         }
         self.sender.ready().await.map_err(|why| SendError::NotSent(why.to_string()))?;
-        let response = self.sender.send_request(request.map(Full::new)).await;
-        let (head, body) = response.map_err(no_answer)?.into_parts();
-        let body = Limited::new(body, most).collect().await.map_err(no_answer)?;
-        Ok(Response::from_parts(head, body.to_bytes()))
+        self.sender.send_request(request.map(Full::new)).await.map_err(no_answer)
     }
+}
+
+fn late(limit: Duration) -> SendError {
+    SendError::NoAnswer(format!("no answer within {limit:?}"))
 }
 
 fn no_answer(why: impl ToString) -> SendError {

@@ -8,6 +8,7 @@
 //! The queue of completions has no fixed capacity, but each of their causes is bounded:
 //!
 //! - A reply answers a request that its driver counted when it came in.
+//! - A request that waits for a change is limited by its connection, and is ended at most once.
 //! - A syncer has one report in flight.
 //! - Sockets are limited where they are accepted.
 //! - Actor IDs to fence come every few seconds, a few hundred at a time.
@@ -31,7 +32,7 @@ use crate::server::metrics::counters::Counters;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
-use crate::shard::event::{Gathered, Origin};
+use crate::shard::event::{FeedPart, Gathered, Origin};
 use crate::storage::{Batch, SegmentJobResult};
 use crate::wire::{Frame, HintStats, LogStats, Publish, Question, Request, Response};
 
@@ -59,6 +60,12 @@ pub(in crate::server) enum Completion {
     Segment(SegmentJobResult),
     /// A shard's part of a status that this driver gathers.
     Gathered(Origin, Gathered),
+    /// A request that waits for a change. It is a completion, so that its end cannot overtake it.
+    Wait(Origin, Box<Frame<Request>>),
+    /// These waiting requests must be answered now.
+    EndWaits(Arc<[Origin]>),
+    /// A shard's part of a page of changes that this driver gathers.
+    FeedPart(Origin, FeedPart),
     /// A client of the native protocol, and the protocol version that the handshake agreed on.
     Client(NewClient, u16),
     /// A Redis client has connected. The number is its client ID.

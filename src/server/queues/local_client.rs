@@ -10,7 +10,9 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::wire::Response;
+use super::inbox::{Completion, Mailbox};
+use crate::shard::event::Origin;
+use crate::wire::{Frame, Request, Response};
 
 /// The connection ID that marks in-process requests. No real connection has it.
 pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;
@@ -26,14 +28,39 @@ struct PendingRequests {
     closed: bool,
 }
 
-/// The future reply to a request in flight.
+/// The future reply to a request in flight. Dropping it ends a wait for a change.
 #[derive(Debug)]
-pub(in crate::server) struct PendingReply(async_channel::Receiver<Response>);
+pub(in crate::server) struct PendingReply {
+    answer: async_channel::Receiver<Response>,
+    /// The driver at which the request waits for a change, if it does.
+    waits_at: Option<(Mailbox, Origin)>,
+}
+
+impl Drop for PendingReply {
+    fn drop(&mut self) {
+        // The channel is closed once the request has been answered.
+        if let Some((driver, origin)) = self.waits_at.take().filter(|_| !self.answer.is_closed()) {
+            driver.complete(Completion::EndWaits([origin].into()));
+        }
+    }
+}
 
 impl PendingReply {
     /// Waits for the reply. If the call is cancelled, the next call still gets the reply.
     pub(in crate::server) async fn reply(&self) -> Result<Response, Stopped> {
-        self.0.recv().await.map_err(|_| Stopped)
+        self.answer.recv().await.map_err(|_| Stopped)
+    }
+
+    /// Sends this reply's request, which waits for a change, to the driver of its origin.
+    pub(in crate::server) fn send_wait(
+        &mut self,
+        drivers: &[Mailbox],
+        origin: Origin,
+        frame: Frame<Request>,
+    ) {
+        let driver = &drivers[usize::from(origin.driver)];
+        driver.complete(Completion::Wait(origin, Box::new(frame)));
+        self.waits_at = Some((driver.clone(), origin));
     }
 }
 
@@ -53,7 +80,7 @@ impl LocalClient {
         let (sender, answer) = async_channel::bounded(1);
         let request = open.last;
         open.waiting.insert(request, sender);
-        Some((request, PendingReply(answer)))
+        Some((request, PendingReply { answer, waits_at: None }))
     }
 
     /// Hands a reply to the task that waits for it, if that task is still waiting.

@@ -14,6 +14,9 @@ use crate::wire::{
 pub(in crate::server) enum Destination {
     /// To the shard of the frame's slot.
     Key(Frame<Request>),
+    /// To the shard of the frame's slot, or for a request for changes to all shards. The request
+    /// waits for a change, and must be ended when its client has gone.
+    Wait(Frame<Request>),
     /// To all shards of this node. Their parts are merged into the answer.
     Shards(Question, Parts),
     /// To the control machine.
@@ -41,8 +44,10 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
     if let Some(hop) = request.hop_mut() {
         *hop.forwarded = false;
     }
-    let to_key = |token: Token, message| {
-        Destination::Key(Frame { slot: token.slot(), epoch: Epoch(0), request: id, token, message })
+    let to_key = |token: Token, message: Request| {
+        let waits = message.wait_ms().is_some();
+        let frame = Frame { slot: token.slot(), epoch: Epoch(0), request: id, token, message };
+        if waits { Destination::Wait(frame) } else { Destination::Key(frame) }
     };
     let question = match request {
         Request::Put(Write { put: Put { ref key, .. }, .. })
@@ -55,6 +60,7 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
             let parts = Parts::keys(query.limit, true);
             return Ok(Destination::Shards(query.into(), parts));
         }
+        Request::Cluster(ClusterRequest::Changes(_)) => return Ok(to_key(Token(0), request)),
         Request::Cluster(request) => {
             return Ok(Destination::Control(ControlRequest::Cluster(request)));
         }

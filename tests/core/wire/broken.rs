@@ -35,6 +35,9 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Policies
         | Kind::ClusterAnswer
         | Kind::Results
+        | Kind::Watched
+        | Kind::ReadJournal
+        | Kind::JournalPage
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -65,6 +68,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Inspected
         | Kind::Listed
         | Kind::Publish
+        | Kind::EndWait
         | Kind::Counted => true,
     }
 }

@@ -69,12 +69,16 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
         Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
-        Kind::Policies | Kind::ClusterAnswer | Kind::Results => {
+        Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {
             Frame::decode(header, &body).map(Spoken::Response)
         }
-        Kind::Relay | Kind::Relayed | Kind::WriteBatch | Kind::Publish => {
-            Frame::decode(header, &body).map(Spoken::Payload)
-        }
+        Kind::Relay
+        | Kind::Relayed
+        | Kind::WriteBatch
+        | Kind::Publish
+        | Kind::ReadJournal
+        | Kind::JournalPage
+        | Kind::EndWait => Frame::decode(header, &body).map(Spoken::Payload),
         _ => wire::decode(header, body).map(Spoken::Message),
     }
 }

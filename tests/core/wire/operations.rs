@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use ringdove::ring::{Epoch, Token};
 use ringdove::wire::{
     Action, Conditions, Frame, Kind, Level, Operation, PROTOCOL_MIN, PROTOCOL_OPERATIONS, Renew,
-    Request, WireError, encode_for, peek,
+    Request, Version, Watch, WireError, encode_for, peek,
 };
 
 use super::Spoken;
@@ -25,6 +25,13 @@ fn renewal() -> impl Strategy<Value = Action> {
             Action::Renew(renew)
         },
     )
+}
+
+fn watch() -> impl Strategy<Value = Action> {
+    (any::<(Option<u64>, u32, bool)>(), bytes(40)).prop_map(|((bits, wait_ms, bytes), floor)| {
+        let version = bits.map(|it| format!("{it:016x}").parse::<Version>().expect("a version"));
+        Action::Watch(Watch::new(version, wait_ms).with_floor(floor).with_bytes(bytes))
+    })
 }
 
 fn operation(action: impl Strategy<Value = Action>) -> impl Strategy<Value = Operation> {
@@ -69,6 +76,15 @@ proptest! {
         // The rest is for the header and the operation's own fields.
         prop_assert!(bytes.len() <= request.spec().bytes + 256);
         prop_assert_eq!(decoded(&bytes)?, request);
+    }
+
+    #[test]
+    fn a_watch_comes_back_and_its_wait_can_only_be_shortened(operation in operation(watch()), most: u64) {
+        let mut request = decoded(&encoded(PROTOCOL_OPERATIONS, operation.clone()))?;
+        prop_assert_eq!(&request, &Request::Operation(operation));
+        let asked = u64::from(request.wait_ms().expect("a watch waits"));
+        request.limit_wait(most % 100_000);
+        prop_assert_eq!(request.wait_ms().map(u64::from), Some(asked.min(most % 100_000)));
     }
 
     #[test]

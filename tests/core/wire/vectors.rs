@@ -15,7 +15,7 @@ use ringdove::wire::{
     encode_for, with_ttl,
 };
 
-use super::samples::{Sample, sample, with_leases, with_renewals, with_types};
+use super::samples::{Sample, sample, with_leases, with_renewals, with_types, with_watches};
 use super::{Spoken, read};
 
 const HEADER: [(&str, usize); 8] = [
@@ -119,8 +119,8 @@ fn the_forms_of_data_types_keep_to_their_vectors() {
 }
 
 #[test]
-fn versions_and_leases_keep_to_their_vectors() {
-    for (name, sample) in with_leases() {
+fn versions_leases_and_watches_keep_to_their_vectors() {
+    for (name, sample) in with_leases().into_iter().chain(with_watches()) {
         check(
             &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../vectors/{name}.txt")),
             &sample,

@@ -3,17 +3,21 @@
 mod batches;
 mod cluster;
 mod conditions;
+mod feed;
 mod keys;
 mod leases;
 mod limits;
 mod lists;
 mod policies;
 mod protocol;
+mod tokens;
 mod ttls;
 mod types;
+mod waits;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -72,13 +76,18 @@ impl Http {
 
     /// Sends a request, and reads the answer.
     pub fn ask(&mut self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+        self.begin(line, headers, body);
+        self.answer(line.starts_with("HEAD"))
+    }
+
+    /// Sends a request.
+    fn begin(&mut self, line: &str, headers: &[(&str, &str)], body: &[u8]) {
         let mut head = format!("{line} HTTP/1.1\r\nhost: {}\r\n", self.1);
         headers.iter().for_each(|(name, value)| head += &format!("{name}: {value}\r\n"));
         if !body.is_empty() || line.starts_with("PUT") {
             head += &format!("content-length: {}\r\n", body.len());
         }
         self.send(&[head.as_bytes(), b"\r\n", body].concat());
-        self.answer(line.starts_with("HEAD"))
     }
 
     fn line(&mut self) -> String {
@@ -94,6 +103,14 @@ impl Http {
         let mut bytes = vec![0; len];
         self.0.read_exact(&mut bytes).unwrap();
         bytes
+    }
+
+    /// The next chunk of a body. The last one is empty.
+    fn chunk(&mut self) -> Vec<u8> {
+        let len = usize::from_str_radix(&self.line(), 16).unwrap();
+        let mut chunk = self.bytes(len + 2);
+        chunk.truncate(len);
+        chunk
     }
 
     fn answer(&mut self, has_no_body: bool) -> Answer {
@@ -112,10 +129,9 @@ impl Http {
             answer.body = self.bytes(len.parse().unwrap());
         } else if answer.header("transfer-encoding").is_some() {
             loop {
-                let len = usize::from_str_radix(&self.line(), 16).unwrap();
-                let chunk = self.bytes(len + 2);
-                answer.body.extend_from_slice(&chunk[..len]);
-                if len == 0 {
+                let chunk = self.chunk();
+                answer.body.extend_from_slice(&chunk);
+                if chunk.is_empty() {
                     break;
                 }
             }
@@ -149,6 +165,17 @@ fn serial_cluster(shards: &[u16]) -> Cluster {
         });
     }
     cluster
+}
+
+/// Waits until a node has this many long polls and streams.
+fn await_waiting(addr: SocketAddr, count: usize) {
+    // An abandoned stream would end by itself after half a minute, so `TIMEOUT` is too long.
+    let end = Instant::now() + Duration::from_secs(25);
+    let line = format!("ringdove_http_waiting_requests {count}\n");
+    while !ask(addr, "GET /metrics", &[], b"").text().contains(&line) {
+        assert!(Instant::now() < end, "the metrics lack {line}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 /// The entity tag of a key without a value.

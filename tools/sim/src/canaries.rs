@@ -221,6 +221,9 @@ const SERIAL: &[Rule] = &[
     Rule::SweepMarks,
 ];
 
+/// The rules of watches and of the feed.
+const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
+
 /// Rules that random histories hardly ever need. They get only a third of the runs.
 const RARELY_NEEDED: &[Rule] = &[
     Rule::Attempts,
@@ -278,6 +281,7 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
             _ if RENEWALS.contains(&rule) => Profile::Renewals,
             _ if TYPES.contains(&rule) => Profile::Types,
             _ if SERIAL.contains(&rule) => Profile::Serial,
+            _ if WATCHES.contains(&rule) => Profile::Watches,
             _ if ZONES.contains(&rule) => Profile::Zones,
             _ if SITES.contains(&rule) => Profile::Sites,
             0 => Profile::Still,

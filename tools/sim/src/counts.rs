@@ -182,6 +182,12 @@ counts! {
     ordered_calls "serial calls in order",
     /// Rings that gave a new epoch to the partitions of a restored shard.
     new_epochs "new epochs after a restore",
+    /// New states that watchers were sent.
+    watched_states "states sent to watchers",
+    /// Keys that the feed reported.
+    feed_changes "changes in the feed",
+    /// Pages of the feed that were a reset.
+    feed_resets "resets of the feed",
     /// Pairs of an increment or a member and a read that had to know of it, and showed it.
     additions_read "additions held to a later read",
     /// Stages of directed histories.
@@ -309,7 +315,8 @@ impl Counts {
     /// Exercised only where clients use the options of requests.
     const ZONES: [&str; 3] = ["of these within a zone", "short reads", "short writes"];
 
-    /// The labels of the first and the last counter that only clients which send commands reach.
+    /// The labels of the first and the last counter that only clients which send commands, or wait
+    /// for changes, reach.
     const OF_COMMANDS: [&str; 2] = ["ok calls", "counters shrunk"];
 
     /// The counters that only runs with sites must reach, with their labels.

@@ -40,6 +40,8 @@ pub(crate) fn may_mint_late(event: &Event) -> bool {
         }
         Event::Read(..) | Event::Tick | Event::LaneLost(_) | Event::View(_) => true,
         Event::Client(..)
+        | Event::EndWait(_)
+        | Event::EndAllWaits
         | Event::Refuse(_)
         | Event::Retire(..)
         | Event::Appended(_)

@@ -40,6 +40,10 @@ pub(crate) enum SimEvent {
     Call { session: usize },
     /// Such a client stops waiting for an answer.
     Abandon { call: CallId },
+    /// A watcher or a consumer of the feed sends its next request, if this is still its turn.
+    Follow { follower: usize, turn: u64 },
+    /// The shards of a node learn that a request must wait no longer.
+    EndWait { node: usize, start: u64, origin: Origin },
     /// A shard's deadline has come.
     Tick { node: usize, start: u64, shard: usize },
     /// A driver ends its round and appends what its shard has staged.
@@ -102,6 +106,7 @@ impl SimEvent {
             SimEvent::Arrive { to, .. } => Some((*to, None)),
             SimEvent::Request { node, start, .. }
             | SimEvent::Tick { node, start, .. }
+            | SimEvent::EndWait { node, start, .. }
             | SimEvent::Flush { node, start, .. }
             | SimEvent::Synced { node, start, .. }
             | SimEvent::Read { node, start, .. }
@@ -113,6 +118,7 @@ impl SimEvent {
             | SimEvent::Act { .. }
             | SimEvent::Call { .. }
             | SimEvent::Abandon { .. }
+            | SimEvent::Follow { .. }
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound
             | SimEvent::Move

@@ -105,7 +105,7 @@ impl Floors {
 }
 
 /// Everything that a replica has seen of a key. `None` if the node is no replica.
-fn covered(node: &Node, slot: Slot, key: &Key) -> Option<DotSet> {
+pub(crate) fn covered(node: &Node, slot: Slot, key: &Key) -> Option<DotSet> {
     let process = node.process.as_ref().filter(|_| node.is_replica(slot))?;
     let shard = usize::from(slot.shard(process.shards.len() as u16));
     let store = process.shards[shard].shard.store();

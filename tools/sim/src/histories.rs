@@ -104,6 +104,16 @@ fn serial_operations_are_linearizable() {
 }
 
 #[test]
+fn watchers_and_consumers_of_the_feed_miss_nothing() {
+    let counts = clean(0..300, profile(Profile::Watches)).counts;
+    let done = [counts.watched_states, counts.feed_changes, counts.feed_resets];
+    assert!(
+        !count::all() || done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} states for watchers, changes and resets"
+    );
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

@@ -98,6 +98,7 @@ impl Brief for Response {
                 reply.needed,
                 reply.source
             ),
+            Response::Watched(watched) => format!("{watched:?}"),
             Response::Results(results) => format!("{results:?}"),
             Response::Failure(failure) => {
                 format!("failure {:?}: {failure}", failure.code())
@@ -122,6 +123,7 @@ impl Brief for Payload {
             Payload::Relayed(Relayed { coordinator, store, .. }) => {
                 format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
             }
+            Payload::Wait(message) => format!("{message:?}"),
             Payload::Publish(_) => unreachable!("shards publish nothing"),
             Payload::WriteBatch(batch) => {
                 let deltas =

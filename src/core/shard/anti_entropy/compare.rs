@@ -87,6 +87,7 @@ impl AntiEntropy {
             let same = own.get(&index).copied().unwrap_or(0) == fingerprint;
             if same && holds(Rule::EqualIsQuiet) {
                 self.note_equal_partition(core, from, &view.ring, index, class, classes);
+                core.peer_has_partition(from, index, (class, classes));
                 equal.extend(recovering.then_some(first));
             } else {
                 slots.extend(slot_hashes(core, &view.ring, index, class, classes));
@@ -140,6 +141,9 @@ impl AntiEntropy {
                 if !equal && theirs != 0 {
                     differ.push(slot);
                     continue;
+                }
+                if equal {
+                    core.peer_has((from, slot), None);
                 }
                 if !same_ring {
                     continue;
@@ -237,6 +241,7 @@ impl AntiEntropy {
                 continue;
             }
             self.note_peer_clock(core, from, slot, &clock);
+            core.peer_has((from, slot), Some(&clock));
             let own = core.store.clock(slot);
             let round = self.rounds.get_mut(&(from, class)).expect("it was there just now");
             round.last_compared = Some(slot);

@@ -51,6 +51,7 @@ impl AntiEntropy {
         core.staged();
         core.entry_counts.forget(slot);
         core.orders.forget(slot);
+        core.slot_emptied(slot);
         // The counter stays, but the empty clock no longer has the dots that it counted.
         core.counters.mark_possible_gap(slot);
         self.forget_peer_clocks(slot);

@@ -6,8 +6,10 @@
 //! Invariant: the core never calls a part. Work that a part must do later is queued as a [`Ready`],
 //! and the shard passes it on.
 
+pub(super) mod changes;
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
+pub(super) mod journal;
 pub(super) mod orders;
 pub(super) mod recovery;
 pub(super) mod relay_groups;
@@ -32,6 +34,7 @@ use super::flow_control::relays::Relays;
 use super::flow_control::slow_peers::SlowPeers;
 use super::in_flight::continuations::{AfterRead, Ready};
 use super::in_flight::loads::Loads;
+use super::in_flight::reply_to::ReplyTo;
 use super::in_flight::waiting::RequestIds;
 use super::metrics::Metrics;
 use super::send_buffer::SendBuffer;
@@ -72,6 +75,9 @@ pub(super) struct Core<D: Disk> {
     pub(super) ready: VecDeque<Ready>,
     pub(super) entry_counts: EntryCounts,
     pub(super) orders: orders::Orders,
+    pub(super) listeners: changes::Listeners,
+    /// The IDs of the requests that wait for a change, by the receivers of their answers.
+    pub(super) waits: BTreeMap<ReplyTo, u64>,
     /// The slots in which this shard's actor has begun a run since the process started.
     pub(super) slots_with_runs: BTreeSet<Slot>,
     /// The dropped slots in which this shard's actor has runs.
@@ -128,6 +134,8 @@ impl<D: Disk> Core<D> {
             ready: VecDeque::new(),
             entry_counts: EntryCounts::of(&store),
             orders: orders::Orders::default(),
+            listeners: changes::Listeners::default(),
+            waits: BTreeMap::new(),
             slots_with_runs: BTreeSet::new(),
             abandoned_runs: BTreeSet::new(),
             marked: marked_slots(&store),

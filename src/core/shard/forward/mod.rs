@@ -27,7 +27,7 @@ use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
     FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request, Response,
-    SideEffect,
+    SideEffect, WaitMessage, Watched,
 };
 
 use other_zone::{answer_from_other_zone, request_for_other_zone};
@@ -49,6 +49,8 @@ pub(super) struct Forward {
     pending: BTreeSet<MemberNumber>,
     /// The replicas that were not asked yet, in the order in which they will be.
     untried: VecDeque<MemberNumber>,
+    /// When the wait of a watch ends. Its timeout counts from then.
+    wait_until: Option<Duration>,
     deadline: Duration,
     hedge_delay: Duration,
     /// The latest failure of a replica. The client gets it if no other replica does better.
@@ -77,8 +79,11 @@ impl Forwards {
         let (bytes, is_safe_to_retry) = (spec.bytes as u64, spec.effect == SideEffect::None);
         let Keyed { level, timeout_ms, options, .. } = spec.keyed().expect("a request about a key");
         let timeout = core.config.timeout(timeout_ms);
-        let deadline = core.now.elapsed + timeout;
-        let replicas = self.replicas(core, token, options, deadline);
+        let wait_until = request.wait_ms().map(|wait_ms| core.end_of_wait(wait_ms));
+        let due = wait_until.unwrap_or(core.now.elapsed);
+        let deadline = due + timeout;
+        let replicas =
+            self.replicas(core, token, options, wait_until.is_none().then_some(deadline));
         let hedge_delay = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
@@ -90,25 +95,29 @@ impl Forwards {
             is_safe_to_retry,
             pending: BTreeSet::new(),
             untried: replicas,
+            wait_until,
             deadline,
             hedge_delay,
             failure: None,
         };
         core.metrics.forwards += 1;
         let id = core.ids.draw();
-        let wake = core.now.elapsed + hedge_delay;
-        self.waiting.begin(id, wake, bytes);
+        if wait_until.is_some() {
+            core.waits.insert(reply_to, id);
+        }
+        self.waiting.begin(id, due + hedge_delay, bytes);
         self.try_next_replica(core, id, forward);
     }
 
     /// The replicas that are up, in the order in which they will be asked. The own zone comes
-    /// first, and within a zone slow replicas come last.
+    /// first, and within a zone slow replicas come last. A request that keeps its order with
+    /// others for the key has a `deadline`.
     fn replicas<D: Disk>(
         &mut self,
         core: &Core<D>,
         token: Token,
         options: Options,
-        deadline: Duration,
+        deadline: Option<Duration>,
     ) -> VecDeque<MemberNumber> {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let may_ask = |it: MemberNumber| options.available || zones::is_in_scope(view, options, it);
@@ -123,6 +132,7 @@ impl Forwards {
         } else {
             zones::nearest_first(view, &core.slow_peers, replicas.make_contiguous());
         }
+        let Some(deadline) = deadline else { return replicas };
         let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
         // A replica that has just become slow may still hold an earlier request for this key. This
         // one follows it there, however long that takes, so that they take effect in order. The
@@ -186,6 +196,15 @@ impl Forwards {
                 core.reply(forward.reply_to, forward.token, answer);
             }
         }
+    }
+
+    /// Tells the client of a watch that no change was seen, and lets the replicas forget it.
+    pub(super) fn end_watch<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
+        self.waiting.remove(id);
+        for replica in forward.pending {
+            core.send(replica, Head::key(forward.token, id), WaitMessage::EndWait);
+        }
+        core.reply(forward.reply_to, forward.token, Response::Watched(Watched::UNCHANGED));
     }
 
     /// Handles the loss of the connection to a member.
@@ -272,7 +291,10 @@ fn send_to_next_replica<D: Disk>(core: &mut Core<D>, id: u64, forward: &mut Forw
             forward.out_of_scope.push(replica);
         }
         core.send(replica, Head::key(forward.token, id), message);
-        core.slow_peers.on_request_sent(replica, core.now.elapsed);
+        // A replica that lets a watch wait is not slow.
+        if forward.wait_until.is_none() {
+            core.slow_peers.on_request_sent(replica, core.now.elapsed);
+        }
         forward.pending.insert(replica);
         return;
     }
@@ -302,8 +324,13 @@ fn hints_suffice(forward: &Forward, hints: &Hints) -> bool {
 fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Request {
     // The replica must give up a little earlier than this node, so that its own report of a timeout
     // still arrives.
-    let left = forward.deadline.saturating_sub(core.now.elapsed) * 9 / 10;
+    let wait = forward.wait_until.map(|until| until.saturating_sub(core.now.elapsed));
+    let left =
+        forward.deadline.saturating_sub(core.now.elapsed + wait.unwrap_or_default()) * 9 / 10;
     let mut request = forward.request.clone();
+    if let Some(wait) = wait {
+        request.limit_wait(wait.as_millis() as u64);
+    }
     let hop = request.hop_mut().expect("a request about a key");
     *hop.timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
     *hop.forwarded = true;

@@ -6,7 +6,7 @@
 
 use crate::rules::{Rule, holds};
 use crate::wire::Results;
-use crate::wire::{Action, GetReply, Level, PutReply, Request, Response};
+use crate::wire::{Action, GetReply, Level, PutReply, Request, Response, Watched};
 
 /// The request as a replica in another zone gets it.
 pub(super) fn request_for_other_zone(mut request: Request) -> Request {
@@ -18,6 +18,7 @@ pub(super) fn request_for_other_zone(mut request: Request) -> Request {
             match &mut operation.action {
                 Action::Renew(renew) => renew.read = Level::One,
                 Action::Commands(commands) => commands.read = Level::One,
+                Action::Watch(_) => {}
             }
         }
         Request::Question(_) | Request::Cluster(_) => {
@@ -40,6 +41,7 @@ pub(super) fn answer_from_other_zone(answer: Response, needed: u8) -> Response {
         }
         Response::GetReply(reply) => Response::GetReply(GetReply { answered: 0, needed, ..reply }),
         Response::Results(results) => Response::Results(Results { is_short: true, ..results }),
+        Response::Watched(watched) => Response::Watched(Watched { is_short: true, ..watched }),
         Response::Answer(_)
         | Response::Policies(_)
         | Response::ClusterAnswer(_)

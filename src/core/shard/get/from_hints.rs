@@ -28,7 +28,8 @@ pub(in crate::shard) fn get_from_hints<D: Disk>(
     let token = Token::of(&get.key);
     let joined = hints.joined(core, &get.key);
     // No replica can be asked for the missing writes, so the read does not wait for its floor.
-    let within = core.floor_of(&get).is_ok_and(|floor| floor.is_within(&joined.context));
+    let within =
+        core.floor_of(&get.key, &get.floor).is_ok_and(|floor| floor.is_within(&joined.context));
     if !within && holds(Rule::Floor) {
         return core.refuse(reply_to, token, FailureReason::FloorNotInHints);
     }

@@ -126,6 +126,12 @@ pub(in crate::shard) enum Ready {
     GroupAnswered(u64, Box<Response>),
     /// The first group of serial requests in this slot may begin.
     NextInQueue(Slot),
+    /// The local replica has changed a watched key with this token.
+    KeyChanged(Token),
+    /// The read of the watched key with this ID has ended.
+    WatchRead(u64, Box<Response>),
+    /// The journal has grown, or has news about a gap, while readers wait for it.
+    JournalChanged,
 }
 
 /// A client's request to change a TTL.

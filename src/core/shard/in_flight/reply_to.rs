@@ -39,7 +39,7 @@ impl Head {
 }
 
 /// Where the reply to a request goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::shard) enum ReplyTo {
     /// A client of this node.
     Client(Origin),
@@ -49,6 +49,8 @@ pub(in crate::shard) enum ReplyTo {
     Shard(u64),
     /// The group of typed requests with this ID.
     Group(u64),
+    /// The watchers of the key with this ID.
+    Watch(u64),
     /// Nobody: the request cleans up a counter or a collection in the background.
     Sweeper,
 }

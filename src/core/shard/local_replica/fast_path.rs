@@ -12,6 +12,7 @@ use crate::ring::Token;
 use crate::shard::core::Core;
 use crate::shard::fast_path_switch::is_enabled;
 use crate::storage::{Disk, Position};
+use crate::types::Subkey;
 use crate::wire::StoreRef;
 
 /// The largest value on the fast path, which copies it once more than the slow path.
@@ -62,6 +63,9 @@ impl<D: Disk> Core<D> {
         if is_staged {
             self.orders.note_change(&at.1);
             self.staged();
+            if !Subkey::is_marks(&at.1) {
+                self.key_changed(at.0, at.1.as_bytes());
+            }
         }
         is_staged
     }

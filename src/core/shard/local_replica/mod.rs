@@ -128,6 +128,11 @@ impl<D: Disk> Core<D> {
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };
         self.store.stage_entry(slot, key, dots, deletes, entry);
         self.staged();
+        // Without a new dot or a removed value, the entry was only written again.
+        if (!dots.is_empty() || after != before) && self.listeners.exist() && !Subkey::is_marks(key)
+        {
+            self.key_changed(Token::of(key), key.as_bytes());
+        }
     }
 
     /// Merges a peer's clock into the local one. All entries that it covers must have been applied

@@ -149,6 +149,7 @@ fn store<D: Disk>(
         ValueRef::appended(&core.send_buffer.bytes(&frame)[value_at - frame.start..], expires_at);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
     core.staged();
+    core.key_changed(token, put.key);
     frame
 }
 

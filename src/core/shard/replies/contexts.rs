@@ -8,7 +8,7 @@ use crate::key::Key;
 use crate::ring::View;
 use crate::shard::core::Core;
 use crate::storage::Disk;
-use crate::wire::{FailureReason, Get};
+use crate::wire::FailureReason;
 
 impl<D: Disk> Core<D> {
     /// Verifies a client's sealed context, and returns the dots that it covers.
@@ -23,12 +23,13 @@ impl<D: Disk> Core<D> {
     }
 
     /// Returns the dots of a read's floor, which are none if the read has no floor.
-    pub(in crate::shard) fn floor_of(&self, get: &Get) -> Result<DotSet, FailureReason> {
+    pub(in crate::shard) fn floor_of(
+        &self,
+        key: &Key,
+        floor: &[u8],
+    ) -> Result<DotSet, FailureReason> {
         let view = self.view.as_ref().expect("admitted only with a ring");
-        match &get.floor {
-            floor if floor.is_empty() => Ok(DotSet::EMPTY),
-            floor => self.open_context(view, &get.key, floor),
-        }
+        if floor.is_empty() { Ok(DotSet::EMPTY) } else { self.open_context(view, key, floor) }
     }
 
     /// The cluster's secret, which authenticates sealed contexts.

@@ -44,6 +44,9 @@ impl<D: Disk> Core<D> {
 
     /// Answers the sender of a request.
     pub(in crate::shard) fn reply(&mut self, reply_to: ReplyTo, token: Token, message: Response) {
+        if !self.waits.is_empty() {
+            self.waits.remove(&reply_to);
+        }
         match reply_to {
             ReplyTo::Member(member, request) => {
                 self.send(member, Head::key(token, request), message)
@@ -59,6 +62,7 @@ impl<D: Disk> Core<D> {
                 self.effects.push(Effect::Reply(origin, frame));
             }
             ReplyTo::Group(id) => self.ready.push_back(Ready::GroupAnswered(id, Box::new(message))),
+            ReplyTo::Watch(id) => self.ready.push_back(Ready::WatchRead(id, Box::new(message))),
             ReplyTo::Sweeper => {}
             // The shard's own requests serve expiry, which only needs to know whether a
             // delete has met its level.

@@ -14,12 +14,14 @@ mod differential;
 mod disks;
 mod failures;
 mod fast_path;
+mod feed;
 mod join;
 mod keys;
 mod limits;
 mod script;
 mod steps;
 mod trace;
+mod watches;
 
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};

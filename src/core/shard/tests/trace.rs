@@ -89,6 +89,7 @@ pub(super) fn describe(message: &Payload) -> String {
         Payload::Relayed(Relayed { coordinator, epoch, store }) => {
             format!("Relayed for {} epoch={epoch} {}", name(*coordinator), describe_relayed(store))
         }
+        Payload::Wait(message) => message.kind().to_string(),
         Payload::Publish(_) => unreachable!("shards publish nothing"),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
@@ -114,6 +115,7 @@ fn describe_request(request: &Request) -> String {
         Request::Cluster(request) => format!("{request:?}"),
         Request::Operation(operation) => match operation.action {
             Action::Renew(_) => format!("Renew {} level={}", operation.key, operation.level),
+            Action::Watch(_) => format!("Watch {} level={}", operation.key, operation.level),
             Action::Commands(_) => format!("Commands {} level={}", operation.key, operation.level),
         },
     }
@@ -128,6 +130,7 @@ fn describe_response(response: &Response) -> String {
         Response::Results(results) => {
             Vec::from_iter(results.results.iter().map(commands::describe)).join(", ") + short
         }
+        Response::Watched(watched) => format!("{watched:?}"),
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
         Response::ClusterAnswer(crate::wire::ClusterAnswer::Keys(page)) => {
@@ -284,6 +287,7 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         Effect::Retired(old, new) => format!("n{node} => node gives up {old} for {new}"),
         Effect::Seen(actors) => format!("n{node} => node sees {}", list(actors.iter())),
         Effect::Refused(verdicts) => format!("n{node} => node {verdicts:?}"),
+        Effect::FeedPart(_, part) => format!("n{node} => node {} journals", part.pages.len()),
         Effect::Gathered(_, gathered) => format!(
             "n{node} => node keys={} conflicts={} hints={} missing={}{}",
             gathered.keys,

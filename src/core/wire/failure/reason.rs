@@ -37,6 +37,14 @@ pub enum FailureReason {
     },
     /// The cursor of a key listing is not one that a node returned.
     InvalidCursor,
+    /// The cursor of the feed is not one that a node of this cluster returned.
+    InvalidFeedCursor,
+    /// The watched key is a collection with too many members to have a version.
+    #[non_exhaustive]
+    TooLargeToWatch {
+        /// The most members that a watched collection may have.
+        limit_members: usize,
+    },
     /// The value is larger than a value may be.
     #[non_exhaustive]
     ValueTooLarge {
@@ -236,6 +244,11 @@ pub enum FailureReason {
         /// The number of acknowledgements that wait for an fsync.
         awaiting_fsync: usize,
     },
+    /// A shard or a connection has as many waiting watches and requests for changes as it may.
+    TooManyWatchers {
+        /// The number that may wait.
+        limit: usize,
+    },
     /// A queue between the threads of the node is full.
     QueueFull,
     /// The queue of the shard that holds the key is full.
@@ -349,6 +362,8 @@ impl FailureReason {
             | Self::InvalidKey { .. }
             | Self::InvalidWrite { .. }
             | Self::InvalidCursor
+            | Self::InvalidFeedCursor
+            | Self::TooLargeToWatch { .. }
             | Self::ValueTooLarge { .. }
             | Self::MemberTooLong { .. }
             | Self::TransactionTooLarge { .. }
@@ -382,6 +397,7 @@ impl FailureReason {
             | Self::NotDurable => FailureCode::NotYet,
             Self::Overloaded
             | Self::InFlightLimit { .. }
+            | Self::TooManyWatchers { .. }
             | Self::QueueFull
             | Self::ShardQueueFull
             | Self::ControlQueueFull

@@ -111,6 +111,9 @@ fn examples() -> Vec<FailureReason> {
         SerialNotDecided,
         ScriptAbandoned { cause: crate::wire::ScriptFailure::Steps },
         ScriptAbandoned { cause: crate::wire::ScriptFailure::Busy },
+        InvalidFeedCursor,
+        TooLargeToWatch { limit_members: 16_384 },
+        TooManyWatchers { limit: 65_536 },
     ]
 }
 

@@ -80,6 +80,16 @@ impl FailureReason {
             Self::InvalidCursor => {
                 full("invalid cursor", "nothing was listed", "use the `next` of the page before")
             }
+            Self::InvalidFeedCursor => full(
+                "the cursor is not from the feed of this cluster",
+                "nothing was listed",
+                "use the cursor of the page before, or none to begin now",
+            ),
+            Self::TooLargeToWatch { limit_members } => full(
+                format!("a watched collection may have at most {limit_members} members"),
+                NOT_DONE,
+                "follow the feed of changes with the key as its prefix",
+            ),
             Self::ValueTooLarge { bytes, limit_bytes } => full(
                 format!("the value has {bytes} bytes"),
                 NOT_WRITTEN,
@@ -280,6 +290,11 @@ impl FailureReason {
                 ),
                 NOT_DONE,
                 "try again later, or try another node",
+            ),
+            Self::TooManyWatchers { limit } => full(
+                format!("the limit of {limit} waiting watchers is reached"),
+                NOT_DONE,
+                "try another node, or follow many keys with one feed of changes",
             ),
             Self::QueueFull => full("this node is overloaded", NOT_DONE, "try again later"),
             Self::ShardQueueFull => {

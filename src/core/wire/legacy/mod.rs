@@ -42,7 +42,7 @@ pub(super) fn request_for(protocol: u16, request: &Request) -> Option<Request> {
                 Request::from(renewal::to_put(operation, renew)).with_options(operation.options)
             }),
             // These are sent only after the ring has switched.
-            Action::Commands(_) => None,
+            Action::Commands(_) | Action::Watch(_) => None,
         },
         Request::Put(write) => (write.ttl.is_some() && protocol < super::PROTOCOL_TTL_FIELD)
             .then(|| Request::from(fold_ttl(write.clone())).with_options(write.options)),

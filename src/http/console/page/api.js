@@ -80,6 +80,27 @@ export async function conflicts(bucket, limit) {
 }
 
 /**
+ * Passes on the events of the feed of conflicts until its stream ends. `EventSource` could not send the token.
+ * @type {(bucket: string, signal: AbortSignal, onEvent: (name: string, problem?: Error) => void) => Promise<void>}
+ */
+export async function conflictEvents(bucket, signal, onEvent) {
+  const { body } = await request(`v1/changes${bucket && `/${encodeURIComponent(bucket)}`}?conflicts`, { signal, headers: { accept: 'text/event-stream' } });
+  const reader = /** @type {ReadableStream} */ (body).pipeThrough(new TextDecoderStream()).getReader();
+  for (let unread = ''; ;) {
+    const { value } = await reader.read().catch(() => {
+      throw new Error('The node does not answer.');
+    });
+    if (value === undefined) return;
+    const blocks = (unread + value).split('\n\n');
+    unread = blocks.pop() ?? '';
+    for (const block of blocks) {
+      const [, name, data] = /^event: (\w+)\ndata: ([^\n]*)/.exec(block) ?? [];
+      if (name) onEvent(name, name === 'problem' ? problem(JSON.parse(data).error) : undefined);
+    }
+  }
+}
+
+/**
  * Reads through a batch, which gives a key without a value the same form as any other.
  * @type {(key: Key, level?: string) => Promise<Read>}
  */

@@ -2,7 +2,8 @@
 
 import * as api from './api.js';
 import { bytesOf, keyText, percentEncoded } from './bytes.js';
-import { counted, heading, html, notice, table } from './dom.js';
+import { counted, heading, html, notice, table, update } from './dom.js';
+import { followConflicts } from './live.js';
 
 /** The most keys that a node lists. */
 const LISTED_MAX = 10_000;
@@ -17,12 +18,29 @@ export function keyLink({ bucket, key, key_base64 }) {
   return html('a', { href: keyAddress(bucket, bytes) }, keyText(bytes));
 }
 
+/** @type {(bucket: string, page: number) => string} */
+const address = (bucket, page) => `#/conflicts?${new URLSearchParams({ bucket, page: String(page) })}`;
+
+/** @type {(bucket: string, wanted: number, listed: Awaited<ReturnType<typeof api.conflicts>>) => import('./dom.js').Child[]} */
+function draw(bucket, wanted, { keys, more, missing }) {
+  const unanswered = missing && notice('warn', `No answer from ${missing}, so some keys may be missing here.`);
+  if (!keys.length) return [unanswered, html('p', { class: 'card' }, 'No key has conflicting values. A conflict arises when two clients write a key without having read each other\'s value.')];
+  const pages = Math.ceil(keys.length / PAGE_ROWS);
+  const page = Math.min(Math.max(wanted, 1), pages);
+  return [
+    unanswered,
+    table(['Key', 'Bucket', 'Values'], keys.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((it) => [keyLink(it), it.bucket, String(it.siblings)])),
+    html('div', { class: 'row' },
+      page > 1 && html('a', { href: address(bucket, page - 1) }, 'Previous'),
+      html('span', { class: 'quiet' }, `${more ? 'The first ' : ''}${counted(keys.length, 'key')} · page ${page} of ${pages}`),
+      page < pages && html('a', { href: address(bucket, page + 1) }, 'Next')),
+  ];
+}
+
 /** @type {(view: HTMLElement, query: URLSearchParams, rights: api.Rights) => Promise<void>} */
 export async function showConflicts(view, query, rights) {
   const covered = rights.buckets ?? '';
   const bucket = query.get('bucket') || (covered.endsWith('*') ? '' : covered);
-  /** @type {(bucket: string, page: number) => string} */
-  const address = (bucket, page) => `#/conflicts?${new URLSearchParams({ bucket, page: String(page) })}`;
   const input = html('input', { value: bucket });
   const form = html('form', { class: 'row' }, html('label', {}, 'Bucket ', input), html('button', {}, 'Filter'));
   form.addEventListener('submit', (event) => {
@@ -32,15 +50,14 @@ export async function showConflicts(view, query, rights) {
   view.append(heading('Conflicts'), form);
   if (!bucket && covered !== '*') return view.append(notice('warn', `This token covers only the buckets ${covered}. Enter one of them.`));
 
-  const { keys, more, missing } = await api.conflicts(bucket, LISTED_MAX);
-  if (missing) view.append(notice('warn', `No answer from ${missing}, so some keys may be missing here.`));
-  if (!keys.length) return view.append(html('p', { class: 'card' }, 'No key has conflicting values. A conflict arises when two clients write a key without having read each other\'s value.'));
-  const pages = Math.ceil(keys.length / PAGE_ROWS);
-  const page = Math.min(Math.max(parseInt(query.get('page') ?? '') || 1, 1), pages);
-  view.append(
-    table(['Key', 'Bucket', 'Values'], keys.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((it) => [keyLink(it), it.bucket, String(it.siblings)])),
-    html('div', { class: 'row' },
-      page > 1 && html('a', { href: address(bucket, page - 1) }, 'Previous'),
-      html('span', { class: 'quiet' }, `${more ? 'The first ' : ''}${counted(keys.length, 'key')} · page ${page} of ${pages}`),
-      page < pages && html('a', { href: address(bucket, page + 1) }, 'Next')));
+  const [list, status] = [html('div'), html('div')];
+  const reload = async () => {
+    const listed = await api.conflicts(bucket, LISTED_MAX);
+    update(list, ...draw(bucket, parseInt(query.get('page') ?? '') || 1, listed));
+    // A member that did not answer may have conflicts.
+    return Boolean(listed.keys.length || listed.missing);
+  };
+  await reload();
+  view.append(list, status);
+  followConflicts(status, bucket, reload);
 }

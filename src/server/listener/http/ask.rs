@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::connection::Connection;
 use crate::http::changes;
 use crate::http::problem::Problem;
 use crate::http::typed::errors::wrong_type;
@@ -19,8 +20,8 @@ use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::wall_ms;
 use crate::wire::{
-    Answer, ClusterAnswer, ClusterRequest, FailureReason, Options, PlacementInfo, Question,
-    Request, RequestOutcome, Response, SideEffect,
+    Answer, ClusterAnswer, ClusterRequest, FailureReason, MetricLabel, Options, PlacementInfo,
+    Question, Request, RequestOutcome, Response, SideEffect,
 };
 
 /// How long after a request's own timeout the front stops waiting for the shard.
@@ -35,6 +36,8 @@ pub(super) struct RequestContext {
     pub(super) access: Access,
     /// The client's address.
     pub(super) from: Option<SocketAddr>,
+    /// The connection on which the request came.
+    pub(super) connection: Arc<Connection>,
 }
 
 impl RequestContext {
@@ -95,6 +98,11 @@ impl Deadline {
         Deadline { at: Instant::now() + time, effect: spec.effect }
     }
 
+    /// The deadline of a request that may also wait this long for a change.
+    fn extended(self, wait: Duration) -> Self {
+        Deadline { at: self.at + wait, ..self }
+    }
+
     /// Waits for a reply until the deadline. The error says whether the request may still take
     /// effect.
     pub(super) async fn wait<T>(self, reply: impl Future<Output = T>) -> Result<T, Problem> {
@@ -117,6 +125,16 @@ pub(super) async fn ask(
     context: &RequestContext,
     message: Request,
 ) -> Result<Response, Option<Problem>> {
+    ask_with_wait(context, message, Duration::ZERO).await
+}
+
+/// Like [`ask`], for a request that the node may hold for `wait` until something changes.
+pub(super) async fn ask_with_wait(
+    context: &RequestContext,
+    mut message: Request,
+    wait: Duration,
+) -> Result<Response, Option<Problem>> {
+    context.access.limit_wait(&mut message, wall_ms());
     if let Some(problem) = context.credentials_error() {
         return Err(Some(problem));
     }
@@ -127,8 +145,10 @@ pub(super) async fn ask(
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
     let key = message.spec().keyed().map(|keyed| (keyed.key.clone(), keyed.options));
-    let is_serial = message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
-    let reply = Deadline::of(&message).wait(LocalClient::ask(context, message)).await;
+    let is_serial = kind != MetricLabel::Watch
+        && message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
+    let reply =
+        Deadline::of(&message).extended(wait).wait(LocalClient::ask(context, message)).await;
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.http.timings.record(kind, outcome, began.elapsed());

@@ -20,14 +20,15 @@ impl LocalClient {
         LocalClient::start(context, message)?.reply().await
     }
 
-    /// Sends a request. The node works on it whether or not the reply is awaited.
+    /// Sends a request. The node works on it whether or not the reply is awaited, but a wait for a
+    /// change ends when the reply is dropped.
     pub(in crate::server) fn start(
         context: &NodeContext,
         message: Request,
     ) -> Result<PendingReply, Stopped> {
         let client = &context.local_client;
-        let Some((request, answer)) = client.begin() else { return Err(Stopped) };
-        if let Err(failure) = send(context, request, message) {
+        let Some((request, mut answer)) = client.begin() else { return Err(Stopped) };
+        if let Err(failure) = send(context, (request, &mut answer), message) {
             client.answer(request, Response::Failure(failure));
         }
         Ok(answer)
@@ -50,13 +51,21 @@ impl LocalClient {
     }
 }
 
-fn send(context: &NodeContext, request: u64, message: Request) -> Result<(), FailureReason> {
+fn send(
+    context: &NodeContext,
+    (request, answer): (u64, &mut PendingReply),
+    message: Request,
+) -> Result<(), FailureReason> {
     let destination = validate(request, message)?;
     let origin = |driver| Origin { driver, connection: LOCAL_CONNECTION, request };
     let taken = match destination {
         Destination::Key(frame) => {
             let driver = frame.slot.shard(context.shards);
             context.drivers[usize::from(driver)].request(origin(driver), frame)
+        }
+        Destination::Wait(frame) => {
+            answer.send_wait(&context.drivers, origin(frame.slot.shard(context.shards)), frame);
+            true
         }
         Destination::Shards(question, parts) => {
             context.drivers[0].complete(Completion::Gather(origin(0), Box::new((question, parts))));

@@ -131,6 +131,9 @@ fn requests(page: &mut Page, context: &NodeContext) {
     }
     let clients = context.clients.load(std::sync::atomic::Ordering::Relaxed);
     page.gauge("ringdove_clients", "Clients connected to this node.", &[(&[], clients)]);
+    let waiting = context.http.waiting.load(std::sync::atomic::Ordering::Relaxed);
+    let help = "Long polls and event streams that are open at this node's HTTP front.";
+    page.gauge("ringdove_http_waiting_requests", help, &[(&[], waiting)]);
 }
 
 /// The sums over the shards. A sum has no sample unless all shards answered: it would be too small,
@@ -146,7 +149,7 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // One disk that refuses writes decides this, whatever the stalled shards would report.
     let refuses = reports.iter().flatten().any(|it| it.disk != DiskState::Fine);
     let writable = (refuses || stalled == 0).then_some(u64::from(!refuses));
-    let gauges: [(&str, &str, Option<u64>); 8] = [
+    let gauges: [(&str, &str, Option<u64>); 9] = [
         ("keys", "Keys with a value on this node.", sum(&|it| it.keys)),
         ("key_memory_bytes", "Memory that the keys take.", sum(&|it| it.key_memory)),
         ("conflicts", "Keys with conflicting values on this node.", sum(&|it| it.shard.conflicts)),
@@ -155,6 +158,11 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
             "requests_open_bytes",
             "Bytes of keys and values that they hold.",
             sum(&|it| it.shard.request_bytes),
+        ),
+        (
+            "watchers",
+            "Watches and requests for changes that wait in the shards.",
+            sum(&|it| it.shard.watchers),
         ),
         (
             "recovering_slots",

@@ -12,6 +12,8 @@
 //! - The requests on one connection run one after the other (the next one waits).
 //! - The bodies of all connections together may be as large as the requests that one shard holds
 //!   (503).
+//! - Long polls and streams may take half of the node's client connections (503). The unsent events
+//!   of all streams have a budget of their own, a quarter of that for bodies (smaller pages).
 //!
 //! A client that vanishes, or does not read its response, loses its connection after half a minute
 //! through TCP timeouts ([`rt::end_when_gone`]).
@@ -30,15 +32,19 @@ mod ask;
 mod batch;
 mod body;
 mod bucket_health;
+mod connection;
+mod feed;
 mod figures;
 mod health;
 mod keys;
 mod local_dispatch;
+mod long_poll;
 mod metrics;
 mod policies;
 mod requests;
 mod serial;
 mod typed;
+mod waiting;
 
 use std::convert::Infallible;
 use std::io;
@@ -52,6 +58,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
+use self::ask::RequestContext;
+use self::connection::Connection;
 use crate::rt::{self, TcpStream};
 use crate::security::Stream;
 use crate::server::auth::access::Access;
@@ -64,6 +72,8 @@ const HEAD_BYTES: usize = 64 * 1024;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a client has to read the last answer before its connection closes.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stream has for its last event when the node stops.
+const STREAM_GRACE: Duration = Duration::from_millis(250);
 
 /// Serves a connection until either end closes it, or the node stops.
 pub(in crate::server) async fn serve(
@@ -75,9 +85,11 @@ pub(in crate::server) async fn serve(
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
     let from = socket.peer_addr().ok();
+    let client = Arc::new(Connection::new(socket.clone()));
     let service = service_fn(|request| {
-        let (context, access) = (Arc::clone(&context), access.clone());
-        async move { Ok::<_, Infallible>(requests::answer(&context, (&access, from), request).await) }
+        let (access, connection) = (access.clone(), Arc::clone(&client));
+        let context = RequestContext { context: Arc::clone(&context), access, from, connection };
+        async move { Ok::<_, Infallible>(requests::answer(context, request).await) }
     });
     let connection = http1::Builder::new()
         .timer(SmolTimer::new())
@@ -97,7 +109,12 @@ pub(in crate::server) async fn serve(
             None => {
                 // An idle connection closes now, any other one after its request.
                 connection.as_mut().graceful_shutdown();
-                connection.await
+                if !client.is_streaming() {
+                    return connection.await;
+                }
+                // A client that does not read its stream must not hold up the node. It loses
+                // nothing, because it continues from its cursor.
+                rt::timeout(STREAM_GRACE, connection).await.unwrap_or(Ok(()))
             }
         }
     };

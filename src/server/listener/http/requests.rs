@@ -3,9 +3,6 @@
 //!
 //! Invariant: every request gets one response, and all errors have the same JSON form.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
-
 use futures_lite::FutureExt;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, HeaderValue};
@@ -14,8 +11,11 @@ use hyper::{Method, Request, Response};
 
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
-use super::{access, batch, figures, health, keys, metrics, policies, serial, typed};
+use super::{
+    access, batch, feed, figures, health, keys, long_poll, metrics, policies, serial, typed,
+};
 use crate::http::headers::{bearer, check_type};
+use crate::http::long_poll::LongPoll;
 use crate::http::preconditions::{self, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
@@ -43,12 +43,10 @@ const DEFAULT_SIBLINGS_LIMIT: u32 = 100;
 
 /// Answers a request.
 pub(super) async fn answer(
-    context: &Arc<NodeContext>,
-    (access, from): (&Access, Option<SocketAddr>),
+    mut context: RequestContext,
     request: Request<Incoming>,
 ) -> Response<Content> {
     let (head, body) = request.into_parts();
-    let mut context = RequestContext { context: Arc::clone(context), access: access.clone(), from };
     let mut body = Upload::of(&head, body);
     let response = respond(&mut context, &head, &mut body).await;
     let mut response = response
@@ -87,6 +85,7 @@ async fn respond(
         (Route::Bucket(bucket), &Method::POST) => {
             return batch::answer(context, bucket, head, body).await;
         }
+        (Route::Changes(bucket), _) => return feed::answer(context, bucket, head).await,
         (route, &Method::GET | &Method::HEAD) => {
             negotiation::select(&head.headers, handle_route(context, route, head, body).await?)?
         }
@@ -183,6 +182,7 @@ async fn handle_route(
             query.end()?;
             Ok(json(render::json_line(&keys::buckets(context, after).await?)))
         }
+        Route::Changes(_) => unreachable!("the feed may be a stream, so `respond` serves it"),
         Route::Access => {
             query.end()?;
             access::answer(context, &head.headers)
@@ -220,11 +220,16 @@ async fn handle_route(
 async fn read(
     context: &RequestContext,
     key: Key,
-    query: Query,
+    mut query: Query,
     head: &Parts,
 ) -> Result<FullResponse, Problem> {
-    let form = Form::of(&head.headers);
-    let read = match reads::get(key.clone(), query, &head.headers)? {
+    let (form, wait_ms) = (Form::of(&head.headers), query.wait()?);
+    let read = reads::get(key.clone(), query, &head.headers)?;
+    if let Some(wait_ms) = wait_ms {
+        let poll = LongPoll::of(read, &head.headers)?;
+        return Ok(poll.response(&key, form, long_poll::wait(context, &poll, wait_ms).await?));
+    }
+    let read = match read {
         KeyRead::Plain(read) => read,
         KeyRead::Serial(operation) => {
             return match serial::run(context, operation, |_| Problem::wrong_answer()).await?.pop() {

@@ -5,11 +5,12 @@
 mod body_budget;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 
 use crate::server::data::config::NodeConfig;
 use crate::server::data::options::NodeOptions;
+use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::metrics::timings::Timings;
 use crate::server::network::http_client::HttpClient;
 
@@ -28,6 +29,12 @@ pub(in crate::server) struct HttpState {
     pub(in crate::server) disk_probes: Arc<AtomicUsize>,
     /// The memory budget for bodies.
     pub(in crate::server) body_budget: BodyBudget,
+    /// The memory budget for events that their clients have not read yet. It is separate, so that
+    /// slow streams cannot keep large values out.
+    pub(in crate::server) stream_budget: BodyBudget,
+    /// How many long polls and streams are open.
+    pub(in crate::server) waiting: Arc<AtomicUsize>,
+    waiting_max: OnceLock<usize>,
     /// The counts and latencies of HTTP requests.
     pub(in crate::server) timings: Timings,
     /// Asks other members for their figures.
@@ -43,9 +50,18 @@ impl HttpState {
             data: config.data.clone(),
             disk_probes: Arc::default(),
             body_budget: BodyBudget::new(config.limits.request_bytes),
+            stream_budget: BodyBudget::new(config.limits.request_bytes / 4),
+            waiting: Arc::default(),
+            waiting_max: OnceLock::new(),
             timings: Timings::default(),
             client: HttpClient::default(),
         }
+    }
+
+    /// The most long polls and streams of a node with this many shards. Each holds a connection,
+    /// so half of those are left to other clients.
+    pub(in crate::server) fn waiting_max(&self, shards: u16) -> usize {
+        *self.waiting_max.get_or_init(|| ConnectionLimits::of(raise_limit(), shards).clients / 2)
     }
 
     /// The data directory.

@@ -7,6 +7,7 @@ mod renewals;
 mod requests;
 mod serial;
 mod types;
+mod watches;
 
 use ringdove::ring::{ClusterId, MemberNumber, NodeId, Token};
 use ringdove::wire::*;
@@ -23,6 +24,7 @@ pub use parts::framed;
 pub use renewals::with_renewals;
 pub use serial::with_leases;
 pub use types::{COMMAND_ERRORS, contributions, description, with_types};
+pub use watches::with_watches;
 
 /// A message, and the names and lengths of the fields in its body. A MessagePack body has none.
 pub struct Sample {
@@ -66,6 +68,10 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::Cluster | Kind::Policies => with_policy(kind),
         Kind::ClusterAnswer => placement(),
         Kind::Results => results(),
+        Kind::Watched => watches::watched(),
+        Kind::ReadJournal => watches::read_journal(),
+        Kind::JournalPage => watches::journal_page(),
+        Kind::EndWait => watches::between_members(WaitMessage::EndWait),
         Kind::WriteBatch => write_batch(None),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {

@@ -9,7 +9,7 @@ use super::parts::{dot, framed, key, value};
 use crate::Spoken;
 
 /// The state of a string with one value.
-fn key_state() -> KeyState {
+pub fn key_state() -> KeyState {
     let mut state = KeyState::ABSENT;
     state.data_type = Some(ringdove::types::DataType::String);
     state.version = Some(Version::of([dot(1, 2)]));

@@ -5,6 +5,7 @@
 //! Not here: how requests and responses travel, and how responses are checked (`requests`).
 
 pub(crate) mod commands;
+pub(crate) mod followers;
 mod levels;
 mod probes;
 mod requests;

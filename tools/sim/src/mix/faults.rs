@@ -162,7 +162,9 @@ pub(super) fn draw_faults(
         let rng = if older { &mut *rng } else { &mut *more };
         let allowed = match profile {
             Profile::Mixed | Profile::Still | Profile::Lanes | Profile::Zones => older || some_more,
-            Profile::Sites | Profile::Types | Profile::Serial => older || some_more,
+            Profile::Sites | Profile::Types | Profile::Serial | Profile::Watches => {
+                older || some_more
+            }
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),
             Profile::Crashes => !fault.of_network() && !fault.of_disks(),

@@ -9,6 +9,7 @@ mod commands;
 mod faults;
 mod sites;
 mod stages;
+mod watches;
 mod workload;
 
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub(crate) use commands::CommandMix;
 pub(crate) use faults::Fault;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use stages::{Change, Stage, Target};
+pub(crate) use watches::WatchMix;
 pub(crate) use workload::Workload;
 
 /// Replicas per key in every run.
@@ -68,6 +70,8 @@ pub enum Profile {
     Types,
     /// Like `types`, but the commands are serial operations, and some have conditions.
     Serial,
+    /// Clients that watch keys and follow the feed, under the faults of another profile.
+    Watches,
 }
 
 /// How the network behaves apart from splits.
@@ -115,6 +119,8 @@ pub(crate) struct Mix {
     pub(crate) workload: Workload,
     /// The clients of counters and collections, if the run has any.
     pub(crate) commands: Option<CommandMix>,
+    /// The clients that wait for changes, if the run has any.
+    pub(crate) watches: Option<WatchMix>,
     /// The network during the safety phase.
     pub(crate) conditions: Conditions,
     /// The disks.
@@ -150,6 +156,9 @@ impl Mix {
         if matches!(profile, Profile::Types | Profile::Serial) {
             return Mix::draw_with_commands(seed, nodes, profile == Profile::Serial);
         }
+        if profile == Profile::Watches {
+            return Mix::draw_with_watches(seed, nodes);
+        }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
         let rng = &mut SimRng::new(seed, "mix");
         let nodes = nodes.unwrap_or_else(|| match profile {
@@ -181,6 +190,7 @@ impl Mix {
             led: matches!(profile, Profile::Led | Profile::Sites),
             sites: None,
             commands: None,
+            watches: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
@@ -268,7 +278,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
-        Profile::Types | Profile::Serial => 0.3,
+        Profile::Types | Profile::Serial | Profile::Watches => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -288,7 +298,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
-        Profile::Types | Profile::Serial => false,
+        Profile::Types | Profile::Serial | Profile::Watches => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -344,7 +354,8 @@ impl Conditions {
             | Profile::Ring
             | Profile::Led
             | Profile::Types
-            | Profile::Serial => rng.chance(0.6),
+            | Profile::Serial
+            | Profile::Watches => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

@@ -1,7 +1,7 @@
 //! The event loop of a run, which owns all its parts and dispatches events in virtual time.
 //!
 //! ```text
-//! phases ─▶ stages · zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes
+//! phases ─▶ stages · zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes · watches
 //! ```
 //!
 //! These modules use `faults`, `moves` and `clients`, which in turn use `cluster`.
@@ -17,14 +17,16 @@ pub(crate) mod phases;
 mod processes;
 mod rings;
 mod stages;
+mod watches;
 mod zone_cut;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove::ring::MemberNumber;
 use ringdove::ring::steps::Stage;
-use ringdove::shard::{Effect, Event};
+use ringdove::shard::{Effect, Event, FeedPart, Origin};
 use ringdove::wire::{Frame, Payload, Response};
 
 use crate::Options;
@@ -32,6 +34,7 @@ use crate::calls::Calls;
 use crate::checkers::Violation;
 use crate::clients::Clients;
 use crate::clients::commands::{Callers, DRIVER};
+use crate::clients::followers::{self, Followers};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
@@ -47,6 +50,7 @@ use crate::random::SimRng;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
 use crate::world::actor_gc::RetirementPlan;
+use crate::world::watches::checks::Copies;
 
 /// A run does not take more steps than this: a cluster that never comes to rest is a violation.
 const STEPS_MAX: u64 = 300_000;
@@ -56,6 +60,11 @@ pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) clients: Clients,
     pub(crate) callers: Callers,
+    pub(crate) followers: Followers,
+    /// The parts of the pages that nodes collect for consumers of the feed.
+    feed_parts: BTreeMap<Origin, Vec<FeedPart>>,
+    /// In a run with followers, when each node has last changed each key.
+    copies: Copies,
     pub(crate) faults: Faults,
     pub(crate) actor_gc: RetirementPlan,
     pub(crate) moves: Moves,
@@ -102,6 +111,9 @@ impl World {
         let mut world = World {
             clients: Clients::new(seed, &cluster.mix.workload),
             callers: Callers::new(seed, cluster.mix.commands.as_ref().map_or(0, |it| it.calls)),
+            followers: Followers::new(seed, &cluster),
+            feed_parts: BTreeMap::new(),
+            copies: Copies::default(),
             faults: Faults { rng: SimRng::new(seed, "faults") },
             actor_gc: RetirementPlan::new(seed),
             moves: Moves::new(seed),
@@ -159,6 +171,15 @@ impl World {
                 {
                     self.arrive(from, to, members.0, *frame);
                 }
+            }
+            SimEvent::Request { node, origin, frame, .. } if origin.driver == followers::DRIVER => {
+                self.begin_wait(node, origin, &frame);
+            }
+            SimEvent::Follow { follower, turn } => {
+                self.followers.act(&mut self.cluster, follower, turn)
+            }
+            SimEvent::EndWait { node, origin, .. } => {
+                self.step_all(node, |_| Event::EndWait(origin))
             }
             SimEvent::Request { node, origin, frame, .. } => {
                 let shard = frame.slot.shard(self.cluster.mix.shards[node]);
@@ -286,6 +307,10 @@ impl World {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Send(member, frame) => self.cluster.send(node, member, frame),
+                Effect::Reply(origin, frame) if origin.driver == followers::DRIVER => {
+                    self.answer_follower(node, origin, &frame);
+                }
+                Effect::FeedPart(origin, part) => self.on_feed_part(node, origin, part),
                 Effect::Reply(origin, frame) => {
                     let coordinator = coordinator.unwrap_or((node, frame.epoch));
                     self.clients.note_answer(&self.cluster, origin.request, coordinator);
@@ -308,10 +333,13 @@ impl World {
             }
         }
         self.effects = effects;
+        if self.cluster.mix.watches.is_some() {
+            self.observe_changes(node, shard);
+        }
         self.cluster.after_step(node, shard);
     }
 
-    fn reply(&mut self, node: usize, origin: ringdove::shard::Origin, frame: Frame<Response>) {
+    fn reply(&mut self, node: usize, origin: Origin, frame: Frame<Response>) {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} → client {}", node + 1, brief(&frame)));

@@ -75,6 +75,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         world.cluster.violations = unequal(&world.cluster.history, &world.cluster.dumps());
     }
     world.report("convergence", world.cluster.unequal_collections());
+    world.finish_followers();
     if world.cluster.has_no_violation() {
         world.tidy();
     }
@@ -118,6 +119,7 @@ impl World {
         for session in 0..self.cluster.mix.commands.as_ref().map_or(0, |it| it.sessions) {
             self.callers.wake_in(&mut self.cluster, session, Duration::from_millis(50));
         }
+        self.followers.begin(&mut self.cluster);
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
             self.faults.schedule_next_fault(&mut self.cluster);
         }

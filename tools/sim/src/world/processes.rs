@@ -132,6 +132,7 @@ impl World {
         }
         self.clients.lose(&mut self.cluster, node);
         self.callers.lose(&mut self.cluster, node);
+        self.followers.lose(&mut self.cluster, node);
     }
 
     /// Delivers a tick to a shard whose deadline has come.

@@ -231,7 +231,7 @@ impl Cluster {
         Now { elapsed: self.now, wall_ms }
     }
 
-    fn shards(&self, node: u16) -> u16 {
+    pub(in crate::shard) fn shards(&self, node: u16) -> u16 {
         let shards = &self.plan.shards;
         let of_node = shards.get(usize::from(node) - 1).or(shards.last());
         *of_node.expect("a node has shards")
@@ -301,7 +301,7 @@ impl Cluster {
         self.publish_views();
     }
 
-    fn view(&self, node: u16) -> View {
+    pub(in crate::shard) fn view(&self, node: u16) -> View {
         let others = self.nodes().filter(|other| *other != node);
         let peer = |other: u16| {
             let down = self.down.contains(&(node, other));
@@ -355,7 +355,9 @@ impl Cluster {
         for effect in effects {
             match effect {
                 Effect::Send(to, frame) => self.net.push_back((node, to.0, frame)),
-                Effect::Reply(origin, _) | Effect::Gathered(origin, _) => {
+                Effect::Reply(origin, _)
+                | Effect::Gathered(origin, _)
+                | Effect::FeedPart(origin, _) => {
                     self.trace.push(trace::effect(node, &effect));
                     self.replies.push((origin, effect));
                 }
@@ -495,6 +497,7 @@ impl Cluster {
             Effect::Reply(..)
             | Effect::Send(..)
             | Effect::Gathered(..)
+            | Effect::FeedPart(..)
             | Effect::Report(_)
             | Effect::Seen(_)
             | Effect::Retired(..)

@@ -59,9 +59,12 @@ impl Input {
             Event::Synced(upto) => Input::Synced(*upto),
             Event::Tick => Input::Tick,
             Event::Refuse(actors) => Input::Refuse(actors.iter().map(|a| a.bits()).collect()),
-            Event::Appended(_) | Event::SyncFailed(_) | Event::Read(..) | Event::Retire(..) => {
-                Input::Other
-            }
+            Event::Appended(_)
+            | Event::EndWait(_)
+            | Event::EndAllWaits
+            | Event::SyncFailed(_)
+            | Event::Read(..)
+            | Event::Retire(..) => Input::Other,
         }
     }
 }

@@ -415,6 +415,7 @@ impl ClusterModel {
             Payload::Peer(PeerMessage::ClocksWanted(_))
             | Payload::Peer(PeerMessage::Inspect(_))
             | Payload::Peer(PeerMessage::Inspected(_)) => {}
+            Payload::Wait(_) => unreachable!("the model's clients watch nothing"),
             Payload::Publish(_) => unreachable!("shards publish nothing"),
             Payload::WriteBatch(_) => unreachable!("the model's clients send no commands"),
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}

@@ -106,7 +106,9 @@ impl ClusterModel {
                     .try_for_each(|(of, verdict)| turn.model.check_verdict(of.bits(), *verdict));
             }
             Effect::Retired(old, new) => return Err(format!("{old} is given up for {new}")),
-            Effect::Gathered(..) | Effect::Report(_) | Effect::Seen(_) => return Ok(()),
+            Effect::Gathered(..) | Effect::FeedPart(..) | Effect::Report(_) | Effect::Seen(_) => {
+                return Ok(());
+            }
         };
         let slot = frame.slot.number();
         match &frame.message {

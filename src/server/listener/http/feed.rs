@@ -1,0 +1,183 @@
+//! Serves the feed of changes, as one page of JSON or as a stream of server-sent events.
+//!
+//! Invariant: a stream asks for its next page only when hyper has room for it. So a slow client
+//! holds one page, and otherwise only falls behind with its cursor. Not here: the parameters and
+//! the text of events ([`crate::http::feed`]).
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_lite::{StreamExt, stream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use hyper::header::{CONNECTION, HeaderValue, VARY};
+use hyper::http::request::Parts;
+use hyper::{Response, StatusCode};
+
+use super::ask::{RequestContext, ask};
+use super::body::{self, Content, counted};
+use super::waiting::{EARLY_ANSWER_PAUSE, Interruption, Waiter};
+use crate::http::feed::{self, EVENT_STREAM, Events};
+use crate::http::problem::Problem;
+use crate::http::query::Query;
+use crate::http::{negotiation, respond};
+use crate::rt;
+use crate::wire::{self, ChangePage, ChangeQuery, ClusterAnswer, ClusterRequest, Request};
+
+/// The longest silence of a stream. Proxies commonly close a connection that is idle for a minute.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// The pause before a stream asks again after a retryable error.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The most changes that a stream holds at once.
+const STREAM_PAGE_CHANGES: u32 = 256;
+
+/// Answers a request for the feed.
+pub(super) async fn answer(
+    context: &RequestContext,
+    bucket: Option<String>,
+    head: &Parts,
+) -> Result<Response<Content>, Problem> {
+    let query = feed::query(bucket, Query::of(head.uri.query())?, &head.headers)?;
+    context.startup_gate.wait(None).await;
+    if feed::wants_events(&head.headers) {
+        return open_stream(context, query).await;
+    }
+    let page = match query.wait_ms {
+        0 => page_now(context, &query).await?,
+        wait_ms => {
+            let (waiter, wait) = (Waiter::admit(context)?, Duration::from_millis(wait_ms.into()));
+            match waiter.unless_interrupted(page_within(&waiter, &query, wait)).await {
+                Ok(page) => page?,
+                // The client may have only half-closed its connection, and still reads.
+                Err(Interruption::Client) => page_now(context, &query).await?,
+                Err(Interruption::Refused(problem)) => return Err(problem),
+            }
+        }
+    };
+    let mut response = negotiation::select(&head.headers, feed::page_response(&page))?;
+    response.headers_mut().insert(VARY, HeaderValue::from_static("accept"));
+    Ok(body::sized(&context.http.body_budget, response))
+}
+
+fn request(query: &ChangeQuery, wait_ms: u32) -> Request {
+    Request::Cluster(ClusterRequest::Changes(query.clone().with_wait_ms(wait_ms)))
+}
+
+fn page_in(reply: wire::Response) -> Result<ChangePage, Problem> {
+    match reply {
+        wire::Response::ClusterAnswer(ClusterAnswer::Changes(page)) => Ok(page),
+        _ => Err(Problem::wrong_answer()),
+    }
+}
+
+async fn page_now(context: &RequestContext, query: &ChangeQuery) -> Result<ChangePage, Problem> {
+    let reply = ask(context, request(query, 0)).await;
+    page_in(reply.map_err(|problem| problem.unwrap_or_else(Problem::stopping))?)
+}
+
+async fn page_within(
+    waiter: &Waiter,
+    query: &ChangeQuery,
+    wait: Duration,
+) -> Result<ChangePage, Problem> {
+    page_in(waiter.ask(wait, |wait_ms| request(query, wait_ms)).await?)
+}
+
+async fn open_stream(
+    context: &RequestContext,
+    query: ChangeQuery,
+) -> Result<Response<Content>, Problem> {
+    let mut source = EventStream {
+        waiter: Waiter::admit(context)?,
+        query: query.with_limit(1),
+        events: Events::default(),
+        written_at: Instant::now(),
+        pause: Duration::ZERO,
+    };
+    // The first page comes before the response begins, so that a wrong cursor or missing rights
+    // get their status code.
+    let first = source.render(&page_now(context, &source.query).await?)?;
+    context.connection.begin_stream();
+    let rest = stream::unfold(Some(source), |source| async move {
+        let mut source = source?;
+        match source.next().await {
+            Ok(text) => Some((text, Some(source))),
+            Err(Interruption::Client) => None,
+            Err(Interruption::Refused(why)) => Some((source.events.of_problem(&why).into(), None)),
+        }
+    });
+    let frames = stream::once(first).chain(rest).map(|text| Ok(Frame::data(text)));
+    let mut response =
+        respond(StatusCode::OK, EVENT_STREAM, "").map(|_| StreamBody::new(frames).boxed_unsync());
+    let headers = response.headers_mut();
+    headers.insert(VARY, HeaderValue::from_static("accept"));
+    headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    // Without this, nginx holds events back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+/// The state of a stream of events.
+struct EventStream {
+    waiter: Waiter,
+    /// The query for the next page.
+    query: ChangeQuery,
+    events: Events,
+    written_at: Instant,
+    /// How long to wait before the next query.
+    pause: Duration,
+}
+
+impl EventStream {
+    /// The next text for the client.
+    async fn next(&mut self) -> Result<Bytes, Interruption> {
+        loop {
+            let (pause, began) = (std::mem::take(&mut self.pause), Instant::now());
+            let asking = async {
+                if !pause.is_zero() {
+                    rt::sleep(pause).await;
+                }
+                // After a problem the client is to learn at once that the stream works again.
+                let wait = match self.events.is_ready() {
+                    true => KEEP_ALIVE.saturating_sub(self.written_at.elapsed()),
+                    false => Duration::ZERO,
+                };
+                page_within(&self.waiter, &self.query, wait).await
+            };
+            let page = self.waiter.unless_interrupted(asking).await?;
+            let text = match page.and_then(|page| Ok((self.render(&page)?, page))) {
+                Ok((text, _)) if !text.is_empty() => text,
+                Ok((_, page)) if self.written_at.elapsed() >= KEEP_ALIVE => {
+                    Events::keep_alive(&page.cursor).into()
+                }
+                Ok((_, page)) => {
+                    if !page.has_more {
+                        self.pause = (pause + EARLY_ANSWER_PAUSE).saturating_sub(began.elapsed());
+                    }
+                    continue;
+                }
+                Err(problem) if problem.retryable => {
+                    self.pause = RETRY_PAUSE;
+                    self.events.of_problem(&problem).into()
+                }
+                Err(problem) => return Err(Interruption::Refused(problem)),
+            };
+            self.written_at = Instant::now();
+            return Ok(text);
+        }
+    }
+
+    /// The events for a page. The cursor moves past the page only if there is memory for them.
+    fn render(&mut self, page: &ChangePage) -> Result<Bytes, Problem> {
+        let mut events = self.events.clone();
+        let text = counted(&self.waiter.context.http.stream_budget, events.of_page(page).into());
+        if text.is_err() {
+            // Small pages are not counted, so the stream goes on with those.
+            self.query.limit = 1;
+            return text;
+        }
+        (self.events, self.query.cursor) = (events, Some(page.cursor.clone()));
+        self.query.limit = STREAM_PAGE_CHANGES.min(self.query.limit * 4);
+        text
+    }
+}

@@ -1,0 +1,194 @@
+//! Long polls for one key, and the limits that all waiting requests share.
+
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::process::{Child, Command, Stdio};
+
+use super::feed::Events;
+use super::{ABSENT, Answer, Http, JSON, ask, await_waiting, serial_cluster};
+use crate::eventually;
+
+/// Sends a long poll for the change after an answer, and does not read the response.
+fn poll_after(addr: SocketAddr, key: &str, last: &Answer) -> Http {
+    let floor = last.header("ringdove-floor").or(last.header("ringdove-context"));
+    let mut headers = vec![("if-none-match", last.etag())];
+    headers.extend(floor.map(|floor| ("ringdove-floor", floor)));
+    let mut http = Http::to(addr);
+    http.begin(&format!("GET /v1/kv/b/{key}?wait=1m"), &headers, b"");
+    http
+}
+
+#[test]
+fn a_long_poll_at_any_node_is_answered_by_each_kind_of_change() {
+    let cluster = serial_cluster(&[1, 2, 1]);
+    let mut last = ask(cluster.addrs[0], "GET /v1/kv/b/k?wait=1m", &[], b"");
+    assert_eq!((last.status, last.etag()), (404, ABSENT), "without a tag it is answered at once");
+    let json_body = ("content-type", "application/json");
+    for (at, (line, body, status, shown)) in [
+        ("PUT /v1/kv/b/k", "tea", 200, "tea"),
+        ("PUT /v1/kv/b/k?blind", "jam", 409, "conflict"),
+        ("DELETE /v1/kv/b/k", "", 404, "not_found"),
+        ("POST /v1/counter/b/k", r#"{"op":"increment","by":7}"#, 200, "7"),
+        ("DELETE /v1/kv/b/k", "", 404, "not_found"),
+        ("POST /v1/set/b/k", r#"{"op":"put","members":[{"name":"a"}]}"#, 409, "/v1/set/b/k"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let (watcher, writer) = (cluster.addrs[at % 3], cluster.addrs[(at + 1) % 3]);
+        let mut poll = poll_after(watcher, "k", &last);
+        await_waiting(watcher, 1);
+        assert_eq!(ask(writer, line, &[json_body], body.as_bytes()).status, 200, "{line}");
+        let next = poll.answer(false);
+        assert!(next.status == status && next.text().contains(shown), "{line}: {next:?}");
+        assert_ne!(next.etag(), last.etag());
+        last = next;
+    }
+}
+
+#[test]
+fn an_unchanged_key_gives_304_and_a_missed_change_is_told_at_once() {
+    let cluster = serial_cluster(&[1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let absent = http.ask("GET /v1/kv/b/k?wait=20ms", &[("if-none-match", ABSENT)], b"");
+    assert_eq!((absent.status, absent.etag()), (304, ABSENT));
+    http.ask("PUT /v1/kv/b/k", &[], b"v");
+    let read = http.ask("GET /v1/kv/b/k?wait=1m", &[("if-none-match", ABSENT), JSON], b"");
+    assert_eq!(read.json()["values"][0]["value"], "v");
+    let floor = ("ringdove-floor", read.header("ringdove-floor").unwrap());
+    let same = http.ask("GET /v1/kv/b/k?wait=20ms", &[("if-none-match", read.etag()), floor], b"");
+    assert_eq!((same.status, same.etag()), (304, read.etag()));
+    assert_eq!(same.header(floor.0), Some(floor.1));
+
+    let two = format!("{ABSENT}, {}", read.etag());
+    for (query, header) in [
+        ("wait=61s", JSON),
+        ("wait=soon", JSON),
+        ("wait=1s&r=serial", JSON),
+        ("wait=1s", ("if-match", ABSENT)),
+        ("wait=1s", ("if-none-match", "*")),
+        ("wait=1s", ("if-none-match", &two)),
+    ] {
+        let refused = http.ask(&format!("GET /v1/kv/b/k?{query}"), &[header], b"");
+        assert_eq!(refused.problem(), "400 invalid", "{query} {header:?}");
+    }
+}
+
+#[test]
+fn many_watchers_reach_the_final_value_while_a_node_dies() {
+    let mut cluster = serial_cluster(&[1, 1, 1]);
+    let (addrs, doomed) = (&cluster.addrs, cluster.nodes[2].take().unwrap());
+    let write = |number: u32| {
+        eventually("a write succeeds", || {
+            match ask(addrs[0], "PUT /v1/kv/b/k", &[], number.to_string().as_bytes()) {
+                answer if answer.status == 200 => Ok(()),
+                answer => Err(answer.text()),
+            }
+        });
+    };
+    let follow = |first: usize| {
+        let (mut last, mut number) = (ask(addrs[first], "GET /v1/kv/b/k", &[], b""), 0);
+        let mut nodes = addrs[..2].iter().cycle().skip(first);
+        eventually("the final value is seen", || {
+            let next = poll_after(*nodes.next().unwrap(), "k", &last).answer(false);
+            assert!([200, 304, 409, 503].contains(&next.status), "{next:?}");
+            if next.status == 200 {
+                let before = std::mem::replace(&mut number, next.text().parse().unwrap());
+                assert!(before <= number, "{number} came after {before}");
+            }
+            if next.status != 503 {
+                last = next;
+            }
+            if number == 20 { Ok(()) } else { Err(format!("{last:?}")) }
+        });
+    };
+    write(0);
+    std::thread::scope(|scope| {
+        for watcher in 0..8 {
+            scope.spawn(move || follow(watcher % 2));
+        }
+        addrs[..2].iter().for_each(|addr| await_waiting(*addr, 4));
+        (1..10).for_each(write);
+        doomed.kill();
+        (10..=20).for_each(write);
+    });
+}
+
+#[test]
+fn a_client_that_half_closes_gets_the_current_state() {
+    let cluster = serial_cluster(&[1]);
+    let addr = cluster.addrs[0];
+    let absent = ask(addr, "GET /v1/kv/b/k", &[], b"");
+    for status in [304, 200] {
+        let mut poll = poll_after(addr, "k", &absent);
+        poll.half_close();
+        await_waiting(addr, 0);
+        assert_eq!(poll.answer(false).status, status);
+        ask(addr, "PUT /v1/kv/b/k", &[], b"v");
+    }
+}
+
+#[test]
+fn a_stopping_node_ends_its_waits() {
+    let mut cluster = serial_cluster(&[1]);
+    let addr = cluster.addrs[0];
+    let mut poll = poll_after(addr, "k", &ask(addr, "GET /v1/kv/b/k", &[], b""));
+    let mut events = Events::open(addr, "/v1/changes/b", &[]);
+    assert_eq!(events.next().name, "ready");
+    await_waiting(addr, 2);
+    cluster.nodes[0].take().unwrap().stop();
+    let refused = poll.answer(false);
+    assert_eq!((refused.status, &refused.json()["error"]["retryable"]), (503, &true.into()));
+    assert_eq!(events.next().data["error"], refused.json()["error"]);
+    assert!(events.has_ended());
+}
+
+/// A node in a process of its own. Dropping it ends the process.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn waits_leave_room_for_other_clients_and_abandoned_ones_free_theirs() {
+    let (directory, addr) = (tempfile::tempdir().unwrap(), crate::free_addr());
+    // The limit of open files sets the limit of clients.
+    let script =
+        format!("ulimit -n 128 && exec \"$0\" start --shards 1 --data data --listen {addr}");
+    let mut command = Command::new("sh");
+    command.args(["-c", &script, env!("CARGO_BIN_EXE_ringdove")]).current_dir(&directory);
+    command.env("RINGDOVE_PAGES", directory.path()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut node = Process(command.spawn().unwrap());
+    let mut lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("listening on")));
+    let absent =
+        eventually("the node serves", || match ask(addr, "GET /v1/kv/b/k?wait=1s", &[], b"") {
+            answer if answer.status == 404 => Ok(answer),
+            answer => Err(answer.text()),
+        });
+
+    let poll = poll_after(addr, "k", &absent);
+    await_waiting(addr, 1);
+    let mut streams = Vec::new();
+    let refused = loop {
+        match Events::try_open(addr, "/v1/changes", &[]) {
+            Ok(events) => streams.push(events),
+            Err(refused) => break refused,
+        }
+        assert!(streams.len() < 64, "there is no limit");
+    };
+    assert_eq!(refused.problem(), "503 too_many_waiting");
+    assert_eq!(poll_after(addr, "k", &absent).answer(false).problem(), "503 too_many_waiting");
+    let mut others = Vec::from_iter((0..streams.len() / 2).map(|_| Http::to(addr)));
+    for other in &mut others {
+        assert_eq!(other.ask("GET /v1/kv/b/k", &[], b"").status, 404);
+    }
+
+    drop((poll, streams));
+    await_waiting(addr, 0);
+    assert_eq!(Events::open(addr, "/v1/changes", &[]).next().name, "ready");
+}
