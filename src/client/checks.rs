@@ -22,6 +22,8 @@ fn check_operation(operation: &Operation) -> Result<(), InvalidRequest> {
             Err(InvalidRequest::Writer(BadWriter::NoLifetime))
         }
         Action::Commands(commands) => commands.check_limits().map_err(InvalidRequest::BeyondLimit),
+        Action::Renew(_) | Action::Watch(_) => Ok(()),
+        // `Action` is defined in another crate, and is not exhaustive.
         _ => Ok(()),
     }?;
     operation.check().map_err(|_| InvalidRequest::LevelZero)

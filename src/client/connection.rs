@@ -43,6 +43,18 @@ const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 /// How often the sweeper looks for requests that have timed out, while any request is waiting.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
+/// The same for a connection of waits, which nearly always has a request in flight.
+const WAIT_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The requests that a connection carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Carries {
+    /// Requests that are answered as soon as possible.
+    Requests,
+    /// Requests that wait for a change. They can be repeated and would time out late, so they all
+    /// fail as soon as the node counts as silent.
+    Waits,
+}
 
 /// Why a request that was sent has no reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,6 +108,7 @@ pub(super) struct Deadlines {
 struct Shared {
     state: Mutex<State>,
     permits: Permits,
+    carries: Carries,
     /// The number of socket reads that returned bytes of replies. A change shows that the node
     /// serves requests.
     reads: AtomicU64,
@@ -180,9 +193,12 @@ impl Shared {
             wakers.append(blocked);
             self.permits.close();
         }
-        let any = !waiting.is_empty();
+        let (any, ends_waits) = (!waiting.is_empty(), *silent && self.carries == Carries::Waits);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
+        if ends_waits {
+            self.fail_all(NoReply::Broken("the node has stopped answering".to_owned()));
+        }
         any
     }
 
@@ -203,7 +219,13 @@ impl Shared {
             return None;
         }
         let bytes = state.waiting.values().map(|waiting| waiting.bytes).sum();
-        let step = state.heartbeat.as_mut()?.step(now, bytes);
+        // A wait is in use all the time, and only heartbeats show that its node is frozen.
+        let is_waited_on = self.carries == Carries::Waits && !state.waiting.is_empty();
+        let heartbeat = state.heartbeat.as_mut()?;
+        if is_waited_on {
+            heartbeat.on_request(now);
+        }
+        let step = heartbeat.step(now, bytes);
         match step {
             Step::Wait(_) => {}
             Step::Send => wire::encode_for(protocol, &Frame::heartbeat(), &mut state.outbox)
@@ -242,12 +264,13 @@ impl Connection {
         endpoint: usize,
         opened: DialedConnection,
         heartbeat: Option<Heartbeat>,
+        carries: Carries,
     ) -> Self {
         let DialedConnection { stream, welcome, buffer } = opened;
         let permits = Permits::new(IN_FLIGHT_MAX);
         let is_watched = heartbeat.is_some();
         let state = Mutex::new(State { heartbeat, ..State::default() });
-        let shared = Shared { state, permits, reads: AtomicU64::new(0) };
+        let shared = Shared { state, permits, carries, reads: AtomicU64::new(0) };
         let shared = Arc::new(shared);
         let (wake_writer, written) = async_channel::bounded(1);
         let (wake_sweeper, swept) = async_channel::bounded(1);
@@ -461,10 +484,14 @@ fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
 
 /// The sweeper task: times requests out, and sleeps while none is waiting.
 async fn sweep(shared: Arc<Shared>, woken: Receiver<()>) {
+    let interval = match shared.carries {
+        Carries::Requests => SWEEP_INTERVAL,
+        Carries::Waits => WAIT_SWEEP_INTERVAL,
+    };
     while woken.recv().await.is_ok() {
-        rt::sleep(SWEEP_INTERVAL).await;
+        rt::sleep(interval).await;
         while shared.expire(Instant::now()) {
-            rt::sleep(SWEEP_INTERVAL).await;
+            rt::sleep(interval).await;
         }
     }
 }

@@ -52,6 +52,11 @@
 //! # }
 //! ```
 //!
+//! # Waiting for changes
+//!
+//! [`Client::watch`] gives a stream of the states of one key, and [`Client::changes`] a stream of
+//! the keys that change in a bucket. Both go on at another endpoint when their node fails.
+//!
 //! # Failover
 //!
 //! When the connection breaks, or a reply does not come in time, the next request connects to
@@ -127,6 +132,7 @@ mod submit;
 #[cfg(test)]
 mod tests;
 mod types;
+mod watch;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -150,6 +156,7 @@ pub use submit::Pending;
 #[cfg(feature = "cli")]
 pub(crate) use types::Terms;
 pub use types::{CommandRequest, CommandResponse, Counter, Map, Page, Selection, Set, SortedSet};
+pub use watch::{Feed, FeedEvent, FeedRequest, KeyWatch, WatchRequest};
 
 // The types that the items above name, so that a program needs none of the internal modules.
 #[doc(inline)]
@@ -167,13 +174,13 @@ pub use crate::security::Credentials;
 pub use crate::types::{Amount, Content, Contribution, DataType, Decimal, Score};
 #[doc(inline)]
 pub use crate::wire::{
-    Answer, BadVersion, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet, CommandError,
-    Condition, Denial, Description, Explanation, Failure, FailureCode, FailureReason, Finding, Get,
-    GetReply, HintInfo, KeyInfo, KeyPage, LeaseInfo, Level, LogStats, MemberInfo, Message,
-    OtherFailure, Outcome, PartitionInfo, PlacementInfo, PlanInfo, PlanWarning, PlannedLink,
-    PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole, RingInfo,
-    RingMember, RingRequest, SiblingInfo, SiblingList, Source, Status, ValueInfo, Version, Welcome,
-    ZoneChange, ZoneInfo,
+    Answer, BadFeedCursor, BadVersion, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet,
+    ChangedKey, CommandError, Condition, Denial, Description, Explanation, Failure, FailureCode,
+    FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, LeaseInfo,
+    Level, LogStats, MemberInfo, Message, OtherFailure, Outcome, PartitionInfo, PlacementInfo,
+    PlanInfo, PlanWarning, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question,
+    ReplicaInfo, RequiredRole, RingInfo, RingMember, RingRequest, SiblingInfo, SiblingList, Source,
+    Status, ValueInfo, Version, Welcome, ZoneChange, ZoneInfo,
 };
 
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};

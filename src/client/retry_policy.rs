@@ -20,6 +20,8 @@ const RING_CHANGE_TIMEOUT: Duration = Duration::from_secs(22);
 pub(super) struct RetryPolicy {
     pub(super) timeout: Duration,
     pub(super) side_effect: SideEffect,
+    /// How long the node may wait for a change, in addition to the timeout.
+    pub(super) wait: Option<Duration>,
 }
 
 impl RetryPolicy {
@@ -27,7 +29,8 @@ impl RetryPolicy {
     pub(super) fn min_timeout(&self) -> Duration {
         match self.side_effect {
             SideEffect::Ring => RING_CHANGE_TIMEOUT,
-            SideEffect::None | SideEffect::Write { .. } => Duration::ZERO,
+            SideEffect::None => self.wait.map_or(Duration::ZERO, |wait| wait + self.timeout),
+            SideEffect::Write { .. } => Duration::ZERO,
         }
     }
 

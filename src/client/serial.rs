@@ -86,6 +86,8 @@ pub struct Versioned {
     pub values: Vec<(Dot, Value)>,
     /// The causal context of the values. It is empty for a counter and a collection.
     pub context: Bytes,
+    /// Whether an available watch was served by fewer replicas than its level needs.
+    pub is_short: bool,
 }
 
 impl Versioned {
@@ -112,7 +114,7 @@ impl From<KeyState> for Versioned {
     fn from(state: KeyState) -> Self {
         let (version, data_type) = (state.version, state.data_type);
         let GetResponse { values, context, .. } = state.into_reply().into();
-        Versioned { version, data_type, values, context }
+        Versioned { version, data_type, values, context, is_short: false }
     }
 }
 

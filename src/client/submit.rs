@@ -119,7 +119,8 @@ impl<E: From<RequestError>> Client<E> {
         deadline: Instant,
     ) -> Option<Result<Response, NoReply>> {
         let has_effect = policy.side_effect != SideEffect::None;
-        let deadlines = Deadlines { reply: deadline, silence: None, needs_live_node: has_effect };
+        let reply = deadline + policy.wait.unwrap_or_default();
+        let deadlines = Deadlines { reply, silence: None, needs_live_node: has_effect };
         let send_by = deadline - TIMEOUT_GRACE;
         let time_left = || send_by.checked_duration_since(Instant::now());
         let mut asked = vec![refusing.endpoint];
@@ -175,7 +176,8 @@ impl<E: From<RequestError>> Client<E> {
         let half = deadline.saturating_duration_since(now) / 2;
         let deadlines = Deadlines {
             reply: deadline.max(now + policy.min_timeout()),
-            silence: (elsewhere && policy.side_effect == SideEffect::None)
+            // Silence is what a wait for a change expects.
+            silence: (elsewhere && policy.side_effect == SideEffect::None && policy.wait.is_none())
                 .then(|| now + half.max(HEDGE_DELAY_MIN)),
             needs_live_node: policy.side_effect != SideEffect::None,
         };
@@ -190,7 +192,9 @@ impl<E: From<RequestError>> Client<E> {
             Some(keyed) => (Token::of(keyed.key), duration_of(keyed.timeout_ms)),
             None => (Token(0), self.options.timeout),
         };
-        let policy = RetryPolicy { timeout: timeout + TIMEOUT_GRACE, side_effect: spec.effect };
+        let wait = request.wait_ms().map(duration_of);
+        let policy =
+            RetryPolicy { timeout: timeout + TIMEOUT_GRACE, side_effect: spec.effect, wait };
         let frame =
             Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message: request };
         Ok((frame, policy))

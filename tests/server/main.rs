@@ -11,6 +11,7 @@ mod disks;
 mod endpoints;
 mod expiry;
 mod failures;
+mod feed;
 mod fronts;
 mod full_disk;
 mod growing;
@@ -41,6 +42,7 @@ mod startup_gate;
 #[path = "../tools/mod.rs"]
 mod tools;
 mod typed_handles;
+mod watches;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -10,9 +10,13 @@ use super::{Lease, LeaseAnswer, LeaseGrant, LeaseGuard, Term};
 use crate::client::backoff::Backoff;
 use crate::client::request::Boxed;
 use crate::client::serial::unfitting;
+use crate::client::watch::KeyWatcher;
 use crate::client::{ClientError, InvalidRequest, RequestError};
 use crate::rt;
-use crate::wire::{BadWriter, LeaseCommand, LeaseInfo, NAME_BYTES_MAX};
+use crate::wire::{BadWriter, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX};
+
+/// The shortest and the longest time between two attempts at a lease that stays held.
+const WAIT_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(60));
 
 impl<E: From<RequestError>> Lease<E> {
     /// Builds a request that takes the lease for `ttl`, if it is free. The TTL is counted in whole
@@ -94,7 +98,7 @@ impl<E: From<RequestError>> AcquireRequest<E> {
         let (holder, id) = (self.holder.clone(), rand::random_range(1..=u64::MAX));
         let command = LeaseCommand::Acquire { holder, ttl_ms: term.ttl_ms, id };
         let (began, mut backoff) = (Instant::now(), Backoff::new());
-        let mut unknown = None;
+        let (mut unknown, mut watcher) = (None, None);
         loop {
             let answer = self.lease.run(&command).await;
             let time_left = self.wait.saturating_sub(began.elapsed());
@@ -109,7 +113,9 @@ impl<E: From<RequestError>> AcquireRequest<E> {
                 Ok(LeaseAnswer { lease: Some(lease), .. }) => {
                     unknown = None;
                     let remaining = lease.remaining_ms.map_or(Duration::MAX, Duration::from_millis);
-                    rt::sleep(backoff.pause().min(remaining).min(time_left)).await;
+                    let limit = remaining.min(time_left).clamp(WAIT_RANGE.0, WAIT_RANGE.1);
+                    let watcher = watcher.get_or_insert_with(|| self.watcher());
+                    let _ = rt::timeout(limit, until_free(watcher, limit, backoff.pause())).await;
                 }
                 Err(error) if time_left.is_zero() || !error.retryable() => {
                     return Err(unknown.unwrap_or(error));
@@ -121,6 +127,26 @@ impl<E: From<RequestError>> AcquireRequest<E> {
             }
         }
     }
+
+    fn watcher(&self) -> KeyWatcher {
+        let watch = self.lease.client.watch(&self.lease.key).level(Level::Quorum);
+        watch.without_bytes().timeout(self.lease.timeout).into_watcher()
+    }
+}
+
+/// Waits until the lease may be free. If the watch fails, or differs from the acquisition from the
+/// start, this only pauses, and the next attempt decides.
+async fn until_free(watcher: &mut KeyWatcher, limit: Duration, pause: Duration) {
+    watcher.restart(limit);
+    let mut was_held = false;
+    while let Ok(state) = watcher.next_state().await {
+        match state.is_missing() {
+            true if was_held => return,
+            true => break,
+            false => was_held = true,
+        }
+    }
+    rt::sleep(pause).await;
 }
 
 impl<E: From<RequestError> + 'static> IntoFuture for AcquireRequest<E> {

@@ -5,10 +5,12 @@
 //! connection may still be answered there. Not here: the order in which endpoints are tried
 //! (`failover`), and which spare connections are kept (`spares`).
 
+mod waits;
+
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::connection::Connection;
+use super::connection::{Carries, Connection};
 use super::dial::{ClientIdentity, DialError, DialedConnection, dial};
 use super::error::{DialFailure, RequestError};
 use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
@@ -18,6 +20,9 @@ use super::spares::Spares;
 use super::staggered::Staggered;
 use crate::rt;
 use crate::wire::Welcome;
+
+pub(super) use waits::Reservation;
+use waits::WaitPools;
 
 /// When dialling has taken the connect timeout divided by this, the next endpoint is dialled in
 /// parallel.
@@ -37,6 +42,9 @@ pub(super) struct Pool {
     dialling: Permits,
     /// Apart from `dialling`, because a search for a spare must not hold up a failover.
     dialling_spare: Permits,
+    carries: Carries,
+    /// The pools for this client's waits for a change.
+    pub(super) waits: WaitPools,
 }
 
 #[derive(Debug)]
@@ -101,19 +109,43 @@ impl Pool {
         identity: ClientIdentity,
         connect_timeout: Duration,
     ) -> Self {
+        Pool::carrying(Carries::Requests, endpoints, Arc::new(identity), connect_timeout)
+    }
+
+    /// A pool for waits, with the endpoints and the identity of this one.
+    pub(super) fn for_waits(&self) -> Self {
+        let (endpoints, identity) = (self.endpoints.clone(), Arc::clone(&self.identity));
+        Pool::carrying(Carries::Waits, endpoints, identity, self.connect_timeout)
+    }
+
+    fn carrying(
+        carries: Carries,
+        endpoints: Vec<String>,
+        identity: Arc<ClientIdentity>,
+        connect_timeout: Duration,
+    ) -> Self {
         let failover = FailoverOrder::new(endpoints.len());
         let spares = Spares::new(endpoints.len());
         let current = Mutex::new(Current { connection: None, failover, spares, moved_on_at: None });
-        let identity = Arc::new(identity);
+        let waits = WaitPools::default();
         let (dialling, dialling_spare) = (Permits::new(1), Permits::new(1));
-        Pool { endpoints, identity, connect_timeout, current, dialling, dialling_spare }
+        Pool {
+            endpoints,
+            identity,
+            connect_timeout,
+            current,
+            dialling,
+            dialling_spare,
+            carries,
+            waits,
+        }
     }
 
     fn start(&self, at: usize, opened: DialedConnection) -> Arc<Connection> {
         // Heartbeats are of no use without another node to go to.
         let heartbeat =
             (self.len() > 1).then(|| Heartbeat::new(self.connect_timeout, Instant::now()));
-        Arc::new(Connection::start(at, opened, heartbeat))
+        Arc::new(Connection::start(at, opened, heartbeat, self.carries))
     }
 
     /// The number of endpoints.
