@@ -2,6 +2,7 @@
 
 mod differential;
 mod discovery;
+mod leases;
 mod pipelines;
 mod pubsub;
 mod renewals;
@@ -11,6 +12,7 @@ mod serial;
 mod several_keys;
 mod stepped;
 mod types;
+mod watches;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

@@ -42,12 +42,13 @@ fn shown(got: &GetReply) -> Reply {
 }
 
 /// A map of these fields, and of `short` if the request fell short of its level.
-fn marked(fields: impl IntoIterator<Item = (&'static str, Reply)>, is_short: bool) -> Reply {
+pub fn marked(fields: impl IntoIterator<Item = (&'static str, Reply)>, is_short: bool) -> Reply {
     let fields = fields.into_iter().chain(is_short.then_some(("short", Reply::Number(1))));
     Reply::Map(fields.map(|(name, value)| (Reply::text(name), value)).collect())
 }
 
-fn value_shown((dot, value): &(Dot, Value)) -> Reply {
+/// A value with the facts about its write.
+pub fn value_shown((dot, value): &(Dot, Value)) -> Reply {
     Reply::map([
         ("value", Reply::Bulk(value.bytes.clone())),
         ("dot", Reply::text(dot.to_string())),

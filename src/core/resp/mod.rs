@@ -3,8 +3,8 @@
 //!
 //! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `table`
 //! finds its handler in `keys`, `expiry`, `types`, `multi`, `scan`, `databases`, `extensions`,
-//! `connection` or `info`. `running` sends the handler's requests and collects the answers, and
-//! `reply` encodes the result.
+//! `watch`, `connection` or `info`. `running` sends the handler's requests and collects the
+//! answers, and `reply` encodes the result.
 //! `failover` has the commands by which clients find another node, which `discovery` chooses.
 //! `pubsub` has the commands that publish and subscribe, and `channels` their state.
 //! `scripts` sends a script to a replica, where `script_calls` runs it with an `interpreter`.
@@ -47,6 +47,7 @@ mod table;
 mod times;
 mod types;
 mod unsupported;
+mod watch;
 
 pub use channels::{Broker, ChannelIndex, SubscriptionChanges};
 pub use chunks::Chunks;

@@ -8,9 +8,10 @@ use super::reply::Reply;
 
 /// The commands that run at once, also in a transaction.
 const NOT_QUEUED: [&str; 6] = ["MULTI", "EXEC", "DISCARD", "WATCH", "RESET", "QUIT"];
-/// The commands that would change how the reply to `EXEC` is sent, or with which rights.
-const NOT_ALLOWED: [&str; 6] =
-    ["AUTH", "HELLO", "SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];
+/// The commands that would change how the reply to `EXEC` is sent, or with which rights, or that
+/// would hold up the commands after them.
+const NOT_ALLOWED: [&str; 7] =
+    ["RD.WATCH", "AUTH", "HELLO", "SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];
 /// What an argument counts toward the size of a transaction, besides its bytes.
 const ARGUMENT_OVERHEAD: usize = 64;
 

@@ -9,9 +9,11 @@ use super::step::{
     EXCERPT_BYTES, Settings, Step, StepResult, Watch, excerpt, unknown_subcommand, wrong_arity,
 };
 use super::types::batch::{Batch, Handlers};
-use super::types::{self, PlanResult, algebra, exclusive, members, rename, sorted, strings};
+use super::types::{
+    self, PlanResult, algebra, exclusive, leases, members, rename, sorted, strings,
+};
 use super::unsupported::reason;
-use super::{connection, databases, expiry, extensions, info, keys, scan, scripts, step};
+use super::{connection, databases, expiry, extensions, info, keys, scan, scripts, step, watch};
 use crate::ring::Token;
 use crate::types::MEMBER_BYTES_MAX;
 
@@ -39,6 +41,9 @@ type Translate = fn(&Settings, &Arguments) -> PlanResult;
 enum Kind {
     /// Reads its keys.
     Reads,
+    /// Waits for a change of its key. No memory is set aside for its answer, which may never have
+    /// a value.
+    Waits,
     /// Writes its keys, and gets no values in its answers.
     Writes,
     /// Reads its keys and then writes them.
@@ -85,7 +90,7 @@ impl Command {
     /// The description of this command in the reply to `COMMAND`.
     pub fn info(&self) -> Reply {
         let mut flags = match self.kind {
-            Kind::Reads => vec![Reply::Simple("readonly")],
+            Kind::Reads | Kind::Waits => vec![Reply::Simple("readonly")],
             Kind::Writes | Kind::Changes | Kind::Renews => vec![Reply::Simple("write")],
             Kind::Connection | Kind::Other => Vec::new(),
         };
@@ -218,6 +223,8 @@ pub static COMMANDS: &[Command] = &[
     Command::new("RD.GET", -2, ONE, Kind::Reads, extensions::get),
     Command::new("RD.SET", -3, ONE, Kind::Writes, extensions::set),
     Command::new("RD.DEL", -2, ONE, Kind::Writes, extensions::del),
+    Command::new("RD.WATCH", -2, ONE, Kind::Waits, watch::watch),
+    Command::new("RD.LEASE", -3, (2, 2, 1), Kind::Writes, leases::lease),
     Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, extensions::siblings),
     Command::new("RD.LEVEL", -1, NONE, Kind::Connection, extensions::levels),
     Command::new("RD.BUCKET", -1, NONE, Kind::Connection, extensions::bucket),

@@ -1,6 +1,8 @@
 """What programs do with redis-py, against the node whose port is the first argument."""
 
 import sys
+import threading
+from typing import Any
 
 import redis
 
@@ -60,6 +62,31 @@ def check(protocol: int) -> None:
     store.close()
 
 
-check(2)
-check(3)
+def fields(reply: Any) -> Any:
+    """A map, which RESP2 sends as a list."""
+    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+def check_leases_and_watches(protocol: int) -> None:
+    store: Any = redis.Redis(port=PORT, protocol=protocol, client_name="ann", socket_timeout=70)
+    run = store.execute_command
+    fence = run("RD.LEASE", "ACQUIRE", "job", 600_000)
+    assert fence > 0 and run("RD.LEASE", "ACQUIRE", "job", 600_000, "bob") is None
+    held = fields(run("RD.LEASE", "INSPECT", "job"))
+    assert (held[b"fence"], held[b"holder"]) == (fence, b"ann")
+    assert run("RD.LEASE", "RENEW", "job", fence, 600_000) == 1
+    state = fields(run("RD.WATCH", "job"))
+    after = ("RD.WATCH", "job", "AFTER", state[b"version"], "FLOOR", state[b"floor"])
+    assert run(*after, "WAIT", 10) is None
+    release = threading.Timer(0.1, run, ("RD.LEASE", "RELEASE", "job", fence))
+    release.start()
+    assert fields(run(*after))[b"type"] == b"none"
+    release.join()
+    assert run("RD.LEASE", "INSPECT", "job") is None
+    store.close()
+
+
+for version in (2, 3):
+    check(version)
+    check_leases_and_watches(version)
 print("all well")

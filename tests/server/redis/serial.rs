@@ -8,7 +8,7 @@ use super::{Redis, Reply};
 use crate::{Cluster, eventually};
 
 /// Runs two clients at each node at once, and returns what each returns.
-fn race<T: Send>(cluster: &Cluster, client: impl Fn(usize, Redis) -> T + Sync) -> Vec<T> {
+pub fn race<T: Send>(cluster: &Cluster, client: impl Fn(usize, Redis) -> T + Sync) -> Vec<T> {
     let (addrs, client) = (cluster.addrs.iter().chain(&cluster.addrs).enumerate(), &client);
     thread::scope(|scope| {
         let spawn = |(number, addr): (usize, &_)| {

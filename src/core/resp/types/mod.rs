@@ -10,6 +10,7 @@ pub mod algebra;
 pub mod batch;
 mod call;
 pub mod exclusive;
+pub mod leases;
 mod list;
 pub mod members;
 pub mod rename;

@@ -21,8 +21,8 @@ pub const ALWAYS_WELL_FORMED: [&str; 5] = [
     "SPOP",
 ];
 
-/// The commands that Redis 7.0 lacks. `serial.rs` covers them.
-pub const NEWER_COMMANDS: [&str; 2] = ["DELIFEQ", "DELEX"];
+/// The commands that Redis 7.0 lacks. `serial.rs`, `leases.rs` and `watches.rs` cover them.
+pub const NEWER_COMMANDS: [&str; 4] = ["DELIFEQ", "DELEX", "RD.LEASE", "RD.WATCH"];
 
 /// The commands by which clients find a live node. A standalone Redis refuses them or means
 /// something else by them, so they are not compared. `discovery.rs` and the tests of
