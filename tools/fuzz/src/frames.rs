@@ -36,10 +36,12 @@ pub(crate) fn check(bytes: &[u8]) {
         Kind::Operation | Kind::Cluster => {
             comes_back(header, &body, Frame::<Request>::decode, encode)
         }
-        Kind::WriteBatch | Kind::Publish => {
-            comes_back(header, &body, Frame::<Payload>::decode, encode)
-        }
-        Kind::Policies | Kind::ClusterAnswer | Kind::Results => {
+        Kind::WriteBatch
+        | Kind::Publish
+        | Kind::ReadJournal
+        | Kind::JournalPage
+        | Kind::EndWait => comes_back(header, &body, Frame::<Payload>::decode, encode),
+        Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {
             comes_back(header, &body, Frame::<Response>::decode, encode)
         }
         Kind::Relay | Kind::Relayed => {
@@ -170,6 +172,9 @@ fn is_packed(kind: Kind) -> bool {
             | Kind::Policies
             | Kind::ClusterAnswer
             | Kind::Results
+            | Kind::Watched
+            | Kind::ReadJournal
+            | Kind::JournalPage
             | Kind::Summary
             | Kind::SlotHashes
             | Kind::Count

@@ -11,9 +11,11 @@ mod control;
 mod copies;
 mod credentials;
 mod datagrams;
+mod feed;
 mod frames;
 mod headers;
 mod http;
+mod leases;
 mod lua_patterns;
 mod memory;
 mod operations;
@@ -42,7 +44,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 19] = [
+pub const TARGETS: [Target; 22] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -62,6 +64,9 @@ pub const TARGETS: [Target; 19] = [
     Target { name: "segments", check: segments::check, seeds: seeds::segments },
     Target { name: "types", check: types::check, seeds: types::seeds },
     Target { name: "typed-requests", check: typed_requests::check, seeds: typed_requests::seeds },
+    Target { name: "cursors", check: feed::check_cursor, seeds: feed::cursors },
+    Target { name: "feed-requests", check: feed::check_request, seeds: feed::requests },
+    Target { name: "leases", check: leases::check, seeds: leases::seeds },
 ];
 
 impl Target {

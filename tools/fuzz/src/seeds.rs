@@ -21,7 +21,7 @@ fn files(folder: &str) -> Vec<PathBuf> {
 }
 
 /// The frozen bytes of a folder: hex with comments.
-fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
+fn frozen(folder: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<Vec<u8>> {
     let is_wanted = |file: &PathBuf| is_wanted(&file.to_string_lossy());
     let read = |file: PathBuf| {
         let text = fs::read_to_string(file).expect("a readable file");
@@ -34,7 +34,9 @@ fn frozen(folder: &str, is_wanted: fn(&str) -> bool) -> Vec<Vec<u8>> {
 pub(crate) fn frames() -> Vec<Vec<u8>> {
     let ttls = frozen("vectors", |file| file.contains("renewal-") || file.contains("ttl-put"));
     let types = frozen("vectors", |file| file.contains("/vectors/types-"));
-    [frozen("vectors/wire", |_| true), ttls, types, failures()].concat()
+    let names = ["/vectors/serial-", "/vectors/watch", "/vectors/feed-"];
+    let others = frozen("vectors", |file| names.iter().any(|name| file.contains(name)));
+    [frozen("vectors/wire", |_| true), ttls, types, others, failures()].concat()
 }
 
 /// A frame for each reason of a failure. Their vector holds one after the other.
