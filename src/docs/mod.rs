@@ -31,6 +31,7 @@ pages! {
     console: "console.md",
     data_types: "data-types.md",
     expiry: "expiry.md",
+    watches: "watches.md",
     http: "http.md",
     redis: "redis.md",
     scripts: "scripts.md",

@@ -94,6 +94,8 @@ pages! {
     scripts_run: "src/docs/scripts.md",
     leases_run: "src/docs/leases.md",
     expiry_runs: "src/docs/expiry.md",
+    #[ignore = "needs curl and redis-cli"]
+    watches_run: "src/docs/watches.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",
     #[ignore = "needs redis-cli"]
