@@ -15,13 +15,14 @@ use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
-const KEY_COMMANDS: [&str; 14] = [
+const KEY_COMMANDS: [&str; 15] = [
     "get",
     "put",
     "delete",
     "expire",
     "persist",
     "lease",
+    "watch",
     "counter",
     "map",
     "set",

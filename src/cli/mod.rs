@@ -82,7 +82,9 @@ fn state_if_output_fails(command: &Command) -> &'static str {
         Command::Export(_) => {
             "the export is incomplete, so do not rely on its file; the cluster is unchanged"
         }
-        Command::Get(_) | Command::Keys(_) => "the output is incomplete; the cluster is unchanged",
+        Command::Get(_) | Command::Keys(_) | Command::Watch(_) => {
+            "the output is incomplete; the cluster is unchanged"
+        }
         _ => "the output is incomplete; any change that the command made stays in effect",
     }
 }

@@ -5,6 +5,7 @@
 
 mod histories;
 mod origins;
+mod serial;
 
 use std::path::{Path, PathBuf};
 

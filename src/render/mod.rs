@@ -24,6 +24,7 @@ mod ring;
 mod siblings;
 mod status;
 mod values;
+mod watches;
 pub(crate) mod words;
 
 pub(crate) use backup::{
@@ -53,6 +54,7 @@ pub(crate) use values::{
     LiveValue, NumberedValues, get_form, key_argument, key_command, put_command, put_json,
     siblings_lines, state_form, versioned_get_json, versioned_put_json, with_version,
 };
+pub(crate) use watches::{feed_json, feed_text, state_json, state_line};
 
 /// Compact JSON of an answer on one line.
 pub(crate) fn json_line(answer: &impl serde::Serialize) -> String {

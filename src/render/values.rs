@@ -167,7 +167,7 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
 /// The state that a serial read or a watch has found, like [`get_form`]. A state does not tell
 /// which replicas have answered, so those fields are left out.
 pub(crate) fn state_form<'a>(key: &'a Key, state: &Versioned) -> impl Serialize + use<'a> {
-    GetJson { replicas: None, ..read_form(key, &state.clone().into()) }
+    GetJson { replicas: None, short: state.is_short, ..read_form(key, &state.clone().into()) }
 }
 
 /// Adds the field `version` to the object of a read or a write, if the version is known.

@@ -34,6 +34,7 @@ mod tools;
 mod ttls;
 mod typed;
 mod upgrades;
+mod watch;
 
 use std::path::Path;
 

@@ -116,6 +116,12 @@ impl Running {
         line.unwrap_or_else(|error| panic!("{error}: {:?}", Vec::from_iter(self.err.try_iter())))
     }
 
+    /// Waits for a line of standard error that contains `part`.
+    pub fn notes(&self, part: &str) {
+        let next = || self.err.recv_timeout(PATIENCE).unwrap_or_else(|it| panic!("{part}: {it}"));
+        while !next().contains(part) {}
+    }
+
     /// Waits for its end. The result has the lines that were not read before.
     pub fn end(mut self) -> Ended {
         let rest = |lines: &Receiver<String>| {

@@ -39,10 +39,15 @@ impl Three {
 
     /// Starts a stopped node again.
     pub(super) fn restart(&mut self, peer: usize) {
+        self.revive(peer);
+        self.wait_until_whole();
+    }
+
+    /// Starts a stopped node again, while others may stay down.
+    pub(super) fn revive(&mut self, peer: usize) {
         let again = self.listening(peer);
         again.says("serving cluster ");
         self.peers[peer] = Some(again);
-        self.wait_until_whole();
     }
 
     fn wait_until_whole(&self) {

@@ -20,6 +20,7 @@ mod secret;
 mod serial;
 mod ttl;
 mod typed;
+mod watch;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -59,6 +60,7 @@ pub(crate) use typed::{
     CounterArgs, CounterCommand, MapArgs, MapCommand, ScoreArgs, SetArgs, SetCommand, SortedArgs,
     SortedCommand, TypedReadArgs, TypedWriteArgs,
 };
+pub(crate) use watch::WatchArgs;
 
 /// The endpoint that commands connect to unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
@@ -223,6 +225,8 @@ pub(crate) enum Command {
     Persist(PersistArgs),
     /// Hold a lock that ends by itself, or run a command under one
     Lease(LeaseArgs),
+    /// Print the changes of a key, or of all keys with a prefix, as they happen
+    Watch(WatchArgs),
     /// Add to and read counters, which count every increment
     Counter(CounterArgs),
     /// Write and read maps, whose fields merge
@@ -330,8 +334,13 @@ mod tests {
         "blind",
         "buckets",
         "conditions",
+        "conflicts",
         "context",
+        "count",
+        "cursor",
+        "cursor_file",
         "detach",
+        "duration",
         "edit",
         "edited",
         "expires",
@@ -373,6 +382,7 @@ mod tests {
         "reverse",
         "role",
         "salvage",
+        "since",
         "skip",
         "skip_existing",
         "skip_header",

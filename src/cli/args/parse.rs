@@ -15,6 +15,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches, ValueEnum};
 
 use super::serial::ignored_by_serial;
+use super::watch::ignored_by_feed;
 use super::{Cli, Format};
 use crate::cli::terminal;
 use crate::cli::words::fitted;
@@ -24,7 +25,7 @@ use crate::wire::Level;
 const RISKY_COMMANDS: [&str; 9] =
     ["bucket", "abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
 /// The names that other stores use for a command, each with Ringdove's name.
-const SYNONYMS: [(&str, &str); 19] = [
+const SYNONYMS: [(&str, &str); 21] = [
     ("incr", "counter"),
     ("hash", "map"),
     ("hset", "map"),
@@ -44,6 +45,8 @@ const SYNONYMS: [(&str, &str); 19] = [
     ("scan", "keys"),
     ("dump", "export"),
     ("lock", "lease"),
+    ("tail", "watch"),
+    ("changes", "watch"),
 ];
 
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
@@ -109,6 +112,7 @@ fn first_ignored_flag<'a>(
         (None, Some((flag, other))) => {
             format!("{} has no effect with {}", shown(flag), shown(other))
         }
+        (None, None) if command.get_name() == "watch" => ignored_by_feed(matches)?,
         (None, None) => ignored_by_serial(matches)?,
     };
     Some((command, what))

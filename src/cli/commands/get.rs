@@ -1,6 +1,4 @@
 //! `get`: reads one key, or each key of a file.
-//!
-//! Not here: waiting for a change, which is an `Action::Watch`.
 
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;

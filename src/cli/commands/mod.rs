@@ -30,6 +30,7 @@ mod start;
 mod status;
 mod ttl;
 mod typed;
+mod watch;
 
 use super::args::{Command, Common, LeaseArgs, LeaseCommand};
 use super::error::CliError;
@@ -49,6 +50,7 @@ pub(super) fn run(
         #[cfg(feature = "http")]
         Command::Console(args) => rt::block_on(console::console(common, args, output)),
         Command::Lease(args) => rt::block_on(lease::lease(common, args, output)),
+        Command::Watch(args) => rt::block_on(watch::watch(common, args, output)),
         asking => rt::block_on(dispatch(common, asking, output)),
     }
 }
@@ -71,6 +73,11 @@ async fn dispatch(
             "try `lease acquire NAME` here, or `lease run` with a node of `ringdove start`",
         )),
         Command::Lease(args) => lease::lease(common, args, output).await,
+        Command::Watch(args) if args.duration.is_none() => Err(CliError::usage(
+            "a watch without an end would block the demo's prompt",
+            "add --for, such as --for 2s",
+        )),
+        Command::Watch(args) => watch::watch(common, args, output).await,
         Command::Counter(args) => typed::counter(common, args, output).await,
         Command::Map(args) => typed::map(common, args, output).await,
         Command::Set(args) => typed::set(common, args, output).await,

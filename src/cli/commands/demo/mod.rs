@@ -49,7 +49,7 @@ Every command of the command line, with or without the word ringdove:
   put KEY VALUE     get KEY           delete KEY       explain KEY
   expire KEY TTL    persist KEY       counter add KEY  map set KEY FIELD VALUE
   set add KEY MEMBER                  sorted add KEY MEMBER SCORE
-  lease acquire NAME                  lease inspect NAME
+  lease acquire NAME                  lease inspect NAME  watch KEY --for 2s
   siblings list     siblings show KEY                  siblings resolve KEY --pick N
   status            members           ring             bench --seconds 2
   help get               the help of one command
