@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use ringdove::control::ControlState;
 use ringdove::rt;
@@ -126,6 +127,49 @@ fn all_nodes_restored_at_once_go_on_with_the_values_of_their_backups() {
     }
     put(&cluster.client(2), "new", "new", Level::All);
     assert_eq!(cluster.read(0, "new"), ["new"]);
+}
+
+/// Acquires a lease and releases it, and returns its fencing number.
+fn next_fence(cluster: &Cluster, node: usize) -> u64 {
+    let lease = cluster.client(node).lease(&key("leader"));
+    let fence = eventually("the lease is granted", || {
+        let answer = rt::block_on(lease.acquire(Duration::from_secs(2)).send());
+        answer.map_err(|it| it.to_string())?.acquired().ok_or_else(|| "it is held".to_owned())
+    })
+    .fence;
+    // A lease that is not released ends with its TTL.
+    _ = rt::block_on(async { lease.release(fence).await });
+    fence
+}
+
+#[test]
+fn fencing_numbers_grow_after_a_majority_was_restored() {
+    let mut cluster = Cluster::start(&[1, 2, 1]);
+    next_fence(&cluster, 0);
+    (0..2).for_each(|node| cluster.back_up(node));
+    cluster.nodes[2].take().unwrap().stop();
+    // Only the two nodes that are restored know of these.
+    let lost = (0..5).map(|_| next_fence(&cluster, 0)).max().unwrap();
+    for node in 0..2 {
+        cluster.nodes[node].take().unwrap().stop();
+        cluster.restore(node);
+    }
+    (0..3).for_each(|node| cluster.start_node(node));
+    cluster.wait_until_whole();
+    let next = next_fence(&cluster, 2);
+    assert!(next > lost, "{next} follows {lost}");
+}
+
+#[test]
+fn fencing_numbers_grow_after_the_only_node_was_restored() {
+    let mut cluster = Cluster::start(&[2]);
+    cluster.back_up(0);
+    let lost = (0..3).map(|_| next_fence(&cluster, 0)).max().unwrap();
+    cluster.nodes[0].take().unwrap().stop();
+    cluster.restore(0);
+    cluster.start_node(0);
+    let next = next_fence(&cluster, 0);
+    assert!(next > lost, "{next} follows {lost}");
 }
 
 #[test]

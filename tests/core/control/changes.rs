@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::steps::{Report, Stage};
-use ringdove::ring::{Epoch, MemberNumber, Partition, Ring};
+use ringdove::ring::{Epoch, Feature, MemberNumber, Partition, Ring};
 use ringdove::wire::{ChangeOutcome, Finding, ProposedChange};
 
 use super::net::{Net, seconds};
@@ -142,6 +142,24 @@ fn a_member_hands_over_everything_and_leaves_whichever_node_is_asked() {
             let (held, ideal) = (held(ring, member.number), 16384 * 3 / 4);
             assert!(held.abs_diff(ideal) * 50 < ideal, "{held} slots of {ideal}");
         }
+    }
+}
+
+#[test]
+fn one_shard_that_reports_a_restore_gets_one_new_epoch_for_its_members_partitions() {
+    let mut net = five(39);
+    assert!(net.run_until(seconds(30.0), |net| ring(net, 3).has(Feature::Serial)));
+    let (before, by) = (ring(&net, 3).clone(), net.nodes[3].view.as_ref().expect("a member").me);
+    let (first, stage) = (before.partitions[0].first, Stage::Restored(77));
+    for _ in 0..2 {
+        net.step(3, Event::Reported(1, Report { first, since: Epoch(0), by, stage }));
+        net.run(5.0);
+    }
+    let after = ring(&net, 0);
+    assert_eq!((after.epoch.0, &after.restores[..]), (before.epoch.0 + 1, &[77][..]));
+    for (old, new) in before.partitions.iter().zip(&after.partitions) {
+        let since = if old.row.contains(&by) { after.epoch } else { old.since };
+        assert_eq!(*new, Partition { since, ..old.clone() });
     }
 }
 
