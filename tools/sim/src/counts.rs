@@ -180,8 +180,12 @@ counts! {
     unknown_calls "unknown calls",
     /// Serial calls that were put in a linear order.
     ordered_calls "serial calls in order",
-    /// Rings that gave a new epoch to the partitions of a restored shard.
-    new_epochs "new epochs after a restore",
+    /// Those of them in runs in which a disk has lost data.
+    ordered_despite_loss "of these despite a loss of data",
+    /// Acquisitions of a lease whose fencing numbers were compared.
+    fences "fencing numbers in order",
+    /// Requests for a new epoch, by shards that may be part of a lost majority.
+    restores_reported "requests for a new epoch",
     /// New states that watchers were sent.
     watched_states "states sent to watchers",
     /// Keys that the feed reported.

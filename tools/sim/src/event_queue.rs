@@ -44,6 +44,8 @@ pub(crate) enum SimEvent {
     Follow { follower: usize, turn: u64 },
     /// The shards of a node learn that a request must wait no longer.
     EndWait { node: usize, start: u64, origin: Origin },
+    /// A client of the lease may make its next request.
+    Lease { holder: usize },
     /// A shard's deadline has come.
     Tick { node: usize, start: u64, shard: usize },
     /// A driver ends its round and appends what its shard has staged.
@@ -118,6 +120,7 @@ impl SimEvent {
             | SimEvent::Act { .. }
             | SimEvent::Call { .. }
             | SimEvent::Abandon { .. }
+            | SimEvent::Lease { .. }
             | SimEvent::Follow { .. }
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound

@@ -16,7 +16,7 @@ use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, Store
 use crate::calls::TypedKey;
 use crate::checkers::Violation;
 use crate::counts::Counts;
-use crate::history::{History, OpId};
+use crate::history::{History, OpId, RunKey};
 use crate::renewals::Observed;
 
 /// The event that a dot names.
@@ -53,9 +53,10 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    /// The observer of a run with these counters and collections.
-    pub(crate) fn new(typed_keys: &[TypedKey]) -> Self {
-        let typed_keys = typed_keys.iter().map(|key| key.at.key.clone()).collect();
+    /// The observer of a run with these counters and collections, and this lease.
+    pub(crate) fn new(typed_keys: &[TypedKey], lease: Option<&RunKey>) -> Self {
+        let typed_keys = typed_keys.iter().map(|key| &key.at).chain(lease);
+        let typed_keys = typed_keys.map(|at| at.key.clone()).collect();
         Observer { typed_keys, ..Observer::default() }
     }
 

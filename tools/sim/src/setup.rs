@@ -22,7 +22,7 @@ use ringdove::wire::{Content, Frame, encode};
 
 use crate::calls::TypedKey;
 use crate::history::RunKey;
-use crate::mix::{Mix, Workload};
+use crate::mix::{KEYS_PER_SLOT_MAX, Mix, Workload};
 use crate::network::Network;
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -32,8 +32,6 @@ use crate::random::SimRng;
 const NAMES: u32 = 100_000;
 /// How far clocks are apart where values expire.
 const CLOCKS_APART_MS: u64 = 3_000;
-/// The most keys that a run can have in a slot.
-pub(crate) const KEYS_PER_SLOT_MAX: usize = 4;
 
 /// The slots that have [`KEYS_PER_SLOT_MAX`] of the tried names, each with those keys.
 fn crowded_slots() -> &'static Vec<Vec<RunKey>> {
@@ -80,6 +78,12 @@ pub(crate) fn typed_keys(seed: u64, mix: &Mix) -> Vec<TypedKey> {
         TypedKey { at, amounts: vec![Vec::new(); types.len()], types, places: commands.places }
     };
     all.into_iter().skip(1).zip(&commands.types).map(typed).collect()
+}
+
+/// The lease of a run that has one. It is in the same slot.
+pub(crate) fn lease_key(seed: u64, mix: &Mix) -> Option<RunKey> {
+    mix.commands.as_ref().filter(|commands| commands.holders > 0)?;
+    keys(seed, &Workload { keys_per_slot: KEYS_PER_SLOT_MAX, ..mix.workload.clone() }).pop()
 }
 
 /// The ring's entry for the node with this index.

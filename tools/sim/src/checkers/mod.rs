@@ -34,6 +34,7 @@ mod deadlines;
 mod effect;
 mod expired;
 mod graph;
+pub(crate) mod leases;
 mod lost;
 mod overwrites;
 mod phantom;

@@ -6,6 +6,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod followers;
+pub(crate) mod leases;
 mod levels;
 mod probes;
 mod requests;

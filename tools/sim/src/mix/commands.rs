@@ -9,6 +9,9 @@ use super::stages::Plot;
 use super::{COPIES, Fault, Mix, Profile, Stage};
 use crate::random::SimRng;
 
+/// The most keys that a run can have in a slot.
+pub(crate) const KEYS_PER_SLOT_MAX: usize = 4;
+
 /// The profiles whose faults a run of `types` draws from.
 const FAULTS_OF: [Profile; 12] = [
     Profile::Calm,
@@ -81,6 +84,8 @@ pub(crate) struct CommandMix {
     pub(crate) is_strict: bool,
     /// Whether all calls are serial operations.
     pub(crate) is_serial: bool,
+    /// How many more clients compete for a lease.
+    pub(crate) holders: usize,
     /// How likely a call is a plain get, overwrite or renewal, where one has the same meaning.
     pub(crate) plain: f64,
     /// Whether `members_per_step` is so small that a request takes several steps.
@@ -149,6 +154,7 @@ impl Mix {
             },
             is_strict: rng.chance(0.4),
             is_serial,
+            holders: 0,
             plain: rng.pick(&[0.0, 0.4]),
             is_stepped,
             places: 0,
@@ -164,6 +170,11 @@ impl Mix {
                 // Coordinators must meet each other, and reads must meet open turns.
                 (commands.sessions, commands.plain) = (rng.pick(&[2, 3, 6]), 0.0);
                 commands.deeds[0] = rng.pick(&[2.0, 10.0]);
+                // The lease takes the last of the keys that are known to share the slot.
+                if commands.types.len() + 1 < KEYS_PER_SLOT_MAX {
+                    commands.holders = rng.pick(&[0, 2, 3]);
+                    commands.skew = Duration::from_millis(rng.pick(&[0, 0, 20, 1_000]));
+                }
                 // Without faults no call may fail, so a timeout must last for many turns.
                 if faults_of == Profile::Calm {
                     let (least, most) = mix.disks.sync;

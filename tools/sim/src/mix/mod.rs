@@ -21,7 +21,7 @@ use ringdove::wire::Level;
 use self::faults::draw_faults;
 use crate::random::SimRng;
 
-pub(crate) use commands::CommandMix;
+pub(crate) use commands::{CommandMix, KEYS_PER_SLOT_MAX};
 pub(crate) use faults::Fault;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use stages::{Change, Stage, Target};

@@ -11,7 +11,7 @@ use ringdove::types::DataType;
 
 use crate::calls::{Call, Deed};
 use crate::checkers::commands::{Circumstances, check};
-use crate::checkers::serial;
+use crate::checkers::{Violation, leases, serial};
 use crate::history::Outcome;
 use crate::world::World;
 
@@ -63,13 +63,30 @@ impl World {
         if let Some(mix) = &cluster.mix.commands {
             let run = Circumstances { mix, disks_kept, inherits };
             cluster.violations.extend(check(&cluster.calls, run, &mut cluster.counts).err());
-            if mix.is_serial && disks_kept {
-                match serial::check(&cluster.calls) {
-                    Ok(ordered) => cluster.counts.ordered_calls += ordered,
-                    Err(violation) => cluster.violations.push(violation),
-                }
+            if mix.is_serial {
+                let found = self.check_serial_calls().err();
+                self.cluster.violations.extend(found);
             }
         }
+    }
+
+    /// Checks all promises of serial operations that hold despite the run's losses of data.
+    fn check_serial_calls(&mut self) -> Result<(), Violation> {
+        let cluster = &mut self.cluster;
+        // A replica that does not know of its loss votes as if it had kept its word.
+        if !cluster.silent_restores.is_empty() || cluster.counts.clones > 0 {
+            return Ok(());
+        }
+        cluster.counts.fences += leases::check_fences(&self.holders.calls)?;
+        // Either the replicas say that a majority may be lost, or an operator does, or all is well.
+        if cluster.counts.restores_reported + cluster.counts.given_up > 0 {
+            return Ok(());
+        }
+        let ordered = serial::check(&cluster.calls)?;
+        cluster.counts.ordered_calls += ordered;
+        cluster.counts.ordered_despite_loss += if cluster.disks_kept() { 0 } else { ordered };
+        let skew = Duration::from_millis(cluster.clocks_ms.1.abs_diff(cluster.clocks_ms.0));
+        leases::check_exclusion(&self.holders.calls, skew)
     }
 
     /// Records a violation, unless an earlier one may have caused it.

@@ -35,6 +35,7 @@ use crate::checkers::Violation;
 use crate::clients::Clients;
 use crate::clients::commands::{Callers, DRIVER};
 use crate::clients::followers::{self, Followers};
+use crate::clients::leases::{self, Holders};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
@@ -60,6 +61,7 @@ pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) clients: Clients,
     pub(crate) callers: Callers,
+    pub(crate) holders: Holders,
     pub(crate) followers: Followers,
     /// The parts of the pages that nodes collect for consumers of the feed.
     feed_parts: BTreeMap<Origin, Vec<FeedPart>>,
@@ -85,13 +87,14 @@ impl World {
         let history =
             History { keys: crate::setup::keys(seed, &mix.workload), ..History::default() };
         let typed_keys = crate::setup::typed_keys(seed, &mix);
+        let lease = crate::setup::lease_key(seed, &mix);
         let cluster = Cluster {
             now: Duration::ZERO,
             queue: EventQueue::default(),
             nodes: crate::setup::nodes(seed, &mix, &ring),
             network: crate::setup::network(seed, &mix),
             history,
-            observer: Observer::new(&typed_keys),
+            observer: Observer::new(&typed_keys, lease.as_ref()),
             calls: Calls::new(typed_keys),
             counts: Counts::default(),
             trace: Trace::new(options.trace),
@@ -114,6 +117,7 @@ impl World {
             followers: Followers::new(seed, &cluster),
             feed_parts: BTreeMap::new(),
             copies: Copies::default(),
+            holders: Holders::new(seed, lease, &cluster.mix),
             faults: Faults { rng: SimRng::new(seed, "faults") },
             actor_gc: RetirementPlan::new(seed),
             moves: Moves::new(seed),
@@ -199,6 +203,7 @@ impl World {
                 self.clients.give_up(&mut self.cluster, op, request)
             }
             SimEvent::Act { session } => self.clients.act(&mut self.cluster, session),
+            SimEvent::Lease { holder } => self.holders.act(&mut self.cluster, holder),
             SimEvent::Call { session } => self.callers.act(&mut self.cluster, session),
             SimEvent::Abandon { call } => {
                 self.callers.end(&mut self.cluster, call, Outcome::Unknown, false)
@@ -318,6 +323,7 @@ impl World {
                 }
                 Effect::Gathered(..) => {}
                 Effect::Report(report) if matches!(report.stage, Stage::Restored(_)) => {
+                    self.cluster.counts.restores_reported += 1;
                     self.schedule_new_epoch(report)
                 }
                 Effect::Report(report) => {
@@ -343,6 +349,14 @@ impl World {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} → client {}", node + 1, brief(&frame)));
+        if origin.driver == leases::DRIVER {
+            let Some(frame) = self.cluster.round_trip(&frame) else { return };
+            return self.holders.hear(
+                &mut self.cluster,
+                origin.connection as usize,
+                &frame.message,
+            );
+        }
         if origin.driver == DRIVER {
             let Some(frame) = self.cluster.round_trip(&frame) else { return };
             return self.callers.hear(

@@ -120,6 +120,7 @@ impl World {
             self.callers.wake_in(&mut self.cluster, session, Duration::from_millis(50));
         }
         self.followers.begin(&mut self.cluster);
+        self.holders.begin(&mut self.cluster);
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
             self.faults.schedule_next_fault(&mut self.cluster);
         }

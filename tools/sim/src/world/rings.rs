@@ -58,7 +58,6 @@ impl World {
         if let Err(why) = replica_sets_follow(&next, &self.cluster.ring) {
             return self.cluster.violate("ring", why.to_string());
         }
-        self.cluster.counts.new_epochs += 1;
         self.decide(next, []);
     }
 
