@@ -14,8 +14,8 @@ pub struct Partition {
     pub first: Slot,
     /// The replica set: the members that hold the partition. All are equal, whatever their order.
     pub row: Vec<MemberNumber>,
-    /// The epoch of the replica set's last change, step or restore. Requests with an older epoch are
-    /// fenced. It is 0, and not serialized, if nothing has changed since the founding.
+    /// The epoch of the replica set's last change, step or restore. Requests with an older epoch
+    /// are fenced. It is 0, and not serialized, if nothing has changed since the founding.
     #[serde(default, skip_serializing_if = "Epoch::is_founding")]
     pub since: Epoch,
     /// The replica change in progress, if any. There is one at a time.
