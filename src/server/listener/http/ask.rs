@@ -128,13 +128,13 @@ pub(super) async fn ask(
     ask_with_wait(context, message, Duration::ZERO).await
 }
 
-/// Like [`ask`], for a request that the node may hold for `wait` until something changes.
+/// Like [`ask`], for a request that the node may hold for `wait` until something changes. The
+/// caller interrupts the wait when the client's token expires.
 pub(super) async fn ask_with_wait(
     context: &RequestContext,
-    mut message: Request,
+    message: Request,
     wait: Duration,
 ) -> Result<Response, Option<Problem>> {
-    context.access.limit_wait(&mut message, wall_ms());
     if let Some(problem) = context.credentials_error() {
         return Err(Some(problem));
     }
