@@ -5,7 +5,7 @@
 //! effects. It never waits, reads no clock, and draws random numbers only from its own generator.
 //!
 //! Not here: sockets, threads and fsync (`server`), and which members are up and hold which slots
-//! (`control`). A shard learns the latter from a [`View`](crate::ring::View).
+//! (`control`). A shard learns the latter from a [`View`].
 //!
 //! # Layers
 //!
