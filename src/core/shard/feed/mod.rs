@@ -30,7 +30,7 @@ use crate::storage::{Batch, Disk};
 use crate::wire::{ChangeQuery, FailureReason, JournalPage, ReadJournal, Response, WaitMessage};
 
 use polls::Polls;
-use readers::{Asker, Readers};
+use readers::{PollId, Readers};
 
 pub use merge::merge_changes;
 
@@ -50,7 +50,7 @@ impl Feeds {
         query: &ChangeQuery,
     ) {
         match self.polls.begin(core, origin, query) {
-            Ok((asker, read)) => self.readers.begin(core, asker, read),
+            Ok((poll, read)) => self.readers.begin(core, poll, read),
             Err(reason) => core.refuse(ReplyTo::Client(origin), Token(0), reason),
         }
         self.deliver(core);
@@ -69,7 +69,7 @@ impl Feeds {
             let refusal = Response::Failure(FailureReason::TooManyWatchers { limit });
             return core.send(from, head, refusal);
         }
-        self.readers.begin(core, Asker { member: from, request: head.request }, read);
+        self.readers.begin(core, PollId { member: from, request: head.request }, read);
         self.deliver(core);
     }
 
@@ -109,7 +109,7 @@ impl Feeds {
         member: MemberNumber,
         request: u64,
     ) {
-        self.readers.end(core, Asker { member, request });
+        self.readers.end(core, PollId { member, request });
         self.deliver(core);
     }
 
@@ -173,20 +173,15 @@ impl Feeds {
     /// pages, and the ends of those waits, are passed on here.
     fn deliver<D: Disk>(&mut self, core: &mut Core<D>) {
         loop {
-            if let Some((asker, page)) = self.readers.answered.pop_front() {
-                if core.is_me(asker.member) {
-                    self.polls.on_page(
-                        core,
-                        asker.request,
-                        (asker.member, core.config.shard),
-                        page,
-                    );
+            if let Some((poll, page)) = self.readers.answered.pop_front() {
+                if core.is_me(poll.member) {
+                    self.polls.on_page(core, poll.request, (poll.member, core.config.shard), page);
                 } else {
-                    let head = polls::head_for(core.config.shard, asker.request);
-                    core.send(asker.member, head, WaitMessage::JournalPage(page));
+                    let head = polls::head_for(core.config.shard, poll.request);
+                    core.send(poll.member, head, WaitMessage::JournalPage(page));
                 }
             } else if let Some(request) = self.polls.own_reads_to_end.pop() {
-                self.readers.end(core, Asker { member: core.me(), request });
+                self.readers.end(core, PollId { member: core.me(), request });
             } else {
                 return;
             }

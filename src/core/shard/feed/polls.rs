@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::merge::highest_number;
-use super::readers::Asker;
+use super::readers::PollId;
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::shard::core::Core;
@@ -85,7 +85,7 @@ impl Polls {
         core: &mut Core<D>,
         origin: Origin,
         query: &ChangeQuery,
-    ) -> Result<(Asker, ReadJournal), FailureReason> {
+    ) -> Result<(PollId, ReadJournal), FailureReason> {
         let view = core.view.clone().expect("admitted only with a ring");
         let (positions, limit) = (check(&view, query)?, core.config.feeds_max);
         if self.waiting.len() >= limit {
@@ -124,7 +124,7 @@ impl Polls {
         let poll = Poll { origin, pending, part, is_waiting: wait_ms > 0, deadline };
         core.waits.insert(ReplyTo::Client(origin), id);
         self.waiting.insert(id, deadline, 0, poll);
-        Ok((Asker { member: view.me, request: id }, read_of(view.me, own)))
+        Ok((PollId { member: view.me, request: id }, read_of(view.me, own)))
     }
 
     /// Adds the answer of a member's shard.

@@ -28,7 +28,7 @@ const TURNOVER_DIVISOR: u64 = 4;
 
 /// The member that reads the journal, which may be this one, and the ID of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Asker {
+pub(super) struct PollId {
     pub(super) member: MemberNumber,
     pub(super) request: u64,
 }
@@ -43,16 +43,16 @@ struct Reader {
 
 /// Readers by the beginnings of the byte strings that they wait for.
 #[derive(Debug, Default)]
-struct Prefixes(BTreeMap<usize, BTreeMap<Vec<u8>, BTreeSet<Asker>>>);
+struct Prefixes(BTreeMap<usize, BTreeMap<Vec<u8>, BTreeSet<PollId>>>);
 
 impl Prefixes {
-    fn insert(&mut self, prefix: Vec<u8>, asker: Asker) {
-        self.0.entry(prefix.len()).or_default().entry(prefix).or_default().insert(asker);
+    fn insert(&mut self, prefix: Vec<u8>, poll: PollId) {
+        self.0.entry(prefix.len()).or_default().entry(prefix).or_default().insert(poll);
     }
 
-    fn remove(&mut self, prefix: &[u8], asker: Asker) {
+    fn remove(&mut self, prefix: &[u8], poll: PollId) {
         let Some(of_length) = self.0.get_mut(&prefix.len()) else { return };
-        if of_length.get_mut(prefix).is_some_and(|it| it.remove(&asker) && it.is_empty()) {
+        if of_length.get_mut(prefix).is_some_and(|it| it.remove(&poll) && it.is_empty()) {
             of_length.remove(prefix);
         }
         if of_length.is_empty() {
@@ -60,7 +60,7 @@ impl Prefixes {
         }
     }
 
-    fn matching(&self, bytes: &[u8]) -> impl Iterator<Item = Asker> {
+    fn matching(&self, bytes: &[u8]) -> impl Iterator<Item = PollId> {
         let lengths = self.0.range(..=bytes.len());
         lengths.filter_map(|(len, prefixes)| prefixes.get(&bytes[..*len])).flatten().copied()
     }
@@ -69,8 +69,8 @@ impl Prefixes {
 /// The reads of a shard's journal.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    waiting: BTreeMap<Asker, Reader>,
-    timers: BTreeSet<(Duration, Asker)>,
+    waiting: BTreeMap<PollId, Reader>,
+    timers: BTreeSet<(Duration, PollId)>,
     /// The readers of all buckets by their prefix, and the others by bucket and prefix. Each kind
     /// is there twice: for all changes, and for conflicts.
     prefixes: [[Prefixes; 2]; 2],
@@ -79,7 +79,7 @@ pub(super) struct Readers {
     /// The journal's ID, turnover and confirmed number when all readers were last answered.
     flushed_at: (u64, u64, u64),
     /// The pages that have yet to be sent.
-    pub(super) answered: VecDeque<(Asker, JournalPage)>,
+    pub(super) answered: VecDeque<(PollId, JournalPage)>,
 }
 
 /// The shard's journal, which is begun if none is kept.
@@ -98,8 +98,8 @@ impl Readers {
     }
 
     /// Answers a read, or lets it wait if there is nothing to report.
-    pub(super) fn begin<D: Disk>(&mut self, core: &mut Core<D>, asker: Asker, read: ReadJournal) {
-        if self.waiting.contains_key(&asker) {
+    pub(super) fn begin<D: Disk>(&mut self, core: &mut Core<D>, poll: PollId, read: ReadJournal) {
+        if self.waiting.contains_key(&poll) {
             return;
         }
         self.on_journal_changed(core);
@@ -111,13 +111,13 @@ impl Readers {
             || page.position.next < page.end
             || !is_as_asked
         {
-            return self.answered.push_back((asker, page));
+            return self.answered.push_back((poll, page));
         }
         let until = core.end_of_wait(read.wait_ms);
         let (prefixes, prefix) = self.prefixes_for(&read);
-        prefixes.insert(prefix, asker);
-        self.timers.insert((until, asker));
-        self.waiting.insert(asker, Reader { read, position: page.position, until });
+        prefixes.insert(prefix, poll);
+        self.timers.insert((until, poll));
+        self.waiting.insert(poll, Reader { read, position: page.position, until });
         core.listeners.wakes_readers = true;
     }
 
@@ -132,21 +132,21 @@ impl Readers {
     }
 
     /// Answers a waiting read with what the journal has for it.
-    pub(super) fn end<D: Disk>(&mut self, core: &mut Core<D>, asker: Asker) {
-        let Some(Reader { read, position, until }) = self.waiting.remove(&asker) else { return };
-        self.timers.remove(&(until, asker));
+    pub(super) fn end<D: Disk>(&mut self, core: &mut Core<D>, poll: PollId) {
+        let Some(Reader { read, position, until }) = self.waiting.remove(&poll) else { return };
+        self.timers.remove(&(until, poll));
         let (prefixes, prefix) = self.prefixes_for(&read);
-        prefixes.remove(&prefix, asker);
+        prefixes.remove(&prefix, poll);
         let position = JournalPosition { next: self.scanned, ..position };
         let position = start_of(core, JournalStart::At(position));
-        self.answered.push_back((asker, page_from(core, &read, position)));
+        self.answered.push_back((poll, page_from(core, &read, position)));
     }
 
     /// Answers the waiting reads of a member.
     pub(super) fn end_all_of<D: Disk>(&mut self, core: &mut Core<D>, member: MemberNumber) {
-        let theirs = Asker { member, request: 0 }..=Asker { member, request: u64::MAX };
-        for asker in Vec::from_iter(self.waiting.range(theirs).map(|(asker, _)| *asker)) {
-            self.end(core, asker);
+        let theirs = PollId { member, request: 0 }..=PollId { member, request: u64::MAX };
+        for poll in Vec::from_iter(self.waiting.range(theirs).map(|(poll, _)| *poll)) {
+            self.end(core, poll);
         }
     }
 
@@ -159,7 +159,7 @@ impl Readers {
         let must_flush = (now_at.0, now_at.2) != (id, replicated_before)
             || now_at.1 > turnover + core.config.journal_bytes_max / TURNOVER_DIVISOR
             || self.scanned < numbers.start;
-        let askers = if must_flush {
+        let polls = if must_flush {
             self.flushed_at = now_at;
             self.waiting.keys().copied().collect()
         } else if self.waiting.is_empty() {
@@ -167,7 +167,7 @@ impl Readers {
         } else {
             self.interested_in(core, self.scanned..numbers.end)
         };
-        askers.into_iter().for_each(|asker| self.end(core, asker));
+        polls.into_iter().for_each(|poll| self.end(core, poll));
         self.scanned = numbers.end;
         // The readers that still wait have now seen the end, so the next change needs a record.
         let now = core.now.elapsed;
@@ -180,19 +180,19 @@ impl Readers {
         &self,
         core: &Core<D>,
         numbers: std::ops::Range<u64>,
-    ) -> BTreeSet<Asker> {
-        let (mut askers, [changes, conflicts]) = (BTreeSet::new(), &self.prefixes);
-        let Some(journal) = &core.listeners.journal else { return askers };
+    ) -> BTreeSet<PollId> {
+        let (mut polls, [changes, conflicts]) = (BTreeSet::new(), &self.prefixes);
+        let Some(journal) = &core.listeners.journal else { return polls };
         for bytes in numbers.map(|number| journal.key(number)) {
             let name = key::parts(bytes).1;
-            askers.extend(changes[0].matching(name).chain(changes[1].matching(bytes)));
+            polls.extend(changes[0].matching(name).chain(changes[1].matching(bytes)));
             let mut others =
                 conflicts[0].matching(name).chain(conflicts[1].matching(bytes)).peekable();
             if others.peek().is_some() && has_conflict(core, bytes) {
-                askers.extend(others);
+                polls.extend(others);
             }
         }
-        askers
+        polls
     }
 
     /// When the next wait is over.
@@ -202,8 +202,8 @@ impl Readers {
 
     /// Answers the reads whose wait is over.
     pub(super) fn on_timers<D: Disk>(&mut self, core: &mut Core<D>) {
-        while let Some(&(_, asker)) = self.timers.first().filter(|it| it.0 <= core.now.elapsed) {
-            self.end(core, asker);
+        while let Some(&(_, poll)) = self.timers.first().filter(|it| it.0 <= core.now.elapsed) {
+            self.end(core, poll);
         }
     }
 }
