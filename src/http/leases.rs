@@ -18,7 +18,7 @@ use super::typed::errors::not_done;
 use super::writes::{operation_of, ttl_ms, writer};
 use super::{FullResponse, json};
 use crate::key::Key;
-use crate::render::json_line;
+use crate::render::{LeaseJson, json_line};
 use crate::wire::{
     Action, Command, CommandResult, Commands, LeaseCommand, LeaseInfo, Level, Operation,
 };
@@ -95,19 +95,6 @@ pub(crate) struct LeaseRequest {
     command: LeaseCommand,
     /// What a retry of an acquisition must send.
     idempotency_key: u128,
-}
-
-#[derive(Serialize)]
-struct LeaseJson<'a> {
-    fence: u64,
-    holder: &'a str,
-    remaining_ms: Option<u64>,
-}
-
-impl<'a> From<&'a LeaseInfo> for LeaseJson<'a> {
-    fn from(lease: &'a LeaseInfo) -> Self {
-        LeaseJson { fence: lease.fence, holder: &lease.holder, remaining_ms: lease.remaining_ms }
-    }
 }
 
 /// An error, with the lease of the client that holds it instead.

@@ -1,4 +1,4 @@
-//! Leases as text and JSON. The fields of a lease have the names that they have over HTTP.
+//! Leases as text and JSON.
 
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ use super::{JsonBytes, json_line};
 use crate::key::Key;
 use crate::wire::LeaseInfo;
 
+/// A lease as `{fence, holder, remaining_ms}`.
 #[derive(Serialize)]
-struct LeaseJson<'a> {
+pub(crate) struct LeaseJson<'a> {
     fence: u64,
     holder: &'a str,
     remaining_ms: Option<u64>,

@@ -37,6 +37,8 @@ pub(crate) use doctor::doctor_text;
 pub(crate) use explain::{Remarks, explain_json_with};
 pub(crate) use explain::{explain_json, explain_text};
 pub(crate) use keys::{key_json, key_page_json, key_text};
+#[cfg(feature = "http")]
+pub(crate) use leases::LeaseJson;
 pub(crate) use leases::{granted_json, held_by, lease_json, lease_text, not_granted_json};
 pub(crate) use members::members_text;
 pub(crate) use placement::{json_with_placement, members_json};
