@@ -293,6 +293,8 @@ pub enum Rule {
     SerialOpen,
     /// A serial read answers only when a majority has all that it has read.
     SerialConfirm,
+    /// A serial read asks again if several turns have reached its copy during its round.
+    SerialNoGap,
     /// A beaten coordinator runs its commands again only if its proposal has not won.
     SerialOnce,
     /// A replica that may be part of a lost majority votes only under a new epoch.
@@ -358,7 +360,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 152] = [
+    pub const ALL: [Rule; 153] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -484,6 +486,7 @@ impl Rule {
         Rule::SerialAdopt,
         Rule::SerialOpen,
         Rule::SerialConfirm,
+        Rule::SerialNoGap,
         Rule::SerialOnce,
         Rule::SerialNewEpoch,
         Rule::SweepMarks,

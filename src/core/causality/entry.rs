@@ -6,7 +6,7 @@
 //! the clock serves as its tombstone. Not here: storing entries and clocks (`storage`), and minting
 //! dots (`shard`).
 
-use super::{Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved};
+use super::{Actor, Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved};
 use crate::rules::{Rule, holds};
 
 /// A key's live values by dot, their renewals, and its *residual context*: the dots that writers of
@@ -252,6 +252,15 @@ impl<V> Entry<V> {
         let changed = left != self.residual;
         self.residual = left;
         changed || pruned
+    }
+
+    /// Drops an actor's dots from the residual context. That is safe only for an actor that never
+    /// writes a value to this key.
+    #[inline]
+    pub fn forget_actor(&mut self, actor: Actor) {
+        if !self.residual.is_empty() && self.residual.highest(actor) > 0 {
+            self.residual = self.residual.about(|other| other != actor);
+        }
     }
 
     /// The context for a client that is shown all values of this entry. It is causally closed: with

@@ -15,7 +15,7 @@ use std::time::Duration;
 use ringdove::causality::{Actor, Dot};
 use ringdove::key::Key;
 use ringdove::types::{Content, DataType, Decimal, Score};
-use ringdove::wire::{Increment, Level, Options};
+use ringdove::wire::{Increment, Level, Options, Version};
 
 use crate::history::{Outcome, RunKey};
 
@@ -171,6 +171,8 @@ pub(crate) struct Call {
     pub(crate) is_serial: bool,
     /// Whether it writes its cell only if that is absent. If not, its deed becomes a read.
     pub(crate) is_conditional: bool,
+    /// The call whose version the key must still have. If it has not, the deed becomes a read.
+    pub(crate) if_version_of: Option<CallId>,
     /// The level of its read and of its write.
     pub(crate) level: Level,
     pub(crate) strict: bool,
@@ -186,6 +188,8 @@ pub(crate) struct Call {
     pub(crate) wrote: bool,
     /// The calls whose values and increments it has read, if its answer tells.
     pub(crate) saw: Option<BTreeSet<CallId>>,
+    /// The version that a serial call has read.
+    pub(crate) saw_version: Option<Version>,
     /// The deadline that the key had when the call read it, on a clock without skew.
     pub(crate) saw_deadline: Option<Duration>,
     /// Whether its deed was rejected, because the key had only other types. It has still read.
@@ -210,6 +214,7 @@ impl Call {
             is_plain: false,
             is_serial: false,
             is_conditional: false,
+            if_version_of: None,
             level: Level::All,
             strict: true,
             options: Options::NONE,
@@ -220,6 +225,7 @@ impl Call {
             is_forwarded: false,
             wrote: false,
             saw: None,
+            saw_version: None,
             saw_deadline: None,
             is_wrong_type: false,
             is_connected: false,
@@ -272,6 +278,7 @@ impl fmt::Display for Call {
             (self.is_wrong_type, "wrong type"),
         ];
         flags.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, it)| write!(f, " {it}"))?;
+        self.if_version_of.iter().try_for_each(|it| write!(f, " if version of c{it}"))?;
         write!(f, ", {outcome:?})")
     }
 }
@@ -302,6 +309,11 @@ impl Calls {
     /// The inverse of [`Calls::writer`].
     pub(crate) fn by_writer(&self, writer: &str) -> Option<CallId> {
         writer.strip_prefix('c')?.parse().ok().filter(|id| *id < self.all.len())
+    }
+
+    /// The version that a call requires, if it has such a condition.
+    pub(crate) fn required_version(&self, call: &Call) -> Option<Version> {
+        self.all[call.if_version_of?].saw_version
     }
 
     /// Notes that a node has passed on a request for this key, which may be that of an open call.

@@ -115,6 +115,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::SerialAdopt, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialOpen, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialNewEpoch, "a_lost_majority_votes_again_only_under_a_new_epoch"),
+    (Rule::SerialNoGap, "a_serial_read_shows_no_turn_without_the_one_before"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
 ];
 
@@ -216,6 +217,7 @@ const SERIAL: &[Rule] = &[
     Rule::SerialAdopt,
     Rule::SerialOpen,
     Rule::SerialConfirm,
+    Rule::SerialNoGap,
     Rule::SerialOnce,
     Rule::SerialNewEpoch,
     Rule::SweepMarks,
@@ -244,6 +246,7 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::ShortIsDurable,
     Rule::AbsenceIsKnown,
     Rule::SerialConfirm,
+    Rule::SerialNoGap,
 ];
 
 /// Histories of the ring register are short, so its rules get this many times as many runs.

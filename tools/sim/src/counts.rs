@@ -182,6 +182,8 @@ counts! {
     ordered_calls "serial calls in order",
     /// Those of them in runs in which a disk has lost data.
     ordered_despite_loss "of these despite a loss of data",
+    /// Writes and deletes that found the version that they required.
+    met_versions "met conditions on a version",
     /// Acquisitions of a lease whose fencing numbers were compared.
     fences "fencing numbers in order",
     /// Requests for a new epoch, by shards that may be part of a lost majority.

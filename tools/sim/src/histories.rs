@@ -96,11 +96,11 @@ fn histories_with_counters_and_collections_keep_every_promise() {
 #[test]
 fn serial_operations_are_linearizable() {
     let counts = clean(0..300, profile(Profile::Serial)).counts;
-    let done =
-        [counts.ordered_calls, counts.ordered_despite_loss, counts.unknown_calls, counts.fences];
+    let (ordered, despite_loss) = (counts.ordered_calls, counts.ordered_despite_loss);
+    let done = [ordered, despite_loss, counts.unknown_calls, counts.met_versions, counts.fences];
     assert!(
         !count::all() || done.iter().all(|count| *count > 0),
-        "vacuous: {done:?} calls in order, despite a loss, unknown, and fencing numbers"
+        "vacuous: {done:?} calls in order, despite a loss, unknown, with a version, and fencing numbers"
     );
 }
 

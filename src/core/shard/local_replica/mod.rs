@@ -105,10 +105,15 @@ impl<D: Disk> Core<D> {
         before: usize,
         dots: &[Dot],
         deletes: &[Dot],
-        entry: Entry<Body>,
+        mut entry: Entry<Body>,
     ) {
-        let after = entry.values().len();
-        if Subkey::is_marks(key) {
+        let (after, is_marks) = (entry.values().len(), Subkey::is_marks(key));
+        // Contexts get the turns of serial operations from the clock. Only the marks need them, and
+        // turns that a majority has lost would keep the entry of a deleted key alive.
+        if !is_marks {
+            entry.forget_actor(Actor::TURNS);
+        }
+        if is_marks {
             match after {
                 0 => self.marked.remove(&slot),
                 _ => self.marked.insert(slot, self.now.elapsed),
@@ -129,8 +134,7 @@ impl<D: Disk> Core<D> {
         self.store.stage_entry(slot, key, dots, deletes, entry);
         self.staged();
         // Without a new dot or a removed value, the entry was only written again.
-        if (!dots.is_empty() || after != before) && self.listeners.exist() && !Subkey::is_marks(key)
-        {
+        if (!dots.is_empty() || after != before) && self.listeners.exist() && !is_marks {
             self.key_changed(Token::of(key), key.as_bytes());
         }
     }

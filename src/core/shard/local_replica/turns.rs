@@ -102,7 +102,11 @@ impl<D: Disk> Core<D> {
     /// Whether this shard knows of all that will ever be added to the runs of an actor. That holds
     /// for its own, except that an open proposal may still add to those of its serial operations.
     pub(in crate::shard) fn can_end_runs_of(&self, actor: Actor, slot: Slot) -> bool {
-        self.actor() == Some(actor)
-            || self.writes_as(actor) && self.local_entry(slot, &Subkey::marks_of(slot)).is_empty()
+        let has_all_turns = || {
+            // The delete of a turn's marks may arrive before that turn does.
+            let marks = self.local_entry(slot, &Subkey::marks_of(slot));
+            marks.values().is_empty() && marks.residual().highest(Actor::TURNS) == 0
+        };
+        self.actor() == Some(actor) || self.writes_as(actor) && has_all_turns()
     }
 }

@@ -61,8 +61,8 @@ impl Search<'_> {
         }
         // No call that began after the end of `first` can come before it.
         let begun = Vec::from_iter(left.into_iter().filter(|it| it.invoked <= first.ended));
-        let mut next =
-            Vec::from_iter(begun.iter().copied().filter(|it| it.saw.as_ref() == Some(state)));
+        let fits = |it: &&Call| it.saw.as_ref() == Some(state) && self.has_version(state, it);
+        let mut next = Vec::from_iter(begun.iter().copied().filter(fits));
         match next.iter().find(|it| it.deed == Deed::Read) {
             // A read changes nothing, so it is never wrong to put it first.
             Some(read) => next = vec![read],
@@ -70,12 +70,13 @@ impl Search<'_> {
                 let mut deeds = Vec::new();
                 for &call in self.unknown.iter().filter(|it| !done.contains(&it.id)) {
                     // An addition matters only if it is read. Equal resets stand for each other.
+                    let deed = (call.deed, call.if_version_of);
                     let matters = match call.deed.adds_to() {
                         Some(_) => begun.iter().any(|it| it.shows(call)),
-                        None => !deeds.contains(&call.deed) && self.after(state, call) != *state,
+                        None => !deeds.contains(&deed) && self.after(state, call) != *state,
                     };
-                    if matters && call.invoked <= first.ended {
-                        deeds.push(call.deed);
+                    if matters && call.invoked <= first.ended && self.has_version(state, call) {
+                        deeds.push(deed);
                         next.push(call);
                     }
                 }
@@ -86,6 +87,12 @@ impl Search<'_> {
             done.insert(call.id);
             self.extends(&done, &self.after(state, call))
         })
+    }
+
+    /// Whether a state can have the version that a call requires: it must be the one that was read
+    /// with that version.
+    fn has_version(&self, state: &State, call: &Call) -> bool {
+        call.if_version_of.is_none_or(|read| self.history.all[read].saw.as_ref() == Some(state))
     }
 
     /// The state that a call leaves.

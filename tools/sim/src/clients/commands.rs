@@ -12,7 +12,7 @@ use ringdove::shard::Origin;
 use ringdove::types::{Content, DataType, Range};
 use ringdove::wire::{
     Action, Basis, Command, Commands, Condition, Conditions, Expiry, Frame, Get, Level, Operation,
-    Options, Put, Renew, Request, Write,
+    Options, Put, Renew, Request, Version, Write,
 };
 
 use crate::calls::{Call, CallId, Calls, Deed, TypedKey};
@@ -31,6 +31,10 @@ const TTL_MS: (u64, u64) = (50, 4_000);
 const PERSISTS: f64 = 0.1;
 /// How likely a serial write of a string or a field has a condition.
 const CONDITIONAL: f64 = 0.6;
+/// How likely a serial write of a string, or a delete, requires the version of the latest read.
+const IF_VERSION: f64 = 0.4;
+/// The first command of a serial call.
+const READ_VERSION: Command = Command::Read { bytes: false };
 
 /// The clients that send commands.
 #[derive(Debug)]
@@ -109,7 +113,14 @@ impl Callers {
         if mix.is_serial {
             let has_condition = |cell| matches!(types[cell], DataType::String | DataType::Hash);
             call.is_serial = true;
+            let takes_version = has_plain_form && matches!(deed, Deed::Write { .. } | Deed::Delete);
+            if takes_version && self.rng.chance(IF_VERSION) {
+                let is_read = |it: &&Call| it.deed == Deed::Read && it.saw_version.is_some();
+                let reads = cluster.calls.all.iter().filter(|it| it.key == key).filter(is_read);
+                call.if_version_of = reads.max_by_key(|it| it.ended).map(|it| it.id);
+            }
             call.is_conditional = matches!(deed, Deed::Write { cell, .. } if has_condition(cell))
+                && call.if_version_of.is_none()
                 && self.rng.chance(CONDITIONAL);
         } else if let Some(stage) = self.stage {
             call.level = if stage.target == Target::NodeAlone { Level::One } else { Level::Quorum };
@@ -169,7 +180,7 @@ impl Callers {
         let timeout_ms = if cluster.healed { 10_000 } else { self.rng.range(low, high) };
         let (id, node, key) = (call.id, call.node, &cluster.calls.keys[call.key]);
         let wall_start_ms = (WALL_START_MS + cluster.nodes[node].wall_skew_ms) as u64;
-        let message = request(&call, key, wall_start_ms, timeout_ms as u32);
+        let message = request(&cluster.calls, &call, wall_start_ms, timeout_ms as u32);
         // Plain operations count their requests from 1.
         let request = 1 << 40 | id as u64;
         let (slot, token) = (key.at.slot, key.at.token);
@@ -229,7 +240,8 @@ pub(super) fn member(key: &TypedKey, cell: usize) -> Bytes {
     if key.types[cell] == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
 }
 
-fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> Request {
+fn request(calls: &Calls, call: &Call, wall_start_ms: u64, timeout_ms: u32) -> Request {
+    let key = &calls.keys[call.key];
     let (name, writer, level) = (key.at.key.clone(), Calls::writer(call.id), call.level);
     let wall_ms = |at: Duration| wall_start_ms + at.as_millis() as u64;
     let operation = |action| {
@@ -261,8 +273,12 @@ fn request(call: &Call, key: &TypedKey, wall_start_ms: u64, timeout_ms: u32) -> 
             operation(Action::Renew(Renew::new(at.map(wall_ms), level)))
         }
         _ => {
-            let mut commands = reads(key);
-            commands.push(command(call, key, wall_ms));
+            let mut commands = Vec::from_iter(call.is_serial.then_some(READ_VERSION));
+            commands.extend(reads(key));
+            commands.push(match calls.required_version(call) {
+                Some(version) => if_version(version, command(call, key, wall_ms)),
+                None => command(call, key, wall_ms),
+            });
             let mut commands = Commands::new(commands, level, writer.clone());
             commands.is_serial = call.is_serial;
             operation(Action::Commands(commands))
@@ -323,5 +339,15 @@ fn command(call: &Call, key: &TypedKey, wall_ms: impl Fn(Duration) -> u64) -> Co
             expiry: at.map_or(Expiry::Never, |at| Expiry::At(wall_ms(at))),
             conditions: Conditions::default(),
         },
+    }
+}
+
+/// Adds a condition on the key's version to a write of a string or to a delete.
+fn if_version(version: Version, command: Command) -> Command {
+    let condition = Condition::Version(vec![version]);
+    match command {
+        Command::Set { value, expiry, get } => Command::SetIf { condition, value, expiry, get },
+        Command::Delete => Command::DeleteIf { condition },
+        other => unreachable!("{other:?} takes no version"),
     }
 }

@@ -28,6 +28,8 @@ impl Callers {
         match record(cluster, &mut call, response) {
             Ok(outcome) => {
                 cluster.counts.wrong_types += u64::from(call.is_wrong_type);
+                cluster.counts.met_versions +=
+                    u64::from(call.if_version_of.is_some() && outcome == Outcome::Ok);
                 cluster.counts.mixed_reads += u64::from(shows_several_types(&cluster.calls, &call));
                 cluster.calls.all[id] = call;
                 self.end(cluster, id, outcome, true);
@@ -145,6 +147,14 @@ fn record_results(
     results: &[CommandResult],
 ) -> Result<(), Violation> {
     let (calls, key) = (&cluster.calls, &cluster.calls.keys[call.key]);
+    let results = match results {
+        [CommandResult::State(state), rest @ ..] if call.is_serial => {
+            call.saw_version = state.version;
+            rest
+        }
+        _ => results,
+    };
+    let has_version = calls.required_version(call).map(|it| Some(it) == call.saw_version);
     let [CommandResult::Description(about), cells @ .., last] = results else {
         return Err(Violation::new("results", "gets no description"));
     };
@@ -190,6 +200,10 @@ fn record_results(
             key.is_mixed() && !takes_any_type
         }
         (_, CommandResult::Error(_)) => false,
+        _ if has_version == Some(false) => {
+            (call.deed, call.if_version_of) = (Deed::Read, None);
+            *last == CommandResult::Unmet(None)
+        }
         (Deed::Write { cell, .. }, CommandResult::Unmet(None)) => {
             call.deed = Deed::Read;
             call.is_conditional && contents[cell].is_some()

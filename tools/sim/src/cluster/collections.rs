@@ -2,7 +2,7 @@
 //!
 //! Not here: when they are examined (`world::collections`).
 
-use ringdove::causality::{Dot, Entry};
+use ringdove::causality::{Actor, Dot, Entry};
 use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::shard::Shard;
@@ -58,7 +58,11 @@ impl Cluster {
         };
         let (slot, running) = (key.at.slot, &process.shards[shard].shard);
         if usize::from(slot.shard(process.shards.len() as u16)) == shard {
-            self.calls.note_minted(running.actor().unwrap_or(process.actor), running.minted(slot));
+            let actor = running.actor().unwrap_or(process.actor);
+            self.calls.note_minted(actor, running.minted(slot));
+            // The dots of a serial operation are counted only in the clock, from its commit on.
+            let decided = running.store().clock(slot).highest(actor.serial());
+            self.calls.note_minted(actor.serial(), decided);
         }
     }
 
@@ -70,6 +74,17 @@ impl Cluster {
             is_writer && node.starts > 1 && !node.is_replica(Token::of(key).slot())
         };
         self.mix.retirement.is_none() || self.nodes.iter().any(has_forgotten)
+    }
+
+    /// Whether the marks of a key's slot were deleted in a turn that a majority has lost. Until the
+    /// slot has had that many turns again, a serial actor cannot tell that its runs have ended.
+    fn misses_a_turn(&self, key: &TypedKey) -> bool {
+        let (slot, marks) = (key.at.slot, Subkey::marks_of(key.at.slot));
+        let misses = |shard: &Shard<MemoryDisk>| {
+            let entry = shard.store().entry(slot, &marks);
+            entry.is_some_and(|it| it.residual().highest(Actor::TURNS) > 0)
+        };
+        !self.disks_kept() && self.typed_copies().any(|(_, _, shard)| misses(shard))
     }
 
     /// Describes something that a node has yet to delete in the background, if there is anything.
@@ -86,7 +101,9 @@ impl Cluster {
             let is_own =
                 |key: &Key| run_of(key).zip(own).is_some_and(|(it, own)| own.contains(&it.actor));
             let mut void = shard.store().void_runs(None).map(|(_, key)| key);
-            let left = void.find(|key| is_own(key) || !self.may_keep_void_run(key))?;
+            let may_stay = self.misses_a_turn(key);
+            let left =
+                void.find(|key| !may_stay && (is_own(key) || !self.may_keep_void_run(key)))?;
             Some(format!("n{} keeps the void run {left:?}", node.number))
         })
     }
@@ -121,9 +138,10 @@ impl Cluster {
     /// retirement, the void runs and the contexts of former actors stay.
     pub(crate) fn remains_of_collections(&self) -> Option<String> {
         self.typed_copies().find_map(|(key, node, shard)| {
+            let misses_a_turn = self.misses_a_turn(key);
             let may_stay = |(key, entry): &(Key, Entry<ValuePointer>)| {
                 let is_floor = |dot: Dot| run_of(key).is_some_and(|run| run.actor != dot.actor);
-                self.may_keep_void_run(key) && entry.dots().all(is_floor)
+                (misses_a_turn || self.may_keep_void_run(key)) && entry.dots().all(is_floor)
             };
             let (key, entry) = entries(shard, key).into_iter().find(|it| !may_stay(it))?;
             Some(format!("n{} keeps {key} with {entry:?}", node.number))

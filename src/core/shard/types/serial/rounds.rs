@@ -152,6 +152,13 @@ impl<D: Disk> Shard<D> {
             return self.read(id, group, phase);
         }
         match phase {
+            // The round has brought the turns that this copy knew of when it began, and the copy
+            // has the last one. It may lack those in between.
+            Phase::Looking
+                if last > group.state().surveyed_turn + 1 && holds(Rule::SerialNoGap) =>
+            {
+                self.read(id, group, Phase::Looking)
+            }
             Phase::Looking => {
                 let is_open = marks.iter().any(|(_, it)| it.turn > last) && holds(Rule::SerialOpen);
                 if is_open || group.state().own.is_some() || !self.writes_nothing(&mut group) {
