@@ -30,6 +30,12 @@ pub trait Protocol {
         Ok(())
     }
 
+    /// The position among the client's addresses of the node that gets the requests for a key.
+    /// It is asked only if there are several.
+    fn node_of(&self, _work: &Work<'_>, _key: u32) -> usize {
+        0
+    }
+
     /// Appends a request for each key. Returns how many replies will come.
     fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize>;
 
@@ -59,9 +65,14 @@ pub trait Client {
 
 /// The client of a store whose protocol is written by hand.
 pub struct Polled<P> {
-    pub addr: SocketAddr,
+    /// The nodes that get requests. The connections are spread over them, and each is used only
+    /// for the keys of its node.
+    pub addrs: Vec<SocketAddr>,
     pub protocol: P,
 }
+
+/// A node, and the keys whose requests it gets.
+type Share = (SocketAddr, Vec<u32>);
 
 impl<P: Protocol> Client for Polled<P> {
     fn fill(&mut self, data: &Data) -> Fallible<()> {
@@ -79,11 +90,13 @@ impl<P: Protocol> Client for Polled<P> {
         seconds: f64,
         servers: &[Process],
     ) -> Fallible<Run> {
-        let source = |batch: &mut Vec<u32>, limit: usize| {
-            batch.extend((0..limit).map(|_| data.random_key()));
-        };
         let work = Work { write: cell.writes(), command: cell.command(), value: &data.value };
-        let mut pool = ConnectionPool::dial(self, work, cell.connections)?;
+        let shares = self.shares(&work, data);
+        let source = |connection: usize, batch: &mut Vec<u32>, limit: usize| {
+            let (_, keys) = &shares[connection % shares.len()];
+            batch.extend((0..limit).map(|_| keys[rand::random_range(0..keys.len())]));
+        };
+        let mut pool = ConnectionPool::dial(&mut self.protocol, work, &shares, cell.connections)?;
         let mut window = Window::new(servers, seconds)?;
         pool.drive(cell.pipe.into(), source, |requests, sent_at| {
             window.count(requests, sent_at)?;
@@ -101,15 +114,27 @@ impl<P: Protocol> Polled<P> {
         write: bool,
         command: Option<RedisCommand>,
     ) -> Fallible<()> {
-        let (batch, mut next) = (if data.value.len() > 4096 { 1 } else { 16 }, 0);
-        let source = |batch: &mut Vec<u32>, limit: usize| {
-            let end = data.keys.min(next + limit as u32);
-            batch.extend(next..end);
-            next = end;
-        };
         let work = Work { write, command, value: &data.value };
-        let mut pool = ConnectionPool::dial(self, work, 16)?;
-        pool.drive(batch, source, |_, _| Ok(false))
+        let mut shares = self.shares(&work, data);
+        let connections = shares.len().max(16) as u16;
+        let mut pool = ConnectionPool::dial(&mut self.protocol, work, &shares, connections)?;
+        let source = |connection: usize, batch: &mut Vec<u32>, limit: usize| {
+            let node = connection % shares.len();
+            let (_, left) = &mut shares[node];
+            batch.extend(left.drain(left.len().saturating_sub(limit)..));
+        };
+        pool.drive(if data.value.len() > 4096 { 1 } else { 16 }, source, |_, _| Ok(false))
+    }
+
+    /// The nodes that have any of the keys.
+    fn shares(&self, work: &Work<'_>, data: &Data) -> Vec<Share> {
+        let mut shares = Vec::from_iter(self.addrs.iter().map(|addr| (*addr, Vec::new())));
+        for key in 0..data.keys {
+            let node = if shares.len() > 1 { self.protocol.node_of(work, key) } else { 0 };
+            shares[node].1.push(key);
+        }
+        shares.retain(|(_, keys)| !keys.is_empty());
+        shares
     }
 }
 
@@ -131,10 +156,15 @@ struct ConnectionPool<'a, P> {
 }
 
 impl<'a, P: Protocol> ConnectionPool<'a, P> {
-    fn dial(polled: &'a mut Polled<P>, work: Work<'a>, connections: u16) -> Fallible<Self> {
-        let (poll, protocol) = (Poll::new()?, &mut polled.protocol);
-        let dial = |at| {
-            let mut stream = TcpStream::connect(polled.addr)?;
+    fn dial(
+        protocol: &'a mut P,
+        work: Work<'a>,
+        shares: &[Share],
+        connections: u16,
+    ) -> Fallible<Self> {
+        let poll = Poll::new()?;
+        let dial = |at: usize| {
+            let mut stream = TcpStream::connect(shares[at % shares.len()].0)?;
             stream.set_read_timeout(Some(Duration::from_secs(10)))?;
             protocol.greet(&mut stream)?;
             let socket = Socket::new(stream, poll.registry(), Token(at))?;
@@ -156,7 +186,7 @@ impl<'a, P: Protocol> ConnectionPool<'a, P> {
     fn drive(
         &mut self,
         pipe: usize,
-        mut source: impl FnMut(&mut Vec<u32>, usize),
+        mut source: impl FnMut(usize, &mut Vec<u32>, usize),
         mut answered: impl FnMut(u64, Instant) -> Fallible<bool>,
     ) -> Fallible<()> {
         let mut busy = 0;
@@ -194,10 +224,10 @@ impl<'a, P: Protocol> ConnectionPool<'a, P> {
         &mut self,
         at: usize,
         pipe: usize,
-        source: &mut impl FnMut(&mut Vec<u32>, usize),
+        source: &mut impl FnMut(usize, &mut Vec<u32>, usize),
     ) -> Fallible<bool> {
         self.keys.clear();
-        source(&mut self.keys, pipe);
+        source(at, &mut self.keys, pipe);
         if self.keys.is_empty() {
             return Ok(false);
         }

@@ -1,10 +1,11 @@
 //! A node of the null store: one thread that passes messages on like a node of a replicated store,
 //! and keeps nothing.
 //!
-//! Of three nodes one coordinates: it sends a write to both others and answers when the first of
-//! them has, because it is the second replica itself. For a read it asks one other. In each round
-//! it reads all ready sockets, and then writes once to each socket: first to the replicas, then to
-//! its log, then to all that await an answer.
+//! A node that is not a replica of a key forwards its request to the first replica. A replica
+//! coordinates: it sends a write to both others and answers when the first of them has, because it
+//! is the second replica itself. For a read it asks one other. In each round a node reads all ready
+//! sockets, appends to its log, and writes once to each socket. Before an fsync it also sends what
+//! does not have to wait for it.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -26,9 +27,9 @@ const LISTENER: Token = Token(usize::MAX);
 /// The kind of a frame. The discriminants are the values on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// From the client: a key and its value.
+    /// From the client: the replicas, a key and its value.
     Put = 1,
-    /// From the client: a key and the length of the value to answer with.
+    /// From the client: the replicas, a key, and the length of the value to answer with.
     Get = 2,
     /// From the coordinator to a replica, with what the client sent.
     Store = 3,
@@ -36,6 +37,8 @@ pub enum Kind {
     /// To the coordinator, and from it to the client.
     Stored = 5,
     Value = 6,
+    /// The first frame on a connection between nodes. Its number is the sender's position.
+    Hello = 7,
 }
 
 /// The first frame, once it is complete.
@@ -63,7 +66,8 @@ pub fn first(unread: &[u8]) -> Fallible<Option<Frame<'_>>> {
     let Some(([kind, number @ ..], body)) = rest[..length].split_first_chunk::<5>() else {
         return Err("a frame of the null store is too short".into());
     };
-    let kinds = [Kind::Put, Kind::Get, Kind::Store, Kind::Ask, Kind::Stored, Kind::Value];
+    let kinds =
+        [Kind::Put, Kind::Get, Kind::Store, Kind::Ask, Kind::Stored, Kind::Value, Kind::Hello];
     let kind = kinds.into_iter().find(|it| *it as u8 == *kind);
     let kind = kind.ok_or("a frame of the null store has an unknown kind")?;
     Ok(Some(Frame { kind, number: u32::from_le_bytes(*number), body, bytes: 4 + length }))
@@ -73,9 +77,9 @@ pub fn first(unread: &[u8]) -> Fallible<Option<Frame<'_>>> {
 pub struct NullNode {
     #[arg(long)]
     listen: SocketAddr,
-    /// The other nodes, if this one coordinates
-    #[arg(long, value_delimiter = ',')]
-    replicas: Vec<SocketAddr>,
+    /// Each node that was started before this one, in their order
+    #[arg(long)]
+    peer: Vec<SocketAddr>,
     /// The file to which writes are appended
     #[arg(long)]
     log: PathBuf,
@@ -90,16 +94,21 @@ impl NullNode {
         let poll = Poll::new()?;
         let mut node = Node {
             sockets: Vec::new(),
-            replicas: self.replicas.len(),
+            position: u8::try_from(self.peer.len())?,
+            peers: [None; 256],
+            unacknowledged: Vec::new(),
             waiting: Vec::new(),
             free: Vec::new(),
             log: Log { file: File::create(&self.log)?, sync: self.sync, unwritten: Vec::new() },
             buffer: new_read_buffer(),
             value: Vec::new(),
         };
-        for (at, addr) in self.replicas.iter().enumerate() {
-            let stream = TcpStream::connect(addr)?;
-            node.sockets.push(Some(Socket::new(stream, poll.registry(), Token(at))?));
+        for (at, addr) in self.peer.iter().enumerate() {
+            let mut socket = Socket::new(TcpStream::connect(addr)?, poll.registry(), Token(at))?;
+            append(&mut socket.unsent, Kind::Hello, node.position.into(), &[]);
+            socket.flush()?;
+            node.sockets.push(Some(socket));
+            node.peers[at] = Some(at);
         }
         let listener = TcpListener::bind(self.listen)?;
         listener.set_nonblocking(true)?;
@@ -128,17 +137,22 @@ impl Log {
     }
 }
 
-/// A request that the coordinator has passed on.
+/// A request that a node has passed on.
 struct Waiting {
-    client: usize,
+    /// The socket on which it came, and its number there.
+    sender: (usize, u32),
     answers_due: usize,
     is_answered: bool,
 }
 
 struct Node {
-    /// All sockets, beginning with those to the replicas.
     sockets: Vec<Option<Socket>>,
-    replicas: usize,
+    /// This node's position among all.
+    position: u8,
+    /// The socket of the node at each position.
+    peers: [Option<usize>; 256],
+    /// The sockets and numbers of the writes that wait for the log.
+    unacknowledged: Vec<(usize, u32)>,
     waiting: Vec<Waiting>,
     /// Indexes in `waiting` that can be reused.
     free: Vec<u32>,
@@ -166,15 +180,20 @@ impl Node {
                     self.sockets.push(Some(Socket::new(stream, poll.registry(), token)?));
                 }
             }
-            self.flush(0..self.replicas);
+            if self.log.sync && !self.log.unwritten.is_empty() {
+                self.flush();
+            }
             self.log.commit()?;
-            self.flush(self.replicas..self.sockets.len());
+            while let Some((to, number)) = self.unacknowledged.pop() {
+                self.send(to, Kind::Stored, number, &[]);
+            }
+            self.flush();
         }
     }
 
-    /// Sends the buffered bytes of these sockets, and drops clients that have disconnected.
-    fn flush(&mut self, sockets: std::ops::Range<usize>) {
-        for socket in &mut self.sockets[sockets] {
+    /// Sends the buffered bytes of all sockets, and drops clients that have disconnected.
+    fn flush(&mut self) {
+        for socket in &mut self.sockets {
             if let Some(open) = socket
                 && !open.unsent.is_empty()
                 && open.flush().is_err()
@@ -189,12 +208,13 @@ impl Node {
         // The socket is taken out, because handling its frames borrows the other sockets.
         let Some(mut socket) = self.sockets[at].take() else { return Ok(()) };
         if event.is_readable() && !socket.fill(event, &mut self.buffer).unwrap_or(false) {
-            return if at < self.replicas { Err("a replica has gone".into()) } else { Ok(()) };
+            let is_peer = self.peers.contains(&Some(at));
+            return if is_peer { Err("a node has gone".into()) } else { Ok(()) };
         }
         while let Some(frame) = first(socket.unread())? {
             let (bytes, number) = (frame.bytes, frame.number);
-            if let Some((kind, length)) = self.handle(at, &frame)? {
-                append(&mut socket.unsent, kind, number, &[&self.value[..length]]);
+            if let Some(length) = self.handle(at, &frame)? {
+                append(&mut socket.unsent, Kind::Value, number, &[&self.value[..length]]);
             }
             socket.advance(bytes);
         }
@@ -202,29 +222,20 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the answer that goes back at once: its kind and the length of its value.
-    fn handle(&mut self, from: usize, frame: &Frame<'_>) -> Fallible<Option<(Kind, usize)>> {
+    /// Returns the length of the value that goes back at once, if one does.
+    fn handle(&mut self, from: usize, frame: &Frame<'_>) -> Fallible<Option<usize>> {
         match frame.kind {
-            Kind::Put => {
-                self.log.unwritten.extend_from_slice(frame.body);
-                let number = self.wait(from, self.replicas);
-                for replica in 0..self.replicas {
-                    self.pass_on(replica, Kind::Store, number, frame.body);
-                }
-            }
-            Kind::Get => {
-                let number = self.wait(from, 1);
-                self.pass_on(number as usize % self.replicas.max(1), Kind::Ask, number, frame.body);
-            }
+            Kind::Hello => self.peers[usize::from(u8::try_from(frame.number)?)] = Some(from),
+            Kind::Put | Kind::Get => self.on_request(from, frame)?,
             Kind::Store => {
                 self.log.unwritten.extend_from_slice(frame.body);
-                return Ok(Some((Kind::Stored, 0)));
+                self.unacknowledged.push((from, frame.number));
             }
             Kind::Ask => {
                 let length = frame.body.last_chunk().ok_or("a read has no length")?;
                 let length = u32::from_le_bytes(*length) as usize;
                 self.value.resize(self.value.len().max(length), b'v');
-                return Ok(Some((Kind::Value, length)));
+                return Ok(Some(length));
             }
             Kind::Stored | Kind::Value => {
                 let waiting = &mut self.waiting[frame.number as usize];
@@ -233,16 +244,35 @@ impl Node {
                     self.free.push(frame.number);
                 }
                 if !std::mem::replace(&mut waiting.is_answered, true) {
-                    let client = waiting.client;
-                    self.pass_on(client, frame.kind, 0, frame.body);
+                    let (to, number) = waiting.sender;
+                    self.send(to, frame.kind, number, frame.body);
                 }
             }
         }
         Ok(None)
     }
 
-    fn wait(&mut self, client: usize, answers_due: usize) -> u32 {
-        let waiting = Waiting { client, answers_due, is_answered: false };
+    /// Coordinates a put or a get, or forwards it.
+    fn on_request(&mut self, from: usize, frame: &Frame<'_>) -> Fallible<()> {
+        let replicas = frame.body.first_chunk::<3>().ok_or("a request names no replicas")?;
+        let (kind, asked) = match frame.kind {
+            kind if !replicas.contains(&self.position) => (kind, 1),
+            Kind::Put => {
+                self.log.unwritten.extend_from_slice(frame.body);
+                (Kind::Store, 2)
+            }
+            _ => (Kind::Ask, 1),
+        };
+        let (number, position) = (self.wait((from, frame.number), asked), self.position);
+        for other in replicas.iter().filter(|it| **it != position).take(asked) {
+            let to = self.peers[usize::from(*other)].ok_or("a node has not connected")?;
+            self.send(to, kind, number, frame.body);
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, sender: (usize, u32), answers_due: usize) -> u32 {
+        let waiting = Waiting { sender, answers_due, is_answered: false };
         if let Some(number) = self.free.pop() {
             self.waiting[number as usize] = waiting;
             return number;
@@ -251,8 +281,8 @@ impl Node {
         self.waiting.len() as u32 - 1
     }
 
-    fn pass_on(&mut self, to: usize, kind: Kind, number: u32, body: &[u8]) {
-        if let Some(Some(socket)) = self.sockets.get_mut(to) {
+    fn send(&mut self, to: usize, kind: Kind, number: u32, body: &[u8]) {
+        if let Some(socket) = &mut self.sockets[to] {
             append(&mut socket.unsent, kind, number, &[body]);
         }
     }

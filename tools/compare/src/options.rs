@@ -15,6 +15,17 @@ pub struct Options {
     /// Stores to measure; ratios compare each with the first
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', default_value = ALL)]
     pub stores: Vec<Store>,
+    /// Numbers of nodes of each store, as multiples of 3. Each key has three replicas
+    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "3",
+        value_parser = nodes)]
+    pub nodes: Vec<u8>,
+    /// Send each put and get to a replica of its key, and not to one node that forwards it
+    #[arg(long, conflicts_with_all = ["commands", "conditional"])]
+    pub routed: bool,
+    /// The ways in which gets are sent to Ringdove
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', default_value = "quorum",
+        conflicts_with_all = ["commands", "conditional"])]
+    pub reads: Vec<Read>,
     /// Measure writes that are synced to disk before the answer, later, or both
     #[arg(long, value_name = "yes,no", value_delimiter = ',', default_value = "yes,no")]
     pub synced: Vec<Synced>,
@@ -104,6 +115,19 @@ impl Store {
     }
 }
 
+/// A way to send a get to Ringdove.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Read {
+    /// The native protocol, at quorum
+    Quorum,
+    /// The native protocol, at level one
+    One,
+    /// The Redis protocol, at quorum
+    Redis,
+    /// HTTP, at quorum
+    Http,
+}
+
 /// A Redis command that can be measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum RedisCommand {
@@ -178,6 +202,13 @@ impl Conditional {
 pub enum Synced {
     Yes,
     No,
+}
+
+fn nodes(text: &str) -> Result<u8, String> {
+    match text.parse::<u8>() {
+        Ok(nodes @ 3..=24) if nodes.is_multiple_of(3) => Ok(nodes),
+        _ => Err("give a multiple of 3, up to 24".to_owned()),
+    }
 }
 
 fn seconds(text: &str) -> Result<f64, String> {

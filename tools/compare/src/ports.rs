@@ -7,8 +7,8 @@ use crate::Fallible;
 
 /// Each running tool uses the ports of one block, because a store may listen only minutes after it
 /// was given its port.
-const BLOCKS: [u16; 3] = [17500, 17533, 17566];
-const BLOCK: u16 = 33;
+const BLOCKS: [u16; 3] = [17600, 17850, 18100];
+const BLOCK: u16 = 250;
 
 /// Hands out each port once.
 pub struct Ports {
@@ -31,6 +31,11 @@ impl Ports {
     /// A port that is free on loopback.
     pub fn take(&mut self) -> Fallible<u16> {
         self.take_on(&[Ipv4Addr::LOCALHOST])
+    }
+
+    /// So many ports that are free on loopback.
+    pub fn take_several(&mut self, count: u8) -> Fallible<Vec<u16>> {
+        (0..count).map(|_| self.take()).collect()
     }
 
     /// A port that is free on each of these addresses, for TCP and UDP.

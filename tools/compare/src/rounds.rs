@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Fallible;
 use crate::conditional::{DIGITS, Load, Values};
 use crate::load::Client;
-use crate::options::{Options, Store, Synced, distinct};
+use crate::options::{Options, Read, Store, Synced, distinct};
 use crate::ports::Ports;
 use crate::process::{check_interrupted, is_interrupted};
 use crate::stores::{Cluster, Environment};
@@ -14,6 +14,8 @@ use crate::window::{Cell, Data, Run, Window, Workload};
 /// A measurement of a store, repeated in each round.
 pub struct Row {
     pub store: Store,
+    /// How the gets are sent. Only Ringdove has more than one way.
+    pub read: Read,
     /// Whether writes are fsynced before they are acknowledged. `None` for reads.
     pub synced: Option<bool>,
     pub cell: Cell,
@@ -21,6 +23,21 @@ pub struct Row {
 }
 
 impl Row {
+    /// A row without runs.
+    pub fn new(store: Store, synced: Option<bool>, cell: Cell) -> Self {
+        Row { store, read: Read::Quorum, synced, cell, runs: Vec::new() }
+    }
+
+    /// The name in the table.
+    pub fn name(&self) -> &'static str {
+        match self.read {
+            Read::Quorum => self.store.name(),
+            Read::One => "ringdove-one",
+            Read::Redis => "ringdove-redis",
+            Read::Http => "ringdove-http",
+        }
+    }
+
     /// Whether the two rows are the same measurement of two stores.
     pub fn is_beside(&self, other: &Row) -> bool {
         (self.synced, self.cell) == (other.synced, other.cell)
@@ -32,11 +49,21 @@ pub fn run(options: &Options) -> Fallible<Vec<Row>> {
     if !options.conditional.is_empty() && options.bytes.iter().any(|it| (*it as usize) < DIGITS) {
         return Err(format!("--conditional needs values of at least {DIGITS} bytes").into());
     }
+    let mut rows = Vec::new();
+    for nodes in distinct(&options.nodes) {
+        rows.extend(measure_clusters(options, nodes)?);
+    }
+    Ok(rows)
+}
+
+/// Starts each store with so many nodes, measures it, and ends it.
+fn measure_clusters(options: &Options, nodes: u8) -> Fallible<Vec<Row>> {
     let home = tempfile::Builder::new().prefix("ringdove-compare-").tempdir_in(&options.data);
     let home = home.map_err(|error| format!("{}: {error}", options.data.display()))?;
     let home = home.path().canonicalize().map(|path| (home, path))?;
     let (ringdove, cassandra) = (&options.ringdove, &options.cassandra);
-    let mut env = Environment { ports: Ports::new()?, home: &home.1, ringdove, cassandra };
+    let (ports, routed) = (Ports::new()?, options.routed);
+    let mut env = Environment { ports, nodes, routed, home: &home.1, ringdove, cassandra };
     let stores = installed(options, &env)?;
     let mut clusters = Vec::new();
     // Conditional writes are always fsynced.
@@ -44,7 +71,7 @@ pub fn run(options: &Options) -> Fallible<Vec<Row>> {
     for synced in distinct(synced).into_iter().map(|it| it == Synced::Yes) {
         for store in &stores {
             if synced || store.can_sync_later() {
-                eprintln!("Starting {}, {}", store.name(), sync_words(synced));
+                eprintln!("Starting {nodes} nodes of {}, {}", store.name(), sync_words(synced));
                 clusters.push(store.start(&mut env, synced)?);
             }
         }
@@ -54,7 +81,7 @@ pub fn run(options: &Options) -> Fallible<Vec<Row>> {
     }
     let mut rows = Vec::new();
     for bytes in distinct(&options.bytes) {
-        rows.extend(measure_size(options, &mut clusters, &stores, bytes)?);
+        rows.extend(measure_size(options, &mut clusters, &stores, (nodes, bytes))?);
     }
     Ok(rows)
 }
@@ -68,6 +95,10 @@ fn sync_words(synced: bool) -> &'static str {
 fn installed(options: &Options, env: &Environment<'_>) -> Fallible<Vec<Store>> {
     let mut installed = Vec::new();
     for store in distinct(&options.stores) {
+        if !store.runs_with(env.nodes) {
+            eprintln!("{} is measured only with 3 nodes.", store.name());
+            continue;
+        }
         if !options.commands.is_empty() && !store.has_commands() {
             eprintln!("{} has no Redis commands, and is left out.", store.name());
             continue;
@@ -95,25 +126,25 @@ fn measure_size(
     options: &Options,
     clusters: &mut [Cluster],
     stores: &[Store],
-    bytes: u32,
+    (nodes, bytes): (u8, u32),
 ) -> Fallible<Vec<Row>> {
     let keys = options.keys.min((256 << 20) / bytes).max(1);
     let data = Data::new(keys, bytes);
     let mut rows = if !options.conditional.is_empty() {
-        plan_conditional(options, clusters, bytes)
+        plan_conditional(options, clusters, (nodes, bytes))
     } else if options.commands.is_empty() {
         fill(clusters, stores, &data)?;
-        plan(options, clusters, stores, bytes)
+        plan(options, clusters, stores, (nodes, bytes))
     } else {
         fill_for_commands(options, clusters, &data)?;
-        plan_commands(options, clusters, bytes)
+        plan_commands(options, clusters, (nodes, bytes))
     };
     for round in 1..=options.rounds {
         eprintln!("Round {round} of {}", options.rounds);
         for (at, row) in &mut rows {
             check_interrupted()?;
             let cluster = &mut clusters[*at];
-            let run = measure(options, cluster, row.cell, &data);
+            let run = measure(options, cluster, row, &data);
             row.runs.push(run.map_err(|error| failed(cluster, &*error))?);
             // The store's work on its last requests must not disturb the next store's measurement.
             std::thread::sleep(Duration::from_millis(50));
@@ -123,9 +154,13 @@ fn measure_size(
 }
 
 /// Runs one measurement with the client that its workload needs.
-fn measure(options: &Options, cluster: &mut Cluster, cell: Cell, data: &Data) -> Fallible<Run> {
+fn measure(options: &Options, cluster: &mut Cluster, row: &Row, data: &Data) -> Fallible<Run> {
+    let cell = row.cell;
     let client: &mut dyn Client = match cell.workload {
-        Workload::Put | Workload::Get => &mut *cluster.client,
+        Workload::Put | Workload::Get => {
+            let reader = cluster.readers.iter_mut().find(|(read, _)| *read == row.read);
+            &mut **reader.map_or(&mut cluster.client, |(_, client)| client)
+        }
         Workload::Command(_) => cluster.commands.as_mut().expect("other stores are left out"),
         Workload::Conditional(workload) => {
             let (measure, all) = cluster.conditional.as_ref().expect("other stores are left out");
@@ -192,7 +227,7 @@ fn plan(
     options: &Options,
     clusters: &[Cluster],
     stores: &[Store],
-    bytes: u32,
+    (nodes, bytes): (u8, u32),
 ) -> Vec<(usize, Row)> {
     let readers = readers(clusters, stores).into_iter().map(|at| (at, None));
     let writers = clusters.iter().enumerate().map(|(at, it)| (at, Some(it.synced)));
@@ -209,9 +244,13 @@ fn plan(
             for pipe in distinct(&options.pipes) {
                 for (at, synced) in &group {
                     let workload = if synced.is_some() { Workload::Put } else { Workload::Get };
-                    let cell = Cell { workload, bytes, connections, pipe };
+                    let cell = Cell { workload, nodes, bytes, connections, pipe };
                     let store = clusters[*at].store;
-                    rows.push((*at, Row { store, synced: *synced, cell, runs: Vec::new() }));
+                    let has_ways = store == Store::Ringdove && workload == Workload::Get;
+                    let reads =
+                        if has_ways { distinct(&options.reads) } else { vec![Read::Quorum] };
+                    let row = |read| (*at, Row { read, ..Row::new(store, *synced, cell) });
+                    rows.extend(reads.into_iter().map(row));
                 }
             }
         }
@@ -220,7 +259,11 @@ fn plan(
 }
 
 /// The rows of the chosen Redis commands for one value size, each with the index of its cluster.
-fn plan_commands(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(usize, Row)> {
+fn plan_commands(
+    options: &Options,
+    clusters: &[Cluster],
+    (nodes, bytes): (u8, u32),
+) -> Vec<(usize, Row)> {
     let mut rows = Vec::new();
     let all = Vec::from_iter(clusters.iter().enumerate());
     for command in distinct(&options.commands) {
@@ -230,11 +273,16 @@ fn plan_commands(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(us
         for group in groups {
             for connections in distinct(&options.connections) {
                 for pipe in distinct(&options.pipes) {
-                    let cell =
-                        Cell { workload: Workload::Command(command), bytes, connections, pipe };
+                    let cell = Cell {
+                        workload: Workload::Command(command),
+                        nodes,
+                        bytes,
+                        connections,
+                        pipe,
+                    };
                     rows.extend(group.iter().map(|(at, cluster)| {
                         let synced = write.then_some(cluster.synced);
-                        (*at, Row { store: cluster.store, synced, cell, runs: Vec::new() })
+                        (*at, Row::new(cluster.store, synced, cell))
                     }));
                 }
             }
@@ -245,19 +293,30 @@ fn plan_commands(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(us
 
 /// The rows of the chosen conditional writes for one value size, each with the index of its
 /// cluster.
-fn plan_conditional(options: &Options, clusters: &[Cluster], bytes: u32) -> Vec<(usize, Row)> {
+fn plan_conditional(
+    options: &Options,
+    clusters: &[Cluster],
+    (nodes, bytes): (u8, u32),
+) -> Vec<(usize, Row)> {
     let mut rows = Vec::new();
     for chosen in distinct(&options.conditional) {
         // A client that competes for a key needs each reply before its next request.
         let pipes = if chosen.is_hot() { vec![1] } else { distinct(&options.pipes) };
         for connections in distinct(&options.connections) {
             for &pipe in &pipes {
-                let cell =
-                    Cell { workload: Workload::Conditional(chosen), bytes, connections, pipe };
+                let cell = Cell {
+                    workload: Workload::Conditional(chosen),
+                    nodes,
+                    bytes,
+                    connections,
+                    pipe,
+                };
                 let stores = clusters.iter().map(|it| it.store).enumerate();
-                rows.extend(stores.filter(|(_, it)| it.has_conditional(chosen)).map(
-                    |(at, store)| (at, Row { store, synced: Some(true), cell, runs: Vec::new() }),
-                ));
+                rows.extend(
+                    stores
+                        .filter(|(_, it)| it.has_conditional(chosen))
+                        .map(|(at, store)| (at, Row::new(store, Some(true), cell))),
+                );
             }
         }
     }

@@ -23,6 +23,7 @@ pub enum Workload {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cell {
     pub workload: Workload,
+    pub nodes: u8,
     pub bytes: u32,
     pub connections: u16,
     pub pipe: u16,
@@ -93,10 +94,6 @@ pub struct Data {
 impl Data {
     pub fn new(keys: u32, bytes: u32) -> Self {
         Data { keys, value: (0..bytes).map(|_| rand::random()).collect() }
-    }
-
-    pub fn random_key(&self) -> u32 {
-        rand::random_range(0..self.keys)
     }
 }
 

@@ -35,24 +35,26 @@ fn processes_in(directory: &Path) -> Vec<String> {
 }
 
 /// Measures a store, and checks everything that the tool writes.
-fn measure(store: &str) {
+fn measure(store: &str, nodes: &str, options: &[&str]) {
     let _turn = in_turn();
     let data = tempfile::tempdir().unwrap();
     let results = tempfile::tempdir().unwrap();
     let [json, svg] = ["runs.json", "plot.svg"].map(|name| results.path().join(name));
     let mut command = tool(data.path());
     command.args(["--stores", store, "--rounds", "2", "--json"]).arg(&json).arg("--svg").arg(&svg);
-    let output = command.output().unwrap();
+    let output = command.args(["--nodes", nodes]).args(options).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(processes_in(data.path()), Vec::<String>::new());
     assert_eq!(read_dir(data.path()).unwrap().count(), 0, "data is left");
 
     let table = String::from_utf8(output.stdout).unwrap();
-    let rows = table.lines().skip(2).map(|line| line.split(" | ").take(6).collect::<Vec<_>>());
+    let rows = table.lines().skip(2).map(|line| line.split(" | ").take(7).collect::<Vec<_>>());
     let kinds = [("put", "yes"), ("put", "no"), ("get", "–")];
     let awaited = kinds.iter().flat_map(|(op, synced)| {
         ["1", "16"].map(|pipe| {
-            [&format!("| {op}"), *synced, "100", "4", pipe, store].map(str::to_owned).to_vec()
+            [&format!("| {op}"), nodes, *synced, "100", "4", pipe, store]
+                .map(str::to_owned)
+                .to_vec()
         })
     });
     assert_eq!(Vec::from_iter(rows), Vec::from_iter(awaited));
@@ -89,7 +91,9 @@ fn check_svg(svg: &str, store: &str) {
 
 #[test]
 fn measures_the_null_store() {
-    measure("null");
+    measure("null", "3", &[]);
+    measure("null", "6", &[]);
+    measure("null", "6", &["--routed"]);
 }
 
 #[test]
@@ -98,7 +102,25 @@ fn measures_redis() {
         eprintln!("skipped: redis-server is not installed");
         return;
     }
-    measure("redis");
+    measure("redis", "3", &[]);
+    measure("redis", "9", &[]);
+}
+
+#[test]
+fn measures_ringdove_at_its_replicas_and_through_each_front() {
+    if std::env::var_os("RINGDOVE").is_none() {
+        eprintln!("skipped: RINGDOVE is not set");
+        return;
+    }
+    measure("ringdove", "6", &["--routed"]);
+    let (_turn, data) = (in_turn(), tempfile::tempdir().unwrap());
+    let mut command = tool(data.path());
+    command.args(["--stores", "ringdove", "--synced", "no", "--pipes", "2", "--rounds", "1"]);
+    let output = command.args(["--reads", "one,redis,http"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let table = String::from_utf8(output.stdout).unwrap();
+    let stores = Vec::from_iter(table.lines().skip(2).filter_map(|line| line.split(" | ").nth(6)));
+    assert_eq!(stores, ["ringdove", "ringdove-one", "ringdove-redis", "ringdove-http"]);
 }
 
 #[test]
@@ -165,7 +187,7 @@ fn measure_conditional(store: &str) -> Vec<String> {
     let output = command.arg("--data").arg(data.path()).arg("--json").arg(&json).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let table = String::from_utf8(output.stdout).unwrap();
-    assert!(table.contains(&format!("| hot-cas | 100 | 4 | {store} |")), "{table}");
+    assert!(table.contains(&format!("| hot-cas | 3 | 100 | 4 | {store} |")), "{table}");
     let json: Value = serde_json::from_str(&read_to_string(json).unwrap()).unwrap();
     let describe = |run: &Value| {
         let (name, number) = (run["operation"].as_str().unwrap(), |it: &str| run[it].as_u64());
@@ -207,6 +229,8 @@ fn refuses_options_that_do_not_fit_conditional_writes() {
         ("--conditional cas --synced no", "cannot be used with"),
         ("--conditional hot-script --stores etcd", "no store is left to measure"),
         ("--one-node", "--conditional"),
+        ("--conditional cas --nodes 4", "a multiple of 3"),
+        ("--conditional cas --nodes 6 --stores etcd", "only with 3 nodes"),
     ];
     for (options, words) in cases {
         let data = tempfile::tempdir().unwrap();

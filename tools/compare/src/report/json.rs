@@ -8,7 +8,8 @@ pub fn json(rows: &[Row]) -> String {
     let runs = rows.iter().flat_map(|row| {
         row.runs.iter().enumerate().map(move |(at, run)| -> Value {
             let mut fields = json!({
-                "store": row.store.name(),
+                "store": row.name(),
+                "nodes": row.cell.nodes,
                 "operation": row.cell.name(),
                 "synced": row.synced,
                 "bytes": row.cell.bytes,

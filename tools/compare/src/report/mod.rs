@@ -74,8 +74,8 @@ pub mod tests {
             }
         };
         let workload = if synced.is_some() { Workload::Put } else { Workload::Get };
-        let cell = Cell { workload, bytes: 100, connections: 64, pipe: 1 };
-        Row { store, synced, cell, runs: rates.iter().map(run).collect() }
+        let cell = Cell { workload, nodes: 3, bytes: 100, connections: 64, pipe: 1 };
+        Row { runs: rates.iter().map(run).collect(), ..Row::new(store, synced, cell) }
     }
 
     #[test]

@@ -11,7 +11,7 @@ const PANEL: f64 = 440.0;
 const MARGIN: f64 = 16.0;
 const BAR: f64 = 20.0;
 /// The width of the column with the stores' names.
-const NAMES: f64 = 76.0;
+const NAMES: f64 = 92.0;
 /// The width that is reserved beside the longest bar for its number.
 const NUMBERS: f64 = 76.0;
 /// The height of a panel's title.
@@ -66,7 +66,7 @@ fn panel(out: &mut String, rows: &[Row], left: f64, top: f64) {
         };
         let (rate, (least, most)) = (row.median(Run::rate), row.spread());
         let (width, height, middle) = (x(rate) - start, BAR - 5.0, top + BAR / 2.0 - 2.5);
-        text(out, "name", left, top + 12.0, row.store.name());
+        text(out, "name", left, top + 12.0, row.name());
         line(
             out,
             format_args!(
@@ -79,7 +79,7 @@ fn panel(out: &mut String, rows: &[Row], left: f64, top: f64) {
     }
 }
 
-/// A panel's title, such as "put, synced, 100 bytes, 64 connections, pipe 16".
+/// A panel's title, such as "put, synced, 3 nodes, 100 bytes, 64 connections, pipe 16".
 fn title(row: &Row) -> String {
     let synced = match row.synced {
         Some(true) => ", synced",
@@ -89,8 +89,8 @@ fn title(row: &Row) -> String {
     let (cell, operation) = (&row.cell, row.cell.name());
     let connections = if cell.connections == 1 { "connection" } else { "connections" };
     format!(
-        "{operation}{synced}, {} bytes, {} {connections}, pipe {}",
-        cell.bytes, cell.connections, cell.pipe
+        "{operation}{synced}, {} nodes, {} bytes, {} {connections}, pipe {}",
+        cell.nodes, cell.bytes, cell.connections, cell.pipe
     )
 }
 

@@ -5,13 +5,13 @@ use crate::rounds::Row;
 use crate::window::Run;
 
 const HEAD: &str = "\
-| op | synced | bytes | conns | pipe | store | ops/s | min–max | ratio | p50 µs | p99 µs | server µs | ratio |
-|---|---|---|---|---|---|---|---|---|---|---|---|---|
+| op | nodes | synced | bytes | conns | pipe | store | ops/s | min–max | ratio | p50 µs | p99 µs | server µs | ratio |
+|---|---|---|---|---|---|---|---|---|---|---|---|---|---|
 ";
 
 const CONTENTION_HEAD: &str = "
-| op | bytes | conns | store | fewest | most | attempts |
-|---|---|---|---|---|---|---|
+| op | nodes | bytes | conns | store | fewest | most | attempts |
+|---|---|---|---|---|---|---|---|
 ";
 
 /// The table of all rows, and a second one for those in which connections compete for a key.
@@ -29,9 +29,10 @@ fn contention_line(row: &Row) -> Option<String> {
     let successes: u64 = row.runs.iter().map(|run| run.operations).sum();
     let fields = [
         row.cell.name().to_owned(),
+        row.cell.nodes.to_string(),
         row.cell.bytes.to_string(),
         row.cell.connections.to_string(),
-        row.store.name().to_owned(),
+        row.name().to_owned(),
         grouped(rounds().map(|it| it.fewest).min()? as f64),
         grouped(rounds().map(|it| it.most).max()? as f64),
         format!("{:.1}", attempts as f64 / successes as f64),
@@ -44,11 +45,12 @@ fn line(row: &Row, first: &Row) -> String {
     let cell = &row.cell;
     let fields = [
         cell.name().to_owned(),
+        cell.nodes.to_string(),
         row.synced.map_or("–", |synced| if synced { "yes" } else { "no" }).to_owned(),
         cell.bytes.to_string(),
         cell.connections.to_string(),
         cell.pipe.to_string(),
-        row.store.name().to_owned(),
+        row.name().to_owned(),
         grouped(row.median(Run::rate)),
         format!("{}–{}", grouped(least), grouped(most)),
         short(row.ratio(first, Run::rate)),
@@ -83,7 +85,7 @@ mod tests {
         let mut row = row(Store::Etcd, Some(true), &[100, 300]);
         row.runs[0].contention = Some(Contention { fewest: 0, most: 9, attempts: 400 });
         row.runs[1].contention = Some(Contention { fewest: 2, most: 20, attempts: 600 });
-        assert!(table(&[row]).ends_with("|\n| put | 100 | 64 | etcd | 0 | 20 | 2.5 |\n"));
+        assert!(table(&[row]).ends_with("|\n| put | 3 | 100 | 64 | etcd | 0 | 20 | 2.5 |\n"));
     }
 
     #[test]
@@ -104,9 +106,9 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "| put | yes | 100 | 64 | 1 | ringdove | 20,000 | 10,000–30,000 | 1.00 | 500 | 900 | 20.0 | 1.00 |",
-                "| put | yes | 100 | 64 | 1 | redis | 30,000 | 20,000–60,000 | 2.00 | 500 | 900 | 20.0 | 1.00 |",
-                "| get | – | 100 | 64 | 1 | redis | 50,000 | 50,000–50,000 | 1.00 | 500 | 900 | 20.0 | 1.00 |",
+                "| put | 3 | yes | 100 | 64 | 1 | ringdove | 20,000 | 10,000–30,000 | 1.00 | 500 | 900 | 20.0 | 1.00 |",
+                "| put | 3 | yes | 100 | 64 | 1 | redis | 30,000 | 20,000–60,000 | 2.00 | 500 | 900 | 20.0 | 1.00 |",
+                "| get | 3 | – | 100 | 64 | 1 | redis | 50,000 | 50,000–50,000 | 1.00 | 500 | 900 | 20.0 | 1.00 |",
             ]
         );
     }

@@ -12,7 +12,7 @@ use std::path::Path;
 use crate::Fallible;
 use crate::conditional::Measure;
 use crate::load::{Client, Polled};
-use crate::options::{Conditional, Store};
+use crate::options::{Conditional, Read, Store};
 use crate::ports::Ports;
 use crate::process::Process;
 use redis::Redis;
@@ -20,6 +20,10 @@ use redis::Redis;
 /// The ports, directories and programs that the stores run with.
 pub struct Environment<'a> {
     pub ports: Ports,
+    /// How many nodes each store has.
+    pub nodes: u8,
+    /// Whether puts and gets go to a replica of their key.
+    pub routed: bool,
     /// The directory that holds the data of all stores.
     pub home: &'a Path,
     pub ringdove: &'a Path,
@@ -33,10 +37,25 @@ pub struct Cluster {
     pub synced: bool,
     pub servers: Vec<Process>,
     pub client: Box<dyn Client>,
+    /// The clients for other ways to send a get.
+    pub readers: Vec<(Read, Box<dyn Client>)>,
     /// The client for Redis commands, if the store has them.
     pub commands: Option<Polled<Redis>>,
     /// The client for conditional writes and the addresses of all nodes, if the store has them.
     pub conditional: Option<(Measure, Vec<SocketAddr>)>,
+}
+
+impl Cluster {
+    /// A store that has only puts and gets.
+    fn new(
+        store: Store,
+        synced: bool,
+        servers: Vec<Process>,
+        client: impl Client + 'static,
+    ) -> Self {
+        let (client, readers) = (Box::new(client), Vec::new());
+        Cluster { store, synced, servers, client, readers, commands: None, conditional: None }
+    }
 }
 
 /// A program that a store needs.
@@ -68,6 +87,11 @@ impl Store {
         self != Store::Etcd
     }
 
+    /// Whether this tool can run the store with so many nodes.
+    pub fn runs_with(self, nodes: u8) -> bool {
+        nodes == 3 || !matches!(self, Store::Etcd | Store::Cassandra)
+    }
+
     /// Whether the store takes Redis commands.
     pub fn has_commands(self) -> bool {
         matches!(self, Store::Ringdove | Store::Redis)
@@ -75,7 +99,13 @@ impl Store {
 
     /// Whether the store runs this workload linearizably, and this tool has a client for that.
     pub fn has_conditional(self, workload: Conditional) -> bool {
-        self == Store::Ringdove || self == Store::Etcd && workload != Conditional::HotScript
+        match self {
+            Store::Ringdove => true,
+            Store::Etcd => workload != Conditional::HotScript,
+            // Under contention its outcomes may be unknown, and the counters could not be checked.
+            Store::Cassandra => !workload.is_hot(),
+            Store::Redis | Store::Null => false,
+        }
     }
 
     pub fn start(self, env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
@@ -100,7 +130,7 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 /// The bytes of a key, the same for all stores.
-fn key(number: u32) -> [u8; 16] {
+pub fn key(number: u32) -> [u8; 16] {
     let mut key = [b'0'; 16];
     let mut rest = number;
     for digit in key.iter_mut().rev() {

@@ -1,6 +1,6 @@
-//! The null store: three processes of this tool that pass messages on and keep nothing.
+//! The null store: processes of this tool that pass messages on and keep nothing.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::process::Command;
 
 use super::{Cluster, Environment, loopback};
@@ -8,14 +8,13 @@ use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::null_node::{Kind, append, first};
 use crate::options::Store;
+use crate::placement::Placement;
 use crate::process::{Process, wait_until};
 
 pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
-    let ports = [env.ports.take()?, env.ports.take()?, env.ports.take()?];
-    let addrs = ports.map(loopback);
+    let mut addrs = Vec::from_iter(env.ports.take_several(env.nodes)?.into_iter().map(loopback));
     let tool = std::env::current_exe()?;
     let mut servers = Vec::new();
-    // The coordinator is the last, because it connects to the others when it starts.
     for (at, addr) in addrs.iter().enumerate() {
         let home = env.home.join(format!("null-{}", addr.port()));
         let mut command = Command::new(&tool);
@@ -23,39 +22,41 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         if synced {
             command.arg("--sync");
         }
-        if at == 2 {
-            command.arg("--replicas").arg(format!("{},{}", addrs[0], addrs[1]));
+        for earlier in &addrs[..at] {
+            command.args(["--peer", &earlier.to_string()]);
         }
         servers.push(Process::start(&mut command, &home)?);
         wait_until("a node of the null store listens", &mut servers, || {
             Ok(TcpStream::connect(addr).is_ok())
         })?;
     }
-    let client = client(addrs[2]);
-    Ok(Cluster {
-        store: Store::Null,
-        synced,
-        servers,
-        client: Box::new(client),
-        commands: None,
-        conditional: None,
-    })
+    if !env.routed {
+        addrs.truncate(1);
+    }
+    let client = Polled { addrs, protocol: Null(Placement::new(env.nodes)) };
+    Ok(Cluster::new(Store::Null, synced, servers, client))
 }
 
-fn client(addr: SocketAddr) -> Polled<Null> {
-    Polled { addr, protocol: Null }
-}
-
-struct Null;
+/// The client names the replicas in each request, so that the nodes have nothing to look up.
+struct Null(Placement);
 
 impl Protocol for Null {
+    fn node_of(&self, _: &Work<'_>, key: u32) -> usize {
+        self.0.replicas(key)[0].into()
+    }
+
     fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
         for key in keys {
-            let key = super::key(*key);
+            let (replicas, key) = (self.0.replicas(*key), super::key(*key));
             if work.write {
-                append(out, Kind::Put, 0, &[&key, work.value]);
+                append(out, Kind::Put, 0, &[&replicas, &key, work.value]);
             } else {
-                append(out, Kind::Get, 0, &[&key, &(work.value.len() as u32).to_le_bytes()]);
+                append(
+                    out,
+                    Kind::Get,
+                    0,
+                    &[&replicas, &key, &(work.value.len() as u32).to_le_bytes()],
+                );
             }
         }
         Ok(keys.len())

@@ -1,6 +1,7 @@
 //! Cassandra: three nodes with three replicas, written and read at quorum through one of them.
 
 mod protocol;
+mod transactions;
 
 use std::fs::{create_dir_all, remove_dir_all, rename, write};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,10 +10,12 @@ use std::process::Command;
 
 use super::{Cluster, Environment, Missing};
 use crate::Fallible;
+use crate::conditional::{Measure, measure};
 use crate::load::Polled;
 use crate::options::Store;
 use crate::process::{Process, is_installed, wait_until};
 use protocol::{Cassandra, Session};
+use transactions::Transactions;
 
 /// Nodes cannot share an address, because all use the same port among themselves.
 const HOSTS: [Ipv4Addr; 3] =
@@ -98,15 +101,9 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     wait_until("each node of Cassandra takes writes", &mut servers, || {
         Ok(session.write_to_all().is_ok())
     })?;
-    let client = Polled { addr: addrs[0], protocol };
-    Ok(Cluster {
-        store: Store::Cassandra,
-        synced,
-        servers,
-        client: Box::new(client),
-        commands: None,
-        conditional: None,
-    })
+    let client = Polled { addrs: vec![addrs[0]], protocol };
+    let conditional = Some((measure::<Transactions> as Measure, addrs.to_vec()));
+    Ok(Cluster { conditional, ..Cluster::new(Store::Cassandra, synced, servers, client) })
 }
 
 /// The settings of a node. Timeouts are longer than the defaults, because all nodes share a disk.
@@ -132,6 +129,8 @@ storage_port: {nodes}
 native_transport_port: {clients}
 read_request_timeout: 60s
 write_request_timeout: 60s
+cas_contention_timeout: 60s
+paxos_variant: v2
 seed_provider:
   - class_name: org.apache.cassandra.locator.SimpleSeedProvider
     parameters:

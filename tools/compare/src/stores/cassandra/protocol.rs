@@ -24,9 +24,11 @@ enum Operation {
 
 /// How many replicas must answer.
 #[derive(Clone, Copy)]
-enum Level {
+pub enum Level {
     Three = 3,
     Quorum = 4,
+    /// Only for reads: linearizable with lightweight transactions.
+    Serial = 8,
 }
 
 /// Appends a frame with a body of these parts.
@@ -40,7 +42,7 @@ fn append(out: &mut Vec<u8>, stream: u16, operation: Operation, parts: &[&[u8]])
 }
 
 /// Appends the execution of a prepared statement.
-fn execute(out: &mut Vec<u8>, stream: u16, statement: &[u8], level: Level, values: &[&[u8]]) {
+pub fn execute(out: &mut Vec<u8>, stream: u16, statement: &[u8], level: Level, values: &[&[u8]]) {
     let id = (statement.len() as u16).to_be_bytes();
     let lengths = Vec::from_iter(values.iter().map(|value| (value.len() as u32).to_be_bytes()));
     let options = [0, level as u8, VALUES | SKIP_METADATA, 0, values.len() as u8];
@@ -52,11 +54,11 @@ fn execute(out: &mut Vec<u8>, stream: u16, statement: &[u8], level: Level, value
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Reply<'a> {
+pub enum Reply<'a> {
     Ready,
     Void,
-    /// The length of the first value of the first row.
-    Row(usize),
+    /// The first value of the first row, and the second if it has more.
+    Row(&'a [u8], Option<&'a [u8]>),
     NoRow,
     Prepared(&'a [u8]),
     SchemaChange,
@@ -74,7 +76,7 @@ fn number(body: &mut &[u8], bytes: usize) -> Fallible<usize> {
 }
 
 /// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
-fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply<'_>)>> {
+pub fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply<'_>)>> {
     if unread.len() < HEAD_BYTES {
         return Ok(None);
     }
@@ -99,16 +101,21 @@ fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply<'_>)>> {
     Ok(Some((HEAD_BYTES + length, reply)))
 }
 
+/// The stream of a complete reply, which is that of its request.
+pub fn stream_of(reply: &[u8]) -> usize {
+    u16::from_be_bytes([reply[2], reply[3]]).into()
+}
+
 fn result(mut body: &[u8]) -> Fallible<Reply<'_>> {
     match number(&mut body, 4)? {
         1 => Ok(Reply::Void),
         2 => {
-            let _flags_and_columns = take(&mut body, 8)?;
+            let (_flags, columns) = (number(&mut body, 4)?, number(&mut body, 4)?);
             if number(&mut body, 4)? == 0 {
                 return Ok(Reply::NoRow);
             }
-            let length = number(&mut body, 4)?;
-            take(&mut body, length).map(|value| Reply::Row(value.len()))
+            let mut value = || number(&mut body, 4).and_then(|length| take(&mut body, length));
+            Ok(Reply::Row(value()?, (columns > 1).then(value).transpose()?))
         }
         4 => {
             let length = number(&mut body, 2)?;
@@ -152,7 +159,13 @@ impl Session {
         Ok(())
     }
 
-    fn prepare(&mut self, statement: &str) -> Fallible<Vec<u8>> {
+    /// The connection, for requests that are pipelined.
+    pub fn into_stream(self) -> TcpStream {
+        self.stream
+    }
+
+    /// Prepares a statement, and returns its ID.
+    pub fn prepare(&mut self, statement: &str) -> Fallible<Vec<u8>> {
         let length = (statement.len() as u32).to_be_bytes();
         let mut out = Vec::new();
         append(&mut out, 0, Operation::Prepare, &[&length, statement.as_bytes()]);
@@ -228,8 +241,11 @@ impl Protocol for Cassandra {
 
     fn reply(&self, work: &Work<'_>, unread: &[u8]) -> Fallible<Option<usize>> {
         let Some((bytes, reply)) = reply(unread)? else { return Ok(None) };
-        let awaited = if work.write { Reply::Void } else { Reply::Row(work.value.len()) };
-        if reply == awaited {
+        let is_success = match reply {
+            Reply::Row(value, None) => !work.write && value.len() == work.value.len(),
+            _ => work.write && reply == Reply::Void,
+        };
+        if is_success {
             Ok(Some(bytes))
         } else {
             Err(format!("Cassandra answered {reply:?}").into())
@@ -251,11 +267,13 @@ mod tests {
     #[test]
     fn reads_replies_only_when_they_are_complete() {
         let row = b"\0\0\0\x02\0\0\0\x04\0\0\0\x01\0\0\0\x01\0\0\0\x03abc";
+        let two = b"\0\0\0\x02\0\0\0\x04\0\0\0\x02\0\0\0\x01\0\0\0\x01\0\0\0\0\x02ab";
         let none = b"\0\0\0\x02\0\0\0\x04\0\0\0\x01\0\0\0\0";
         let replies = [
             (frame(2, b""), Reply::Ready),
             (frame(8, b"\0\0\0\x01"), Reply::Void),
-            (frame(8, row), Reply::Row(3)),
+            (frame(8, row), Reply::Row(b"abc", None)),
+            (frame(8, two), Reply::Row(b"\0", Some(b"ab"))),
             (frame(8, none), Reply::NoRow),
             (frame(8, b"\0\0\0\x04\0\x02idrest"), Reply::Prepared(b"id")),
         ];

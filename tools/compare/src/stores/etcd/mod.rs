@@ -66,14 +66,8 @@ pub fn start(env: &mut Environment<'_>) -> Fallible<Cluster> {
     wait_until("each member of etcd takes writes", &mut servers, || {
         Ok(client.members.iter().all(|member| client.write_first(*member).is_ok()))
     })?;
-    Ok(Cluster {
-        store: Store::Etcd,
-        synced: true,
-        servers,
-        conditional: Some((measure::<Transactions> as Measure, client.members.clone())),
-        client: Box::new(client),
-        commands: None,
-    })
+    let conditional = Some((measure::<Transactions> as Measure, client.members.clone()));
+    Ok(Cluster { conditional, ..Cluster::new(Store::Etcd, true, servers, client) })
 }
 
 struct Etcd {

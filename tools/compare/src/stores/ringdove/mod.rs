@@ -1,25 +1,28 @@
-//! Ringdove: three nodes with three replicas, written and read at quorum through one of them.
+//! Ringdove: three replicas of each key, written and read through one node or at a replica.
 
+mod http;
 mod serial;
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::{Read as _, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 use bytes::{Bytes, BytesMut};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, Token};
 use ringdove::wire::{
-    self, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put,
+    self, Answer, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put, Question,
 };
 
 use super::redis::Redis;
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
 use crate::conditional::{Measure, measure};
-use crate::load::{Polled, Protocol, Work};
-use crate::options::Store;
+use crate::load::{Client, Polled, Protocol, Work};
+use crate::options::{Read, Store};
+use crate::placement::Placement;
 use crate::process::{Process, is_installed};
+use http::Http;
 use serial::Serial;
 
 const TIMEOUT_MS: u32 = 10_000;
@@ -32,8 +35,8 @@ pub fn missing(env: &Environment<'_>) -> Fallible<Option<Missing>> {
 }
 
 pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
-    let ports = [env.ports.take()?, env.ports.take()?, env.ports.take()?];
-    let seeds = ports.map(|port| loopback(port).to_string()).join(",");
+    let ports = env.ports.take_several(env.nodes)?;
+    let seeds = Vec::from_iter(ports.iter().map(|port| loopback(*port).to_string())).join(",");
     // A relative path would not resolve from the working directory of the node.
     let program = if env.ringdove.components().count() > 1 {
         env.ringdove.canonicalize()?
@@ -41,7 +44,7 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         env.ringdove.to_owned()
     };
     let mut servers = Vec::new();
-    for port in ports {
+    for &port in &ports {
         let home = env.home.join(format!("ringdove-{port}"));
         let mut command = Command::new(&program);
         command.args(["start", "--listen", &loopback(port).to_string(), "--seeds", &seeds]);
@@ -53,21 +56,78 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     let mut status = Command::new(&program);
     status.args(["--endpoint", &seeds, "status", "--wait", "1m"]);
     Process::start(&mut status, &home)?.finish()?;
-    let protocol = Ringdove { value: Bytes::new(), request: 0 };
-    let client = Polled { addr: loopback(ports[0]), protocol };
-    let commands = Some(Polled { addr: client.addr, protocol: Redis { waits: false } });
-    let conditional = Some((measure::<Serial> as Measure, ports.map(loopback).to_vec()));
+    let all = members(loopback(ports[0]), env.nodes)?;
+    let native = |level| {
+        let placement = Placement::new(env.nodes);
+        let protocol = Ringdove { placement, level, value: Bytes::new(), request: 0 };
+        Polled { addrs: if env.routed { all.clone() } else { vec![all[0]] }, protocol }
+    };
+    let redis = || Polled { addrs: vec![all[0]], protocol: Redis::RINGDOVE };
+    let readers: [(Read, Box<dyn Client>); 3] = [
+        (Read::One, Box::new(native(Level::One))),
+        (Read::Redis, Box::new(redis())),
+        (Read::Http, Box::new(Polled { addrs: vec![all[0]], protocol: Http })),
+    ];
     Ok(Cluster {
-        store: Store::Ringdove,
-        synced,
-        servers,
-        client: Box::new(client),
-        commands,
-        conditional,
+        readers: readers.into(),
+        commands: Some(redis()),
+        conditional: Some((measure::<Serial> as Measure, all.clone())),
+        ..Cluster::new(Store::Ringdove, synced, servers, native(Level::Quorum))
     })
 }
 
+/// The addresses of the members in their order. Fails unless all of them have founded the cluster
+/// together, because only then does it have the ring of [`Placement`].
+fn members(node: SocketAddr, nodes: u8) -> Fallible<Vec<SocketAddr>> {
+    let mut stream = TcpStream::connect(node)?;
+    greet(&mut stream)?;
+    let mut ask = |question| {
+        let (mut out, token, message) = (Vec::new(), Token(0), Message::Question(question));
+        let frame = Frame { slot: token.slot(), epoch: Epoch(0), request: 1, token, message };
+        wire::encode(&frame, &mut out)?;
+        let (header, body) = exchange(&mut stream, &out)?;
+        Fallible::Ok(wire::decode(header, body)?.message)
+    };
+    let (Message::Answer(Answer::Ring(ring)), Message::Answer(Answer::Members(mut members))) =
+        (ask(Question::Ring)?, ask(Question::Members)?)
+    else {
+        return Err("Ringdove does not tell its ring".into());
+    };
+    members.sort_by_key(|member| member.number);
+    let position = |name: &String| members.iter().position(|member| member.name == *name);
+    let replica_sets = ring.partitions.iter().map(|it| it.owners.iter().filter_map(position));
+    if !Placement::new(nodes).is(replica_sets) {
+        return Err("the nodes of Ringdove have not founded their cluster together".into());
+    }
+    members.iter().map(|member| Ok(member.addr.parse()?)).collect()
+}
+
+fn greet(stream: &mut TcpStream) -> Fallible<()> {
+    let mut hello = Vec::new();
+    let purpose = Purpose::Client { name: "compare".to_owned() };
+    Greeting::Hello(Hello::new(purpose)).encode(&mut hello)?;
+    exchange(stream, &hello).map(drop)
+}
+
+/// Sends a frame, and awaits the one that answers it.
+fn exchange(stream: &mut TcpStream, frame: &[u8]) -> Fallible<(wire::Header, Bytes)> {
+    stream.write_all(frame)?;
+    let (mut unread, mut buffer) = (BytesMut::new(), [0; 4096]);
+    loop {
+        if let Some(answer) = wire::split_raw(&mut unread)? {
+            return Ok(answer);
+        }
+        let read = stream.read(&mut buffer)?;
+        if read == 0 {
+            return Err("Ringdove closed the connection".into());
+        }
+        unread.extend_from_slice(&buffer[..read]);
+    }
+}
+
 struct Ringdove {
+    placement: Placement,
+    level: Level,
     /// The value of the last batch, which the next one shares.
     value: Bytes,
     request: u64,
@@ -75,19 +135,11 @@ struct Ringdove {
 
 impl Protocol for Ringdove {
     fn greet(&mut self, stream: &mut TcpStream) -> Fallible<()> {
-        let mut hello = Vec::new();
-        let purpose = Purpose::Client { name: "compare".to_owned() };
-        Greeting::Hello(Hello::new(purpose)).encode(&mut hello)?;
-        stream.write_all(&hello)?;
-        let (mut unread, mut buffer) = (BytesMut::new(), [0; 4096]);
-        while wire::split_raw(&mut unread)?.is_none() {
-            let read = stream.read(&mut buffer)?;
-            if read == 0 {
-                return Err("Ringdove refused the connection".into());
-            }
-            unread.extend_from_slice(&buffer[..read]);
-        }
-        Ok(())
+        greet(stream)
+    }
+
+    fn node_of(&self, _: &Work<'_>, key: u32) -> usize {
+        self.placement.replicas(key)[0].into()
     }
 
     fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
@@ -98,7 +150,7 @@ impl Protocol for Ringdove {
             self.request += 1;
             let key = Key::new("default", &super::key(*key))?;
             let token = Token::of(&key);
-            let (level, timeout_ms, forwarded) = (Level::Quorum, TIMEOUT_MS, false);
+            let (level, timeout_ms, forwarded) = (self.level, TIMEOUT_MS, false);
             let message = if work.write {
                 Message::Put(Put {
                     key,

@@ -1,4 +1,7 @@
-//! Redis: a leader with two replicas. Writes wait for one replica, and reads ask the leader alone.
+//! Redis: a leader with two replicas, or a cluster of such groups. Writes wait for one replica, and
+//! reads ask the leader alone.
+
+mod cluster;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -20,9 +23,9 @@ pub fn missing() -> Fallible<Option<Missing>> {
 }
 
 pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
-    let ports = [env.ports.take()?, env.ports.take()?, env.ports.take()?];
-    let mut servers = Vec::new();
-    for port in ports {
+    let ports = env.ports.take_several(env.nodes)?;
+    let (mut servers, mut cluster_nodes) = (Vec::new(), Vec::new());
+    for &port in &ports {
         let home = env.home.join(format!("redis-{port}"));
         let mut command = Command::new(PROGRAM);
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
@@ -30,25 +33,55 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         command.arg(if synced { "always" } else { "everysec" });
         // A rewrite of the append-only file would disturb whichever measurement it fell into.
         command.args(["--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0"]);
-        if port != ports[0] {
+        if ports.len() > 3 {
+            let bus = env.ports.take()?;
+            command.args(["--cluster-enabled", "yes", "--cluster-port", &bus.to_string()]);
+            // Otherwise a replica moves to a leader whose own replicas have not joined yet.
+            command.args(["--cluster-allow-replica-migration", "no"]);
+            cluster_nodes.push((loopback(port), bus));
+        } else if port != ports[0] {
             command.args(["--replicaof", "127.0.0.1", &ports[0].to_string()]);
         }
         servers.push(Process::start(&mut command, &home)?);
     }
-    let addr = loopback(ports[0]);
-    wait_until("Redis has two replicas", &mut servers, || Ok(replicas(addr).unwrap_or(0) == 2))?;
-    let client = || Polled { addr, protocol: Redis { waits: true } };
-    let (client, commands) = (Box::new(client()), Some(client()));
-    Ok(Cluster { store: Store::Redis, synced, servers, client, commands, conditional: None })
+    if !cluster_nodes.is_empty() {
+        cluster::form(&cluster_nodes, &mut servers)?;
+    }
+    let leaders = Vec::from_iter(ports.iter().step_by(3).map(|port| loopback(*port)));
+    for (at, leader) in leaders.iter().enumerate() {
+        let mut keys = (0..).map(super::key);
+        let key = keys.find(|key| cluster::leader_of(key, leaders.len()) == at).expect("endless");
+        let has_replicas = || Ok(replicas(*leader, &key).unwrap_or(0) == 2);
+        wait_until("each leader of Redis has two replicas", &mut servers, has_replicas)?;
+    }
+    let protocol = Redis { waits: true, leaders: leaders.len() };
+    let client = || Polled { addrs: leaders.clone(), protocol };
+    Ok(Cluster {
+        commands: Some(client()),
+        ..Cluster::new(Store::Redis, synced, servers, client())
+    })
 }
 
-/// How many replicas have received a write within a moment.
-fn replicas(addr: SocketAddr) -> Fallible<i64> {
-    let mut stream = TcpStream::connect(addr)?;
+/// How many replicas have received a write of this key within a moment.
+fn replicas(addr: SocketAddr, key: &[u8]) -> Fallible<i64> {
+    let mut stream = connect(addr)?;
+    ask(&mut stream, &[b"SET", key, b"1"])?;
+    match ask(&mut stream, &[b"WAIT", b"2", b"100"])? {
+        (Reply::Number(replicas), _) => Ok(replicas),
+        (other, _) => Err(format!("Redis answered {other:?}").into()),
+    }
+}
+
+fn connect(addr: SocketAddr) -> Fallible<TcpStream> {
+    let stream = TcpStream::connect(addr)?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+    Ok(stream)
+}
+
+/// Sends a command, and returns its reply with the bytes of its value.
+fn ask(stream: &mut TcpStream, words: &[&[u8]]) -> Fallible<(Reply, Vec<u8>)> {
     let mut out = Vec::new();
-    command(&mut out, &[b"SET", b"first", b"1"]);
-    command(&mut out, &[b"WAIT", b"2", b"100"]);
+    command(&mut out, words);
     stream.write_all(&out)?;
     let (mut unread, mut buffer) = (Vec::new(), [0; 256]);
     loop {
@@ -57,10 +90,9 @@ fn replicas(addr: SocketAddr) -> Fallible<i64> {
             return Err("Redis closed the connection".into());
         }
         unread.extend_from_slice(&buffer[..read]);
-        if let Some((bytes, _)) = reply(&unread)?
-            && let Some((_, Reply::Number(replicas))) = reply(&unread[bytes..])?
-        {
-            return Ok(replicas);
+        if let Some((bytes, reply)) = reply(&unread)? {
+            let (end, length) = (bytes - 2, if let Reply::Value(it) = reply { it } else { 0 });
+            return Ok((reply, unread[end - length..end].to_vec()));
         }
     }
 }
@@ -106,9 +138,24 @@ pub fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply)>> {
 }
 
 /// The Redis protocol.
+#[derive(Clone, Copy)]
 pub struct Redis {
-    /// Whether each batch of writes ends with `WAIT`. Ringdove's replies need none.
-    pub waits: bool,
+    /// Whether each batch of writes ends with `WAIT`.
+    waits: bool,
+    /// How many nodes share the keys.
+    leaders: usize,
+}
+
+impl Redis {
+    /// Ringdove's replies need no `WAIT`, and each of its nodes takes every key.
+    pub const RINGDOVE: Redis = Redis { waits: false, leaders: 1 };
+}
+
+/// The key of a command. Each type has keys of its own.
+fn key_of(command: RedisCommand, number: u32) -> [u8; 16] {
+    let mut key = super::key(if command == RedisCommand::HotIncr { 0 } else { number });
+    key[0] += command.writer() as u8;
+    key
 }
 
 fn command_of(work: &Work<'_>) -> RedisCommand {
@@ -116,19 +163,20 @@ fn command_of(work: &Work<'_>) -> RedisCommand {
 }
 
 impl Protocol for Redis {
+    fn node_of(&self, work: &Work<'_>, key: u32) -> usize {
+        cluster::leader_of(&key_of(command_of(work), key), self.leaders)
+    }
+
     fn requests(&mut self, work: &Work<'_>, keys: &[u32], out: &mut Vec<u8>) -> Fallible<usize> {
         let chosen = command_of(work);
         for key in keys {
-            let mut key = super::key(*key);
-            // Each type has keys of its own.
-            key[0] += chosen.writer() as u8;
+            let key = key_of(chosen, *key);
             // Redis does not replicate a write that changes nothing, so each member is a new one.
             let member = || rand::random::<u64>().to_be_bytes();
             match chosen {
                 RedisCommand::Set => command(out, &[b"SET", &key, work.value]),
                 RedisCommand::Get => command(out, &[b"GET", &key]),
-                RedisCommand::Incr => command(out, &[b"INCR", &key]),
-                RedisCommand::HotIncr => command(out, &[b"INCR", b"hot"]),
+                RedisCommand::Incr | RedisCommand::HotIncr => command(out, &[b"INCR", &key]),
                 RedisCommand::Hset => command(out, &[b"HSET", &key, b"field", work.value]),
                 RedisCommand::Hget => command(out, &[b"HGET", &key, b"field"]),
                 RedisCommand::Sadd => command(out, &[b"SADD", &key, &member()]),
@@ -160,7 +208,7 @@ impl Protocol for Redis {
 mod tests {
     use super::*;
 
-    const REDIS: Redis = Redis { waits: true };
+    const REDIS: Redis = Redis { waits: true, leaders: 1 };
 
     #[test]
     fn reads_replies_only_when_they_are_complete() {
