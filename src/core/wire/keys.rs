@@ -103,6 +103,10 @@ pub struct List {
     pub limit: u32,
     /// The target length of the answer, in bytes.
     pub bytes: u32,
+    /// Whether the clocks of slots without a wanted key may be left out. An earlier release ignores
+    /// this, and sends them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sparse: bool,
 }
 
 /// The keys of one replica, and its clocks: enough to tell which keys a read of several replicas
@@ -113,7 +117,7 @@ pub struct Listed {
     /// takes long to make.
     pub through: Token,
     /// The slots of which the member is a replica or has hints, in ascending order. Empty slots are
-    /// left out.
+    /// left out, and so are those that a sparse list does not need.
     pub slots: Vec<ListedSlot>,
 }
 

@@ -362,6 +362,7 @@ fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
             wanted,
             limit,
             bytes,
+            is_sparse: limit % 2 == 0,
         },
     );
     let listed_slot =

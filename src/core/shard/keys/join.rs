@@ -14,6 +14,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::config::ShardConfig;
+use crate::shard::replica_sets::votes::is_reader;
 use crate::types::{DataType, Section, Subkey};
 use crate::wire::{KeyInfo, KeyPage, KeyTypes, Level, ListedSlot, TypedKey, TypedKeyPage};
 
@@ -36,12 +37,36 @@ impl PageDraft {
         copies.values().for_each(|copies| add_live(copies, through, now_ms, &mut keys));
         let mut parts: BTreeMap<MemberNumber, Vec<&ReplicaList>> = BTreeMap::new();
         self.parts.iter().for_each(|part| parts.entry(part.member).or_default().push(part));
-        let slots = (self.asked.from.slot().number()..=through.slot().number())
-            .filter_map(Slot::new)
-            .filter(|slot| slot.shard(config.shards) == config.shard);
+        // Within a partition and a class, slots differ only if a replica says that it does not
+        // count. So those and the first slots of each partition stand for all.
+        let (first, last) = (self.asked.from.slot(), through.slot());
+        let classes = self.parts.iter().map(|part| part.classes).fold(config.shards, u16::max);
+        let partitions = self.ring.partition_index(first)..=self.ring.partition_index(last);
+        let leading = partitions.flat_map(|index| {
+            let begin = self.ring.partitions[index].first.max(first).number();
+            (begin..begin + classes).filter_map(Slot::new)
+        });
+        let uncounted = copies.values().flatten().filter(|copy| !copy.counts).map(|copy| copy.slot);
+        let slots = leading
+            .chain(uncounted)
+            .filter(|slot| *slot <= last && slot.shard(config.shards) == config.shard);
         let missing =
             slots.flat_map(|slot| missing(self.ring.replica_set(slot), slot, &parts)).collect();
         (TypedKeyPage { keys, next: KeyPage::cursor_after(through), missing: Vec::new() }, missing)
+    }
+
+    /// Whether a replica has left out a slot in which another member lists a key.
+    pub(super) fn lacks_clocks(&self) -> bool {
+        let listed = self.parts.iter().flat_map(|part| &part.listed.slots);
+        listed.filter(|copy| !copy.keys.is_empty()).any(|copy| {
+            let (slot, partition) = (copy.slot, self.ring.partition(copy.slot));
+            self.parts.iter().any(|part| {
+                slot.shard(part.classes) == part.class
+                    && slot <= part.listed.through.slot()
+                    && is_reader(partition, part.member)
+                    && part.copy_of(slot).is_none()
+            })
+        })
     }
 }
 
@@ -63,9 +88,12 @@ fn missing(
 impl ReplicaList {
     /// Whether the replica counts for a quorum of a slot.
     fn counts_for(&self, slot: Slot) -> bool {
+        self.copy_of(slot).is_none_or(|copy| copy.counts)
+    }
+
+    fn copy_of(&self, slot: Slot) -> Option<&ListedSlot> {
         let slots = &self.listed.slots;
-        let at = slots.binary_search_by_key(&slot, |copy| copy.slot);
-        at.map_or(true, |at| slots[at].counts)
+        slots.binary_search_by_key(&slot, |copy| copy.slot).ok().map(|at| &slots[at])
     }
 }
 

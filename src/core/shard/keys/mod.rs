@@ -8,6 +8,10 @@
 //! No value is read, because a key's dots and its slot's clock tell what a read would find. Each
 //! replica also sends the key's renewals, and names the values that have expired by its wall clock.
 //!
+//! A list of one bucket is *sparse* at first: the replicas skip the slots without a wanted key, so
+//! a small bucket costs little. If one has skipped a slot in which another lists a key, that key
+//! may have been deleted. The page is then asked for again, with all clocks.
+//!
 //! Invariant: a page has every key that a quorum read is sure to find, or it names the members
 //! without which there is no quorum. All members are asked under one ring.
 
@@ -50,6 +54,7 @@ struct PageRequest {
     wanted: KeyFilter,
     from: Token,
     limit: u32,
+    is_sparse: bool,
 }
 
 /// What a member answered for a class of slots.
@@ -99,7 +104,8 @@ impl Lists {
         };
         let limit = limit.clamp(1, core.config.list_max);
         let deadline = core.now.elapsed + core.config.question_timeout;
-        self.begin(core, hints, origin, PageRequest { wanted, from, limit }, deadline);
+        let is_sparse = wanted.bucket.is_some();
+        self.begin(core, hints, origin, PageRequest { wanted, from, limit, is_sparse }, deadline);
     }
 
     /// Asks all replicas that are up, and the members that may keep hints.
@@ -128,8 +134,8 @@ impl Lists {
             let is_me = member == view.me;
             let classes = if is_me { own_shards } else { classes(own_shards, &view, member) };
             for class in core.own_classes(classes) {
-                let PageRequest { wanted, from, limit } = asked.clone();
-                let list = List { class, classes, from, through, wanted, limit, bytes };
+                let PageRequest { wanted, from, limit, is_sparse } = asked.clone();
+                let list = List { class, classes, from, through, wanted, limit, bytes, is_sparse };
                 if is_me {
                     let listed = scan::list_local_keys(core, hints, &view, &list);
                     parts.push(ReplicaList { member, class, classes, listed });
@@ -199,7 +205,7 @@ impl Lists {
         id: u64,
         draft: PageDraft,
     ) {
-        // With no answer pending, the timer was set to retry after a mismatch of rings.
+        // With no answer pending, the timer was set to ask again.
         if core.now.elapsed < draft.deadline && draft.waiting.is_empty() {
             self.waiting.remove(id);
             let PageDraft { origin, asked, deadline, .. } = draft;
@@ -211,7 +217,7 @@ impl Lists {
             self.waiting.rearm(id, draft.deadline);
             return self.waiting.restore(id, draft);
         }
-        self.finish(core, id, &draft, page, &missing);
+        self.finish(core, id, draft, page, &missing);
     }
 
     fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, draft: PageDraft) {
@@ -225,17 +231,26 @@ impl Lists {
             self.waiting.rearm(id, soon.min(draft.deadline));
             return self.waiting.restore(id, draft);
         }
-        self.finish(core, id, &draft, page, &missing);
+        self.finish(core, id, draft, page, &missing);
     }
 
     fn finish<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         id: u64,
-        draft: &PageDraft,
+        mut draft: PageDraft,
         page: TypedKeyPage,
         missing: &BTreeSet<MemberNumber>,
     ) {
+        if draft.asked.is_sparse && draft.lacks_clocks() {
+            // The second attempt gets its own time, because a late member may have used this up.
+            draft.deadline = core.now.elapsed + core.config.question_timeout;
+            draft.asked.is_sparse = false;
+            draft.waiting.clear();
+            draft.parts.clear();
+            self.waiting.rearm(id, core.now.elapsed);
+            return self.waiting.restore(id, draft);
+        }
         self.waiting.remove(id);
         let missing = core.view.as_ref().map_or_else(Vec::new, |view| names(view, missing));
         // The node drops the types when it has merged the pages, if the client has not asked.

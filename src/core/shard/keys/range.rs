@@ -9,6 +9,7 @@ use super::PageRequest;
 use crate::ring::{MemberNumber, Ring, SLOTS, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::storage::Disk;
+use crate::wire::KeyFilter;
 
 /// How many keys are sampled to estimate the share that matches the filter.
 const SAMPLE_KEYS: usize = 256;
@@ -18,7 +19,10 @@ const SLOT_TOKENS: u128 = 1 << 50;
 /// The last token of a range that has about as many wanted keys as the page may have.
 pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageRequest) -> Token {
     let slots = own_slots(&view.ring, view.me) / u128::from(core.config.shards);
-    let keys = u128::from(core.store.key_count());
+    let keys = match &asked.wanted.bucket {
+        Some(it) => core.store.slots_of_bucket(it, Slot::FIRST).map(|(_, it)| u128::from(it)).sum(),
+        None => u128::from(core.store.key_count()),
+    };
     let (seen, wanted) = sample(core, asked);
     // One is added to both counts, because a sample without a match does not show that no key
     // matches.
@@ -36,14 +40,20 @@ fn own_slots(ring: &Ring, me: MemberNumber) -> u128 {
     own.map(|(index, _)| ring.slots_of(index).count() as u128).sum()
 }
 
-/// Samples the first local keys from the start of the page. Returns how many it looked at, and how
-/// many of them match the filter.
+/// Samples the first local keys from the start of the page, within its bucket if it has one.
+/// Returns how many it looked at, and how many of them have the prefix.
 fn sample<D: Disk>(core: &Core<D>, asked: &PageRequest) -> (u128, u128) {
-    if asked.wanted.has_all() {
+    if asked.wanted.prefix.is_empty() {
         return (0, 0);
     }
-    let slots = (asked.from.slot().number()..SLOTS).filter_map(Slot::new);
+    let first = asked.from.slot();
+    let slots: Box<dyn Iterator<Item = Slot>> = match &asked.wanted.bucket {
+        Some(bucket) => Box::new(core.store.slots_of_bucket(bucket, first).map(|(slot, _)| slot)),
+        None => Box::new((first.number()..SLOTS).filter_map(Slot::new)),
+    };
+    let bucket = KeyFilter { bucket: asked.wanted.bucket.clone(), prefix: Vec::new() };
     let keys = slots.flat_map(|slot| core.store.keys_from(slot, asked.from));
+    let keys = keys.take(core.config.list_steps).filter(|key| bucket.has(&key.bytes()));
     let (mut seen, mut wanted) = (0, 0);
     for key in keys.take(SAMPLE_KEYS) {
         seen += 1;

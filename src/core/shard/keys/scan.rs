@@ -58,27 +58,31 @@ pub(super) fn list_local_keys<D: Disk>(
         steps: core.config.list_steps,
     };
     let mut slots = Vec::new();
-    let numbers = list.from.slot().number()..=list.through.slot().number();
-    for slot in numbers.filter_map(Slot::new).filter(|slot| slot.shard(list.classes) == list.class)
-    {
+    let in_class = |slot: &Slot| slot.shard(list.classes) == list.class;
+    for (slot, may_have_keys) in slots_to_visit(core, hints, list).filter(|it| in_class(&it.0)) {
         let first = slot.first_token().max(list.from);
         if budget.is_exhausted() && first > list.from {
             return Listed { through: Token(first.0 - 1), slots };
         }
         budget.steps = budget.steps.saturating_sub(1);
         let is_replica = is_reader(view.ring.partition(slot), view.me);
-        // A clock without its keys would mark all their values as deleted.
-        let clock = if is_replica { core.store.clock(slot).clone() } else { DotSet::EMPTY };
         let counts = !is_replica || !core.is_catching_up(slot, Scope::Cluster);
-        budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + clock.by_actor().count()));
-        let mut of_slot = ListedSlot { slot, counts, clock, expired: Vec::new(), keys: Vec::new() };
+        let (clock, expired, keys) = (DotSet::EMPTY, Vec::new(), Vec::new());
+        let mut of_slot = ListedSlot { slot, counts, clock, expired, keys };
         let ended = match is_replica {
+            true if !may_have_keys => ControlFlow::Continue(()),
             true => add_keys(core, view, list, &mut budget, first, &mut of_slot),
             false => add_hinted(core, hints, list, &mut budget, first, &mut of_slot),
         };
-        // A clock is sent even without keys, because it shows which values were deleted. An omitted
-        // slot is taken to be empty and to count for the quorum.
+        // A clock is sent even without keys, because it shows which values were deleted. That of a
+        // node which is not a replica would mark all values as deleted.
+        if is_replica && !(list.is_sparse && of_slot.keys.is_empty() && counts) {
+            of_slot.clock = core.store.clock(slot).clone();
+        }
+        // An omitted slot is taken to be empty and to count for the quorum.
         if !of_slot.clock.is_empty() || !of_slot.keys.is_empty() || !counts {
+            let actors = of_slot.clock.by_actor().count();
+            budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + actors));
             slots.push(of_slot);
         }
         if let ControlFlow::Break(through) = ended {
@@ -86,6 +90,25 @@ pub(super) fn list_local_keys<D: Disk>(
         }
     }
     Listed { through: list.through, slots }
+}
+
+/// The slots of a list that an answer may have to name, each with whether the index may have
+/// wanted keys in it.
+fn slots_to_visit<'a, D: Disk>(
+    core: &'a Core<D>,
+    hints: &Hints,
+    list: &List,
+) -> Box<dyn Iterator<Item = (Slot, bool)> + 'a> {
+    let (first, last) = (list.from.slot(), list.through.slot());
+    let all = (first.number()..=last.number()).filter_map(Slot::new);
+    let Some(bucket) = &list.wanted.bucket else { return Box::new(all.map(|slot| (slot, true))) };
+    let with_keys = core.store.slots_of_bucket(bucket, first).map(|(slot, _)| slot);
+    let mut with_keys = with_keys.take_while(move |slot| *slot <= last).peekable();
+    let is_settled = !core.is_recovering() && core.transitions.incoming.is_empty();
+    if list.is_sparse && is_settled && hints.keys_of(list.from..=list.through).next().is_none() {
+        return Box::new(with_keys.map(|slot| (slot, true)));
+    }
+    Box::new(all.map(move |slot| (slot, with_keys.next_if_eq(&slot).is_some())))
 }
 
 /// Adds the wanted keys of a slot. Returns the last token that was listed if the budget ends before

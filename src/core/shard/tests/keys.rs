@@ -10,10 +10,11 @@ use crate::wire::{
     Basis, ClusterAnswer, FailureCode, Frame, KeyPage, Level, Put, Question, Request, Response,
 };
 
-/// Writes a key at a node, or deletes it there.
+/// Writes a key at a node, or deletes it there. The key may begin with a bucket and a slash.
 fn write(cluster: &mut Cluster, node: u16, request: u64, key: &str, value: Option<&str>) {
+    let (bucket, key) = key.split_once('/').unwrap_or(("default", key));
     let put = Put {
-        key: Key::new("default", key.as_bytes()).expect("a key"),
+        key: Key::new(bucket, key.as_bytes()).expect("a key"),
         value: value.map(|value| value.to_owned().into()),
         basis: if value.is_some() { Basis::Blind } else { Basis::Overwrite },
         level: Level::One,
@@ -31,7 +32,7 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, key: &str, value: Optio
     cluster.settle();
 }
 
-/// One page, asked of every shard of a node.
+/// One page, asked of every shard of a node. The prefix may begin with a bucket and a slash.
 fn page(
     cluster: &mut Cluster,
     (node, shards): (u16, u16),
@@ -39,7 +40,9 @@ fn page(
     after: &str,
     limit: u32,
 ) -> KeyPage {
-    let (bucket, prefix, after) = (None, prefix.as_bytes().to_vec(), after.to_owned());
+    let (bucket, prefix) = prefix.split_once('/').map_or((None, prefix), |it| (Some(it.0), it.1));
+    let (bucket, prefix, after) =
+        (bucket.map(str::to_owned), prefix.as_bytes().to_vec(), after.to_owned());
     let question = Question::Keys { bucket, prefix, after, limit };
     let mut parts = Vec::new();
     for shard in 0..shards {
@@ -93,6 +96,39 @@ fn every_node_lists_the_same_keys_in_the_same_order() {
     }
     let some: Vec<String> = list.into_iter().filter(|key| key.starts_with("k11")).collect();
     assert_eq!(all(&mut cluster, (2, 4), "k11", 5), some);
+    assert_eq!(all(&mut cluster, (3, 2), "default/k11", 5), some);
+}
+
+#[test]
+fn a_list_of_a_small_bucket_looks_only_at_its_slots() {
+    let mut plan = Plan { filled: 600, ..Plan::default() };
+    plan.config.list_steps = 100;
+    let mut cluster = Cluster::new(plan);
+    write(&mut cluster, 1, 1, "small/k", Some("v"));
+    cluster.trace.clear();
+    let first = page(&mut cluster, (2, 1), "small/", "", 10);
+    assert_eq!((first.keys.len(), &*first.next), (1, ""), "{first:?}");
+    let answers = cluster.trace.iter().filter(|line| line.contains(" Listed ")).count();
+    assert_eq!(answers, 2, "each other replica is asked once");
+    write(&mut cluster, 1, 2, "small/k", None);
+    let slot = Token::of(&Key::new("small", b"k").expect("a key")).slot();
+    assert_eq!(cluster.shard(2, slot).store().slots_of_bucket("small", Slot::FIRST).count(), 0);
+}
+
+#[test]
+fn a_list_of_a_bucket_omits_a_key_whose_delete_one_replica_has_missed() {
+    let mut cluster = Cluster::new(Plan { nodes: 3, ..Plan::default() });
+    write(&mut cluster, 1, 1, "small/gone", Some("v"));
+    write(&mut cluster, 1, 2, "small/kept", Some("v"));
+    cluster.cut.insert((1, 3));
+    write(&mut cluster, 1, 3, "small/gone", None);
+    write(&mut cluster, 1, 4, "small/new", Some("v"));
+    cluster.cut.clear();
+    for node in 1..=3 {
+        let mut keys = all(&mut cluster, (node, 1), "small/", 10);
+        keys.sort();
+        assert_eq!(keys, ["kept", "new"], "at n{node}");
+    }
 }
 
 #[test]
@@ -112,8 +148,10 @@ fn a_member_of_an_earlier_release_is_as_good_as_silent() {
     write(&mut cluster, 1, 1, "k", Some("v"));
     for (old, missing) in [(3, &[][..]), (2, &["n2", "n3"][..])] {
         cluster.old.insert(old);
-        let page = page(&mut cluster, (1, 1), "", "", 10);
-        assert!(page.keys.len() == 1 && page.missing == missing, "{page:?}");
+        for wanted in ["", "default/"] {
+            let page = page(&mut cluster, (1, 1), wanted, "", 10);
+            assert!(page.keys.len() == 1 && page.missing == missing, "{page:?}");
+        }
     }
 }
 
@@ -147,7 +185,9 @@ fn a_list_reflects_writes_and_deletes_that_only_hints_have() {
     for number in 0..20 {
         write(&mut cluster, near[1], 100 + number, &format!("k{number}"), None);
     }
+    let of_bucket = page(&mut cluster, (near[2], 1), "default/", "", 1_000);
     let page = page(&mut cluster, (near[2], 1), "", "", 1_000);
+    assert_eq!(of_bucket, page);
     let names = page.keys.iter().map(|line| String::from_utf8(line.key.clone()).expect("text"));
     let names: std::collections::BTreeSet<String> = names.collect();
     let mut only_hints = 0;

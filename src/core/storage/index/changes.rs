@@ -104,15 +104,15 @@ impl Index {
     pub(in crate::storage) fn replace_entry_at(
         &mut self,
         spot: Lookup,
-        (slot, token, key): (Slot, Token, &[u8]),
+        (number, token, key): (Slot, Token, &[u8]),
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
-        let Index { slots, space, fingerprints, .. } = self;
+        let Index { slots, space, fingerprints, buckets, .. } = self;
         if !dots.is_empty() {
-            fingerprints.changed(slot);
+            fingerprints.changed(number);
         }
-        let slot = slots[usize::from(slot.number())].as_deref_mut();
+        let slot = slots[usize::from(number.number())].as_deref_mut();
         let slot = slot.expect("a key was looked up in it");
         dots.iter().for_each(|dot| slot.clock.insert(*dot));
         let size = |held: &IndexEntry| (u64::from(held.has_values()), held.bytes());
@@ -126,12 +126,14 @@ impl Index {
             }
             (Lookup::Taken(at), None) => {
                 let before = slot.keys.remove(at);
+                buckets.remove(number, key);
                 account_replacement(space, key, Some(&before), None);
                 Some(before)
             }
             (Lookup::Free(at), Some(now)) => {
                 account_replacement(space, key, None, Some(&now));
                 slot.keys.insert(at, token, key, now);
+                buckets.add(number, key);
                 None
             }
             (Lookup::Free(_), None) => None,

@@ -4,9 +4,10 @@
 //! `ordered` table that maps `packed` keys to their `entry`. The index also has the `fingerprints`
 //! of the slots' clocks, the `expiries` of values with a TTL, and the counts of live bytes and
 //! garbage (`space`). `victims` finds the data that compaction must move. The members of counters
-//! and collections are in `collections`, and `subkeys` applies their records. Not here: the bytes
-//! of values.
+//! and collections are in `collections`, and `subkeys` applies their records. `buckets` says which
+//! slots have keys of a bucket. Not here: the bytes of values.
 
+mod buckets;
 mod changes;
 pub(super) mod collections;
 pub(super) mod entry;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 use std::ops::Bound::{Excluded, Unbounded};
 
+use super::buckets::Buckets;
 use super::collections::{Collections, Due, known_to, unknown_to};
 use super::entry::{IndexEntry, account_replacement};
 use super::expiries::Expiries;
@@ -112,6 +113,7 @@ pub(in crate::storage) struct Index {
     /// Actors that are not retired yet, but whose dots are already refused.
     pub(super) refused: BTreeSet<Actor>,
     pub(super) expiries: Expiries,
+    pub(super) buckets: Buckets,
     /// The keys whose subkeys expire, or that have a TTL record without values.
     pub(super) due: BTreeSet<Due>,
     /// The subkeys of the runs that have only floors.
@@ -140,6 +142,7 @@ impl Index {
             retired: RetiredActors::NONE,
             refused: BTreeSet::new(),
             expiries: Expiries::default(),
+            buckets: Buckets::default(),
             due: BTreeSet::new(),
             void_runs: BTreeSet::new(),
         }
@@ -203,7 +206,9 @@ impl Index {
     pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
         let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
         for (token, key, held) in before.keys.walk(None) {
-            account_replacement(&mut self.space, &key.to_bytes(), Some(held), None);
+            let key = key.to_bytes();
+            account_replacement(&mut self.space, &key, Some(held), None);
+            self.buckets.remove(slot, &key);
             held.each_dot(|dot| self.expiries.remove(token, dot));
             if let IndexEntry::Full(other) = held {
                 self.memory -= other.renewal_memory();
@@ -336,6 +341,10 @@ impl Index {
                 None => plain.next().map(|(token, key, held)| (token, HeldKey::Packed(key), held)),
             }
         })
+    }
+
+    pub(in crate::storage) fn buckets(&self) -> &Buckets {
+        &self.buckets
     }
 
     pub(in crate::storage) fn due(&self) -> &BTreeSet<Due> {

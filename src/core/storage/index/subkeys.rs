@@ -129,6 +129,11 @@ impl Index {
         let memory =
             |totals: Totals| u64::from(totals.exists) * memory_of(&parent.1, COLLECTION_BYTES);
         self.memory = self.memory + memory(now) - memory(before);
+        match (before.exists, now.exists) {
+            (false, true) => self.buckets.add(slot, parent.1.as_bytes()),
+            (true, false) => self.buckets.remove(slot, parent.1.as_bytes()),
+            (false, false) | (true, true) => {}
+        }
         if before.is_live != now.is_live {
             let index = self.slot_mut(slot);
             let plain = index.keys.get(parent.0, parent.1.as_bytes());
@@ -154,6 +159,7 @@ impl Index {
         }
         for (parent, summary) in collections.summaries_from(Token(0)) {
             self.memory -= memory_of(&parent.1, COLLECTION_BYTES);
+            self.buckets.remove(parent.0.slot(), parent.1.as_bytes());
             summary.due().map(|at| self.due.remove(&(at, parent.clone())));
         }
     }

@@ -54,4 +54,14 @@ impl<D: Disk> Store<D> {
         let keys = self.index.keys(slot).map(|keys| keys.walk(Some((from, &[]))));
         keys.into_iter().flatten().map(|(token, key, held)| IndexedKey { token, key, held })
     }
+
+    /// The slots from `first` on that may have keys of a bucket, each with an upper bound of their
+    /// number. No other slot has any.
+    pub fn slots_of_bucket(
+        &self,
+        bucket: &str,
+        first: Slot,
+    ) -> impl Iterator<Item = (Slot, u32)> + use<'_, D> {
+        self.index.buckets().slots(bucket, first)
+    }
 }

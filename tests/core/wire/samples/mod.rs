@@ -115,6 +115,7 @@ pub fn sample(kind: Kind) -> Sample {
             wanted: KeyFilter { bucket: Some("cart".to_owned()), prefix: b"an".to_vec() },
             limit: 1000,
             bytes: 65_536,
+            is_sparse: false,
         }))),
         Kind::Publish => Sample {
             spoken: Spoken::Payload(framed(Payload::Publish(Publish {
