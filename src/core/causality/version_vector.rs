@@ -167,6 +167,15 @@ impl<'a> ValueRef<'a> {
             .then_some(ValueRef { bytes, expires_at })
     }
 
+    /// Whether `bytes` are exactly one encoded value, whose context has no gaps.
+    pub fn is_valid(bytes: &[u8]) -> bool {
+        let mut reader = Reader::new(bytes);
+        expiry(&mut reader).is_ok()
+            && VersionVectorRef::read(&mut reader).is_some()
+            && reader.run().is_ok()
+            && reader.rest().is_empty()
+    }
+
     /// Wraps the bytes that [`ValueRef::append`] appended, with the deadline that it returned.
     #[inline]
     pub fn appended(bytes: &'a [u8], expires_at: Option<u64>) -> Self {

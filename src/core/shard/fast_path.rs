@@ -17,6 +17,8 @@
 //! - The key has one value or none, and no clock involved has a gap.
 //! - There is room on the disk and in memory.
 //!
+//! A node that is not a replica forwards such a request and its reply without decoding them.
+//!
 //! The commands on data types are always decoded, but their surveys and batches are reads and
 //! writes, and take the fast path under the same conditions.
 //!
@@ -26,7 +28,7 @@
 //!
 //! Invariant: a request has exactly the same effects on both paths, in the same order. A test runs
 //! the same histories on both. Not here: the work itself (`put::fast_path`, `get::fast_path`,
-//! `replica_write`, `relay`, `get::fetch`, `types::replica`).
+//! `forward::fast_path`, `replica_write`, `relay`, `get::fetch`, `types::replica`).
 
 use std::time::Duration;
 
@@ -77,6 +79,7 @@ impl<D: Disk> Shard<D> {
         let Some(message) = MessageRef::read(header.kind, body).filter(|_| is_enabled()) else {
             return match header.kind {
                 Kind::WriteBatch => self.try_batch_frame(from, header, body),
+                Kind::PutReply | Kind::GetReply => self.try_reply_frame(from, header, body),
                 _ => self.try_relay_frame(from, header, body),
             };
         };
@@ -116,6 +119,22 @@ impl<D: Disk> Shard<D> {
         taken
     }
 
+    /// Tries the fast path for a replica's reply to a request that this node has forwarded.
+    #[inline(never)]
+    fn try_reply_frame(&mut self, from: Sender, header: &Header, body: &[u8]) -> bool {
+        let Sender::Member(sender) = from else { return false };
+        let taken = is_enabled()
+            && self.core.is_peer(sender)
+            && self.core.is_in_shard(header.slot)
+            && self.forwards.on_reply_fast(&mut self.core, sender, header, body);
+        if taken {
+            self.core.slow_peers.on_message(sender);
+            self.newest_ring_of(sender, header.slot, header.epoch);
+            self.core.metrics.fast += 1;
+        }
+        taken
+    }
+
     /// Tries the fast path for a write that comes to this node as a relay, or from one.
     #[inline(never)]
     fn try_relay_frame(&mut self, from: Sender, header: &Header, body: &[u8]) -> bool {
@@ -151,8 +170,8 @@ impl<D: Disk> Shard<D> {
             };
             end += header.frame_bytes();
             match header.kind {
-                // An acknowledgement touches no key.
-                Kind::Stored => {}
+                // An acknowledgement or a reply touches no key.
+                Kind::Stored | Kind::PutReply | Kind::GetReply => {}
                 Kind::Fetched => {
                     *pointer =
                         self.gets.fast.get(header.request).and_then(|get| get.value_pointer())
@@ -167,7 +186,7 @@ impl<D: Disk> Shard<D> {
         end
     }
 
-    /// Tries the fast path for a read or a write that this node coordinates.
+    /// Tries the fast path for a read or a write, which this node coordinates or forwards.
     fn try_request(
         &mut self,
         reply_to: ReplyTo,
@@ -199,13 +218,19 @@ impl<D: Disk> Shard<D> {
             return false;
         }
         let core = &mut self.core;
-        match message {
-            MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, options, &put),
-            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, options, &get),
+        let is_coordinated = match &message {
+            MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, options, put),
+            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, options, get),
             MessageRef::Store(_)
             | MessageRef::Stored
             | MessageRef::Fetch(_)
             | MessageRef::Fetched(_) => false,
+        };
+        match reply_to {
+            ReplyTo::Client(origin) if !is_coordinated => {
+                self.forwards.forward_fast(core, origin, (token, options), &message)
+            }
+            _ => is_coordinated,
         }
     }
 
@@ -264,11 +289,12 @@ impl<D: Disk> Shard<D> {
     pub(super) fn move_to_slow_path(&mut self, id: u64) {
         self.puts.move_to_slow_path(&self.core, id);
         self.gets.move_to_slow_path(&self.core, id);
+        self.forwards.move_to_slow_path(&self.core, id);
     }
 
     /// Moves all requests on the fast path to the slow path.
     pub(super) fn move_all_to_slow_path(&mut self) {
-        let ids = [self.puts.fast.all(), self.gets.fast.all()].concat();
+        let ids = [self.puts.fast.all(), self.gets.fast.all(), self.forwards.fast.all()].concat();
         ids.into_iter().for_each(|id| self.move_to_slow_path(id));
     }
 
@@ -279,14 +305,22 @@ impl<D: Disk> Shard<D> {
         if self.next_fast_path_timer().is_none_or(|due| due > now) {
             return true;
         }
-        let late = [self.puts.fast.take_due(now), self.gets.fast.take_due(now)].concat();
+        let late = [
+            self.puts.fast.take_due(now),
+            self.gets.fast.take_due(now),
+            self.forwards.fast.take_due(now),
+        ]
+        .concat();
         late.iter().for_each(|id| self.move_to_slow_path(*id));
         !late.is_empty() || self.next_deadline().is_some_and(|due| due <= now)
     }
 
     /// The earliest time at which a request on the fast path may become late.
     pub(super) fn next_fast_path_timer(&self) -> Option<Duration> {
-        [self.puts.fast.next(), self.gets.fast.next()].into_iter().flatten().min()
+        [self.puts.fast.next(), self.gets.fast.next(), self.forwards.fast.next()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Handles one event on either path, and appends all resulting effects.
@@ -341,7 +375,9 @@ impl<D: Disk> Shard<D> {
         // An encoded context only counts the retired actors that it covers. The list names them.
         let resolved = match &mut frame.message {
             Payload::Response(Response::GetReply(reply)) => {
-                reply.values.iter_mut().try_for_each(|(_, value)| value.resolve(retired))
+                // A reply that is passed on may come from a replica with a longer list.
+                reply.values.iter_mut().for_each(|(_, value)| _ = value.resolve(retired));
+                Ok(())
             }
             Payload::Peer(message) => message.resolve(retired),
             Payload::Relay(Relay { store, .. }) | Payload::Relayed(Relayed { store, .. }) => {

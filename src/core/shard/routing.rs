@@ -443,9 +443,9 @@ impl<D: Disk> Shard<D> {
 
     /// How many requests are in flight on both paths, and how many bytes they hold.
     pub(super) fn in_flight(&self) -> (usize, u64) {
-        let fast = self.puts.fast.len() + self.gets.fast.len();
+        let fast = self.puts.fast.len() + self.gets.fast.len() + self.forwards.fast.len();
         let requests = each_list!(self.len()).into_iter().sum::<usize>();
-        let bytes = self.puts.fast.bytes() + self.gets.fast.bytes();
+        let bytes = self.puts.fast.bytes() + self.gets.fast.bytes() + self.forwards.fast.bytes();
         (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }
 

@@ -7,7 +7,7 @@ use ringdove::wire::control::ControlMessage;
 use ringdove::wire::{
     Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Options, PROTOCOL_FAILURE_REASONS,
     PROTOCOL_TTL_FIELD, Payload, RelayRef, Request, Response, Ttl, Way, WireError, decode, encode,
-    encode_for, split_raw, strip_failure_reason,
+    encode_for, is_plain_reply, split_raw, strip_failure_reason,
 };
 
 use crate::memory;
@@ -54,6 +54,7 @@ pub(crate) fn check(bytes: &[u8]) {
         again.is_some() || MessageRef::read(header.kind, &body).is_none(),
         "a usual message is no message"
     );
+    assert!(again.is_some() || !is_plain_reply(header.kind, &body), "a plain reply is no message");
     // Nodes read the same bytes as a `Payload`, which also translates old encodings.
     if ![Way::Opening, Way::Opened, Way::Control].contains(&header.kind.way()) {
         let as_payload = comes_back(header, &body, Frame::<Payload>::decode, encode);
@@ -86,6 +87,10 @@ fn check_write(frame: &Frame<Request>, body: &[u8]) {
     if let Some(MessageRef::Put(fast)) = MessageRef::read(Kind::Put, body) {
         assert_eq!((fast.writer, fast.ttl), (&*write.put.writer, write.ttl));
         assert_eq!((Some(fast.value), write.check()), (write.put.value.as_deref(), Ok(())));
+        let (mut forwarded, mut encoded) = (Vec::new(), Vec::new());
+        fast.put(&mut forwarded);
+        encode(frame, &mut encoded).expect("a small write fits");
+        assert_eq!(forwarded, encoded[HEADER_BYTES..], "the two paths forward other bytes");
     }
     let mut old = Vec::new();
     encode_for(PROTOCOL_TTL_FIELD - 1, frame, &mut old).expect("a small write fits");

@@ -1,4 +1,4 @@
-//! Three shards in one thread, which serve requests as three nodes would. Requests and frames
+//! Shards in one thread, which serve requests as that many nodes would. Requests and frames
 //! travel as bytes, and every request must get a reply. There are no sockets, and the disks are in
 //! memory.
 //!
@@ -26,9 +26,8 @@ use disk::QuickDisk;
 
 /// How many requests are in flight at a time.
 pub const BATCH: usize = 256;
-const NODES: u16 = 3;
 
-/// Three shards, one for each node.
+/// One shard for each node.
 pub struct Nodes {
     shards: Vec<Shard<QuickDisk>>,
     /// The frames in flight to each node, with their senders.
@@ -56,9 +55,9 @@ pub enum Kind {
 }
 
 impl Nodes {
-    /// Three nodes with this many keys, each with a value of so many bytes.
-    pub fn new(keys: u32, value_bytes: usize) -> Self {
-        let ring = Arc::new(rings::ring_of((1..=NODES).map(rings::member)));
+    /// So many nodes with this many keys, each with a value of so many bytes.
+    pub fn new(count: u16, keys: u32, value_bytes: usize) -> Self {
+        let ring = Arc::new(rings::ring_of((1..=count).map(rings::member)));
         let start = |number: u16| {
             let (store, _) =
                 Store::open(QuickDisk::default(), Options::default()).expect("an empty disk");
@@ -68,7 +67,7 @@ impl Nodes {
                 ..ShardConfig::default()
             };
             let mut shard = Shard::new(store, config);
-            let others = (1..=NODES).filter(|other| *other != number);
+            let others = (1..=count).filter(|other| *other != number);
             let peer = Peer { liveness: Liveness::Up, shards: 1 };
             let view = View {
                 me: MemberNumber(number),
@@ -80,8 +79,8 @@ impl Nodes {
             shard
         };
         let mut nodes = Nodes {
-            shards: (1..=NODES).map(start).collect(),
-            inboxes: vec![Vec::new(); NODES.into()],
+            shards: (1..=count).map(start).collect(),
+            inboxes: vec![Vec::new(); count.into()],
             spare: Vec::new(),
             now: Duration::from_secs(1),
             keys,
@@ -106,16 +105,18 @@ impl Nodes {
         self.write_batch(kind, |_, random| random.random_range(0..keys));
     }
 
-    /// The frames that all shards have handled on each path. The other counters are those of the
+    /// The frames that all shards have handled on each path, and the requests that they have
+    /// forwarded. The other counters are those of the
     /// last shard.
     pub fn metrics(&self) -> Metrics {
         let all = self.shards.iter().map(Shard::metrics);
         all.reduce(|sum, next| Metrics {
             fast: sum.fast + next.fast,
             slow: sum.slow + next.slow,
+            forwards: sum.forwards + next.forwards,
             ..next
         })
-        .expect("there are three")
+        .expect("there are nodes")
     }
 
     fn now(&self) -> Now {

@@ -1,5 +1,5 @@
-//! Prints what a request costs in the shards of three nodes together: `ringdove-speed
-//! [put|get|both] [KEYS] [BATCHES]`.
+//! Prints what a request costs in the shards of all nodes together: `ringdove-speed [put|get|both]
+//! [KEYS] [BATCHES] [NODES]`.
 
 use std::time::{Duration, Instant};
 
@@ -19,10 +19,11 @@ fn main() -> Result<(), String> {
     let number = |place: usize, otherwise: u32| match args.get(place).map(|text| text.parse()) {
         None => Ok(otherwise),
         Some(Ok(number @ 1..)) => Ok(number),
-        Some(_) => Err(format!("{:?} is not a number of keys or batches", args[place])),
+        Some(_) => Err(format!("{:?} is not a number of keys, batches or nodes", args[place])),
     };
     let (keys, batches) = (number(1, 100_000)?, number(2, 400)?);
-    let mut nodes = Nodes::new(keys, 100);
+    let count = u16::try_from(number(3, 3)?).ok().filter(|count| *count <= 100);
+    let mut nodes = Nodes::new(count.ok_or("there are at most 100 nodes")?, keys, 100);
     println!(
         "| request | keys | µs | steps of the reference | allocations | frames handled as messages |"
     );

@@ -3,14 +3,23 @@
 
 use ringdove_speed::{BATCH, Kind, Nodes};
 
-/// The limit on allocations for each request, in the shards of all three nodes together. It is
+/// The limit on allocations for each request, in the shards of all nodes together. It is
 /// above zero because some allocations are made for each batch.
 const MOST: [(Kind, f64); 2] = [(Kind::Put, 0.3), (Kind::Get, 0.1)];
 const BATCHES: u64 = 40;
 
 #[test]
 fn a_plain_request_builds_no_message_and_allocates_next_to_nothing() {
-    let mut nodes = Nodes::new(20_000, 100);
+    stays_on_the_fast_path(3);
+}
+
+#[test]
+fn so_does_a_forwarded_request() {
+    stays_on_the_fast_path(6);
+}
+
+fn stays_on_the_fast_path(count: u16) {
+    let mut nodes = Nodes::new(count, 20_000, 100);
     for (kind, most) in MOST {
         // Buffers grow to their size first.
         nodes.prepare(kind);
@@ -23,9 +32,15 @@ fn a_plain_request_builds_no_message_and_allocates_next_to_nothing() {
         let after = nodes.metrics();
         assert_eq!(after.slow, before.slow, "{kind:?}");
         // A read takes the request, one fetch and its answer. A write takes the request, two stores
-        // and their acknowledgements.
+        // and their acknowledgements. Forwarding adds a request and a reply.
+        let forwards = after.forwards - before.forwards;
+        assert_eq!(forwards > 0, count > 3);
         let frames = if kind == Kind::Get { 3 } else { 5 };
-        assert_eq!(after.fast - before.fast, frames * BATCHES * BATCH as u64, "{kind:?}");
+        assert_eq!(
+            after.fast - before.fast,
+            frames * BATCHES * BATCH as u64 + 2 * forwards,
+            "{kind:?}"
+        );
         let each = allocations as f64 / (BATCHES * BATCH as u64) as f64;
         assert!(each < most, "{kind:?}: {each} allocations");
     }

@@ -108,19 +108,6 @@ impl SlowPeers {
         members.sort_by_key(|member| self.rank(*member, now));
         members.into_iter().collect()
     }
-
-    /// Moves the slow members to the end, and otherwise keeps the order. Forwarded requests use
-    /// this instead of `ranked`, because they could overtake each other whenever their route
-    /// changes.
-    pub(in crate::shard) fn slow_last<C: FromIterator<MemberNumber>>(
-        &self,
-        now: Duration,
-        members: impl Iterator<Item = MemberNumber>,
-    ) -> C {
-        let (slow, others): (Vec<_>, Vec<_>) =
-            members.partition(|member| self.is_slow(*member, now));
-        others.into_iter().chain(slow).collect()
-    }
 }
 
 #[cfg(test)]
@@ -131,7 +118,7 @@ mod tests {
     fn a_slow_peer_is_asked_last_until_it_sends_a_message() {
         let members = [1, 2, 3].map(MemberNumber);
         let [first, second, _] = members;
-        let order = |slow: &SlowPeers, now| slow.slow_last::<Vec<_>>(now, members.into_iter());
+        let order = |slow: &SlowPeers, now| slow.ranked::<Vec<_>>(now, members.into_iter());
         let mut slow = SlowPeers::default();
         slow.on_request_sent(first, SLOW_AFTER);
         slow.on_request_sent(first, SLOW_AFTER * 2);

@@ -10,8 +10,10 @@
 //! When no replica can be reached, this node keeps a sloppy write as hints. It answers a read from
 //! its hints if the read is available or at level one (`ready`).
 
+mod fast_path;
 mod other_zone;
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use super::core::Core;
 use super::hints::Hints;
 use super::in_flight::continuations::Ready;
 use super::in_flight::waiting::Waiting;
+use super::in_flight::window::Window;
 use super::replies::{Head, ReplyTo};
 use super::zones;
 use crate::ring::{MemberNumber, Token};
@@ -30,6 +33,7 @@ use crate::wire::{
     SideEffect, WaitMessage, Watched,
 };
 
+use fast_path::{Buffers, FastForward};
 use other_zone::{answer_from_other_zone, request_for_other_zone};
 
 /// A client's request that was forwarded to a replica.
@@ -61,6 +65,12 @@ pub(super) struct Forward {
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
     pub(super) waiting: Waiting<Forward>,
+    pub(super) fast: Window<FastForward>,
+    /// The buffers of finished requests on the fast path, for reuse.
+    buffers: Vec<Buffers>,
+    /// How many requests of both paths are in flight for each token. It spares most requests the
+    /// search for an earlier one with their key.
+    by_token: foldhash::HashMap<Token, u32>,
     /// Until when a request may be in flight that went to another zone, and not to the replica
     /// that is usually asked first.
     detours_until: Duration,
@@ -82,8 +92,9 @@ impl Forwards {
         let wait_until = request.wait_ms().map(|wait_ms| core.end_of_wait(wait_ms));
         let due = wait_until.unwrap_or(core.now.elapsed);
         let deadline = due + timeout;
-        let replicas =
-            self.replicas(core, token, options, wait_until.is_none().then_some(deadline));
+        let mut replicas = Vec::new();
+        let ordered_until = wait_until.is_none().then_some(deadline);
+        self.order_replicas(core, (token, options), ordered_until, &mut replicas);
         let hedge_delay = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
@@ -94,14 +105,13 @@ impl Forwards {
             out_of_scope: Vec::new(),
             is_safe_to_retry,
             pending: BTreeSet::new(),
-            untried: replicas,
+            untried: replicas.into(),
             wait_until,
             deadline,
             hedge_delay,
             failure: None,
         };
-        core.metrics.forwards += 1;
-        let id = core.ids.draw();
+        let id = self.begin(core, token);
         if wait_until.is_some() {
             core.waits.insert(reply_to, id);
         }
@@ -109,47 +119,79 @@ impl Forwards {
         self.try_next_replica(core, id, forward);
     }
 
-    /// The replicas that are up, in the order in which they will be asked. The own zone comes
-    /// first, and within a zone slow replicas come last. A request that keeps its order with
-    /// others for the key has a `deadline`.
-    fn replicas<D: Disk>(
+    /// Counts a new request, and returns its ID.
+    fn begin<D: Disk>(&mut self, core: &mut Core<D>, token: Token) -> u64 {
+        core.metrics.forwards += 1;
+        *self.by_token.entry(token).or_default() += 1;
+        core.ids.draw()
+    }
+
+    /// Forgets a request that has ended on the slow path.
+    fn end(&mut self, id: u64, token: Token) {
+        self.waiting.remove(id);
+        self.count_down(token);
+    }
+
+    fn count_down(&mut self, token: Token) {
+        if let Entry::Occupied(mut count) = self.by_token.entry(token) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+
+    /// Fills `replicas` with those that are up, in the order in which they will be asked. The own
+    /// zone comes first, and within a zone slow replicas come last. A request that keeps its order
+    /// with others for the key has a `deadline`.
+    fn order_replicas<D: Disk>(
         &mut self,
         core: &Core<D>,
-        token: Token,
-        options: Options,
+        (token, options): (Token, Options),
         deadline: Option<Duration>,
-    ) -> VecDeque<MemberNumber> {
+        replicas: &mut Vec<MemberNumber>,
+    ) {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let may_ask = |it: MemberNumber| options.available || zones::is_in_scope(view, options, it);
         let replica_set = view.ring.replica_set(token.slot()).iter().copied();
-        let up = replica_set.filter(|replica| view.is_up(*replica) && may_ask(*replica));
+        replicas.extend(replica_set.filter(|replica| view.is_up(*replica) && may_ask(*replica)));
+        let usual = replicas.iter().copied().min_by_key(|replica| !view.is_near(*replica));
         let now = core.now.elapsed;
-        let has_slow = up.clone().any(|replica| core.slow_peers.is_slow(replica, now));
-        let mut replicas: VecDeque<MemberNumber> = core.slow_peers.slow_last(now, up.clone());
+        let has_slow = replicas.iter().any(|replica| core.slow_peers.is_slow(*replica, now));
+        // Lagging replicas keep their place, because requests could overtake each other whenever
+        // their route changes.
+        if has_slow {
+            replicas.sort_by_key(|replica| core.slow_peers.is_slow(*replica, now));
+        }
         if options.local {
             // Another zone makes the answer short, so even a late replica of this one comes first.
-            replicas.make_contiguous().sort_by_key(|replica| !view.is_near(*replica));
+            replicas.sort_by_key(|replica| !view.is_near(*replica));
         } else {
-            zones::nearest_first(view, &core.slow_peers, replicas.make_contiguous());
+            zones::nearest_first(view, &core.slow_peers, replicas);
         }
-        let Some(deadline) = deadline else { return replicas };
-        let same = |other: &Forward| (other.token == token).then(|| other.pending.last().copied());
+        let Some(deadline) = deadline else { return };
         // A replica that has just become slow may still hold an earlier request for this key. This
         // one follows it there, however long that takes, so that they take effect in order. The
         // same holds for a request on its way to another zone.
         if (has_slow || now < self.detours_until)
-            && let Some(before) = self.waiting.latest(same).flatten()
+            && let Some(before) = self.latest_replica_of(core, token)
             && let Some(index) = replicas.iter().position(|replica| *replica == before)
         {
-            replicas.remove(index);
-            replicas.push_front(before);
+            replicas[..=index].rotate_right(1);
         }
-        if let Some(first) = replicas.front().filter(|first| !view.is_near(**first))
-            && up.min_by_key(|replica| !view.is_near(*replica)) != Some(*first)
-        {
+        if replicas.first().is_some_and(|first| usual != Some(*first) && !view.is_near(*first)) {
             self.detours_until = self.detours_until.max(deadline);
         }
-        replicas
+    }
+
+    /// The replica that has the latest request in flight for this token.
+    fn latest_replica_of<D: Disk>(&self, core: &Core<D>, token: Token) -> Option<MemberNumber> {
+        self.by_token.get(&token)?;
+        let slow =
+            self.waiting.latest(|it| (it.token == token).then(|| it.pending.last().copied()));
+        let fast = self.fast.latest(|it| (it.token == token).then(|| Some(it.replica())));
+        // IDs may wrap around.
+        slow.into_iter().chain(fast).min_by_key(|(id, _)| core.ids.0.wrapping_sub(*id))?.1
     }
 
     /// Sends the request to the next replica that is up. Gives up if there is none and no answer is
@@ -164,7 +206,7 @@ impl Forwards {
     }
 
     fn give_up_on_replicas<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
-        self.waiting.remove(id);
+        self.end(id, forward.token);
         core.ready.push_back(Ready::NoReplica(forward.reply_to, forward.request, forward.failure));
     }
 
@@ -188,7 +230,7 @@ impl Forwards {
                 self.try_next_replica(core, id, forward);
             }
             answer => {
-                self.waiting.remove(id);
+                self.end(id, forward.token);
                 let answer = match forward.out_of_scope.contains(&from) {
                     true => answer_from_other_zone(answer, needed(core, &forward)),
                     false => answer,
@@ -200,7 +242,7 @@ impl Forwards {
 
     /// Tells the client of a watch that no change was seen, and lets the replicas forget it.
     pub(super) fn end_watch<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
-        self.waiting.remove(id);
+        self.end(id, forward.token);
         for replica in forward.pending {
             core.send(replica, Head::key(forward.token, id), WaitMessage::EndWait);
         }
@@ -265,7 +307,7 @@ impl Forwards {
 
     /// Tells the client that a replica may have applied the write, and that no answer will come.
     fn reply_unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
-        self.waiting.remove(id);
+        self.end(id, forward.token);
         core.metrics.unknowns += 1;
         let reply = PutReply {
             outcome: Outcome::Unknown,
@@ -322,19 +364,22 @@ fn hints_suffice(forward: &Forward, hints: &Hints) -> bool {
 
 /// The request as a replica gets it.
 fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Request {
-    // The replica must give up a little earlier than this node, so that its own report of a timeout
-    // still arrives.
     let wait = forward.wait_until.map(|until| until.saturating_sub(core.now.elapsed));
-    let left =
-        forward.deadline.saturating_sub(core.now.elapsed + wait.unwrap_or_default()) * 9 / 10;
+    let left = forward.deadline.saturating_sub(core.now.elapsed + wait.unwrap_or_default());
     let mut request = forward.request.clone();
     if let Some(wait) = wait {
         request.limit_wait(wait.as_millis() as u64);
     }
     let hop = request.hop_mut().expect("a request about a key");
-    *hop.timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
+    *hop.timeout_ms = timeout_of_replica(left);
     *hop.forwarded = true;
     request
+}
+
+/// The timeout in a forwarded request, in milliseconds. The replica must give up a little earlier
+/// than this node, so that its own report of a timeout still arrives.
+fn timeout_of_replica(left: Duration) -> u32 {
+    u32::try_from((left * 9 / 10).as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
 /// Whether a failure is caused by the state of one node, so that another replica may succeed.

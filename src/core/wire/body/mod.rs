@@ -18,6 +18,7 @@ mod relay;
 mod replica;
 mod request;
 
+pub(super) use parts::WriteParts;
 pub(super) use replica::HAS_SUBKEYS;
 pub(super) use request::{HAS_DEADLINE, HAS_TTL, take_ttl};
 

@@ -39,7 +39,7 @@ const INVALID_KEY: Malformed =
 const RENEWED_ENTRY: [u8; 2] = [0x80, 0];
 
 /// What a message has for each dot: a value, a preview of it, or a note that the receiver has it.
-pub(super) trait DotPayload: Sized {
+pub(in crate::wire) trait DotPayload: Sized {
     /// The minimum encoded size, by which a count is checked before memory is allocated.
     const MIN_BYTES: usize;
 
@@ -108,7 +108,7 @@ impl DotPayload for ValuePreview {
 }
 
 /// Appends parts. The counterpart of the methods of [`BodyReader`].
-pub(super) trait WriteParts {
+pub(in crate::wire) trait WriteParts {
     fn put_flag(&mut self, flag: bool);
     fn put_level(&mut self, level: Level);
     fn put_key(&mut self, key: &Key);

@@ -7,7 +7,7 @@
 //! decoders read the same fields from the bytes that they accept. Not here: the formats (`body`),
 //! and what a node does with the messages (`shard`).
 
-use super::body::{HAS_DEADLINE, HAS_SUBKEYS, HAS_TTL, take_ttl};
+use super::body::{HAS_DEADLINE, HAS_SUBKEYS, HAS_TTL, WriteParts, take_ttl};
 use super::legacy::ttl::split_writer;
 use super::{Kind, Level, NAME_BYTES_MAX, Ttl, write};
 use crate::causality::{Dot, ValueRef, VersionVectorRef};
@@ -125,7 +125,9 @@ impl Kind {
     pub fn may_take_fast_path(self) -> bool {
         let of_keys = matches!(self, Kind::Put | Kind::Get | Kind::Store | Kind::Fetch);
         let of_peers = matches!(self, Kind::Stored | Kind::Fetched | Kind::WriteBatch);
-        of_keys || of_peers || matches!(self, Kind::Relay | Kind::Relayed)
+        let passed_on =
+            matches!(self, Kind::Relay | Kind::Relayed | Kind::PutReply | Kind::GetReply);
+        of_keys || of_peers || passed_on
     }
 }
 
@@ -210,6 +212,23 @@ impl<'a> PutRef<'a> {
         let (strict, value) = (options & STRICT != 0, reader.rest());
         Some(PutRef { level, strict, timeout_ms, operation, writer, ttl, key, context, value })
     }
+
+    /// Appends the body, which [`Frame::decode`](super::Frame::decode) reads as a
+    /// [`Write`](super::Write).
+    pub fn put(&self, out: &mut Vec<u8>) {
+        let basis = if self.context.is_some() { VALUE_AND_CONTEXT } else { VALUE_AND_OVERWRITE };
+        let deadline = self.ttl.and_then(|ttl| ttl.deadline);
+        let ttl = self.ttl.map_or(0, |_| HAS_TTL) | deadline.map_or(0, |_| HAS_DEADLINE);
+        out.put_level(self.level);
+        out.put_byte(basis | ttl | if self.strict { STRICT } else { 0 });
+        out.put_u32_le(self.timeout_ms);
+        out.put_u128_le(self.operation);
+        out.put_run(self.writer.as_bytes());
+        out.put_run(self.key);
+        self.context.into_iter().for_each(|context| out.put_run(context));
+        self.ttl.map(|ttl| ttl.ms).into_iter().chain(deadline).for_each(|it| out.put_varint(it));
+        out.extend_from_slice(self.value);
+    }
 }
 
 impl<'a> GetRef<'a> {
@@ -221,6 +240,37 @@ impl<'a> GetRef<'a> {
         let key = key(reader.rest())?;
         floor.is_empty().then_some(GetRef { level, timeout_ms, key })
     }
+
+    /// Appends the body, which [`decode`](super::decode) reads as a [`Get`](super::Get).
+    pub fn put(&self, out: &mut Vec<u8>) {
+        out.put_level(self.level);
+        out.put_u32_le(self.timeout_ms);
+        out.put_run(&[]);
+        out.extend_from_slice(self.key);
+    }
+}
+
+/// Whether a body is a valid reply that has met its level: to a write, or to a read that has found
+/// at most one value. A node can pass such a reply on as it is.
+pub fn is_plain_reply(kind: Kind, body: &[u8]) -> bool {
+    let check = || match (kind, body) {
+        // The outcome `Ok`, the counts, two bytes of siblings, and the flag that a dot follows.
+        (Kind::PutReply, &[0, replicas, fallbacks, needed, _, _, 1, ref rest @ ..]) => {
+            dot(&mut Reader::new(rest)).map(|_| replicas.saturating_add(fallbacks) >= needed)
+        }
+        // No omitted values (two bytes), and replicas as the source.
+        (Kind::GetReply, &[answered, needed, 0, 0, 0, ref rest @ ..]) if answered >= needed => {
+            let mut reader = Reader::new(rest);
+            let _context = reader.run().ok()?;
+            match reader.byte().ok()? {
+                0 => Some(reader.rest().is_empty()),
+                1 => dot(&mut reader).map(|_| ValueRef::is_valid(reader.rest())),
+                _ => None,
+            }
+        }
+        _ => None,
+    };
+    check() == Some(true)
 }
 
 impl<'a> StoreRef<'a> {
