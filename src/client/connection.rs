@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::future::{Future, poll_fn};
 use std::net::Shutdown;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ pub(super) struct Connection {
     wake_writer: Sender<()>,
     wake_sweeper: Sender<()>,
     wake_watcher: Sender<()>,
-    /// The index of the endpoint that was dialled.
+    /// The index of the endpoint that was dialled. For a replica it is the number of endpoints.
     pub(super) endpoint: usize,
     pub(super) welcome: Welcome,
 }
@@ -112,6 +112,8 @@ struct Shared {
     /// The number of socket reads that returned bytes of replies. A change shows that the node
     /// serves requests.
     reads: AtomicU64,
+    /// The highest epoch of the ring that a reply has named.
+    epoch: AtomicU32,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +126,9 @@ struct State {
     broken: Option<NoReply>,
     /// Whether a request has timed out, or the node has sent nothing for too long.
     silent: bool,
-    /// `None` if the client has no other endpoint to go to.
+    /// When the first request was sent since the node was last heard from.
+    unanswered_since: Option<Instant>,
+    /// `None` if the client has no other node to go to.
     heartbeat: Option<Heartbeat>,
 }
 
@@ -205,6 +209,7 @@ impl Shared {
     /// Notes that bytes have arrived, and wakes the writes that waited for a sign of life.
     fn on_heard(&self) {
         let mut state = self.state();
+        state.unanswered_since = None;
         if state.heartbeat.as_mut().is_some_and(|heartbeat| heartbeat.on_heard(Instant::now())) {
             let blocked = std::mem::take(&mut state.blocked_senders);
             drop(state);
@@ -270,7 +275,8 @@ impl Connection {
         let permits = Permits::new(IN_FLIGHT_MAX);
         let is_watched = heartbeat.is_some();
         let state = Mutex::new(State { heartbeat, ..State::default() });
-        let shared = Shared { state, permits, carries, reads: AtomicU64::new(0) };
+        let shared =
+            Shared { state, permits, carries, reads: AtomicU64::new(0), epoch: AtomicU32::new(0) };
         let shared = Arc::new(shared);
         let (wake_writer, written) = async_channel::bounded(1);
         let (wake_sweeper, swept) = async_channel::bounded(1);
@@ -290,6 +296,16 @@ impl Connection {
     /// Whether new requests may use this connection.
     pub(super) fn is_usable(&self) -> bool {
         self.shared.state().is_usable()
+    }
+
+    /// Whether the node has sent nothing for so long since it was given a request.
+    pub(super) fn is_silent_for(&self, time: Duration) -> bool {
+        self.shared.state().unanswered_since.is_some_and(|since| since.elapsed() >= time)
+    }
+
+    /// The highest epoch of the ring that the node's replies have named.
+    pub(super) fn epoch(&self) -> u32 {
+        self.shared.epoch.load(Ordering::Relaxed)
     }
 
     /// Sends a request, once there is room for it. If this future is dropped early, nothing was
@@ -316,6 +332,7 @@ impl Connection {
         let bytes = state.outbox.len() - unsent;
         let waiting = WaitingRequest { deadlines, reads, bytes, progress: Progress::Sent(None) };
         state.waiting.insert(frame.request, waiting);
+        state.unanswered_since.get_or_insert_with(Instant::now);
         drop(state);
         // A full channel means that the task has a wake-up pending already.
         if writer_sleeps {
@@ -464,6 +481,7 @@ fn is_only_heartbeat(bytes: &[u8]) -> bool {
 
 fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
     while let Some(frame) = Frame::<Response>::split(buffer)? {
+        shared.epoch.fetch_max(frame.epoch.0, Ordering::Relaxed);
         let mut state = shared.state();
         // The caller may have dropped the request. Then the reply is dropped, too.
         let Some(waiting) = state.waiting.get_mut(&frame.request) else { continue };

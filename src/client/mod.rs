@@ -1,4 +1,5 @@
-//! The library client: one pipelined connection to any node of a cluster.
+//! The library client: a pipelined connection to any node of a cluster, and to the replicas of its
+//! keys.
 //!
 //! ```no_run
 //! use ringdove::client::{Client, ClientError, ClientOptions, Key, Level};
@@ -17,8 +18,9 @@
 //! }
 //! ```
 //!
-//! A [`Client`] is cheap to clone, and its clones share the connection. A request is sent when it
-//! is awaited. Up to 256 requests are in flight at a time, and their replies come in any order.
+//! A [`Client`] is cheap to clone, and its clones share the connections. A request is sent when it
+//! is awaited. Up to 256 requests are in flight on each connection, and their replies come in any
+//! order.
 //!
 //! # Counters and collections
 //!
@@ -56,6 +58,18 @@
 //!
 //! [`Client::watch`] gives a stream of the states of one key, and [`Client::changes`] a stream of
 //! the keys that change in a bucket. Both go on at another endpoint when their node fails.
+//!
+//! # Routing
+//!
+//! Every node takes every request, and forwards it if it is not a replica of the key. A busy client
+//! saves that hop. After its first hundred requests it fetches the ring, and from then on it sends
+//! such requests to a replica in the zone of the node that it is connected to. It follows changes
+//! of the ring, and closes these connections after a minute without requests.
+//!
+//! A request goes to the connected node instead if no such replica is up, accepts a connection at
+//! the address that `ringdove members` shows, and answers promptly. So does a request that a
+//! replica has refused, and every request of a client whose token may not read the ring.
+//! [`Client::endpoints_only`] turns routing off.
 //!
 //! # Failover
 //!
@@ -101,9 +115,7 @@
 //! # }
 //! ```
 //!
-//! Invariant: an unknown outcome is reported as unknown, never as a success or a failure. Not here:
-//! which nodes are the replicas of a key. Every node takes every request, and forwards it if
-//! necessary.
+//! Invariant: an unknown outcome is reported as unknown, never as a success or a failure.
 
 mod backoff;
 mod checks;
@@ -111,6 +123,7 @@ mod client_error;
 mod conditional;
 mod connection;
 mod dial;
+mod direct;
 mod error;
 mod failover;
 mod heartbeat;
@@ -124,6 +137,7 @@ mod request;
 mod response;
 mod retry_policy;
 mod ring_changes;
+pub(crate) mod routes;
 mod serial;
 mod spares;
 mod stable;
@@ -186,7 +200,7 @@ pub use crate::wire::{
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};
 use dial::ClientIdentity;
 use pool::Pool;
-use request::millis;
+use retry_policy::millis;
 
 ringdove_core::released_names!(client);
 
@@ -213,7 +227,7 @@ impl Default for ClientOptions {
     }
 }
 
-/// A client of a cluster. Clones share one connection.
+/// A client of a cluster. Clones share their connections.
 ///
 /// `E` is the error type of its requests: [`ClientError`] after [`Client::connect`], and
 /// [`RequestError`] after [`Client::open`].
@@ -221,6 +235,8 @@ impl Default for ClientOptions {
 pub struct Client<E = ClientError> {
     pool: Arc<Pool>,
     options: Arc<ClientOptions>,
+    /// Whether requests may go straight to the replicas of their keys.
+    is_routed: bool,
     error: PhantomData<fn() -> E>,
 }
 
@@ -269,7 +285,7 @@ impl Client<RequestError> {
             options.connect_timeout,
         ));
         pool.connection().await?;
-        Ok(Client { pool, options: Arc::new(options), error: PhantomData })
+        Ok(Client { pool, options: Arc::new(options), is_routed: true, error: PhantomData })
     }
 }
 
@@ -278,7 +294,14 @@ impl<E: From<RequestError>> Client<E> {
     /// [`ClientError`]. It shares the connection.
     pub fn with_error_type<F: From<RequestError>>(&self) -> Client<F> {
         let (pool, options) = (Arc::clone(&self.pool), Arc::clone(&self.options));
-        Client { pool, options, error: PhantomData }
+        Client { pool, options, is_routed: self.is_routed, error: PhantomData }
+    }
+
+    /// A clone that sends all requests to an endpoint, and never connects to other members. Use it
+    /// if clients must stay behind a proxy, or if there are too many of them for a connection from
+    /// each to every node.
+    pub fn endpoints_only(&self) -> Self {
+        Client { is_routed: false, ..self.with_error_type() }
     }
 
     /// How the connected node described itself in the handshake. `None` while there is no

@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
-use super::request::{Boxed, millis, whole_millis};
+use super::request::{Boxed, whole_millis};
+use super::retry_policy::millis;
 use super::{Client, ClientError, RequestError, retry_policy};
 use crate::key::Key;
 use crate::wire::{Action, Consistency, Level, Operation, PutReply, Renew, Request, Response};

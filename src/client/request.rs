@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::retry_policy::millis;
 use super::{Client, ClientError, GetResponse, Pending, PutResponse, RequestError};
 use crate::wire::{
     Basis, Get, Level, Message, Options, Put, Request, Response, Ttl, Write, legacy,
@@ -266,9 +267,4 @@ impl<'a, E: From<RequestError>> IntoFuture for PutRequest<'a, E> {
 /// A TTL or a time since 1970 as it is sent: whole milliseconds, rounded down.
 pub(super) fn whole_millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// A duration as it is sent: whole milliseconds, at least one, and at most about seven weeks.
-pub(super) fn millis(wait: Duration) -> u32 {
-    u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1)
 }

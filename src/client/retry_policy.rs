@@ -1,14 +1,26 @@
-//! Turns the end of a request into a result or an error, depending on what the request may have
-//! changed.
+//! How long a request may take, and how its end becomes a result or an error. Both depend on what
+//! the request may have changed.
 //!
 //! Invariant: a change that may have happened is reported as unknown, never as failed.
 
-use std::time::Duration;
+use std::pin::pin;
+use std::time::{Duration, Instant};
 
-use super::connection::NoReply;
+use futures_lite::future;
+
+use super::connection::{Deadlines, NoReply};
 use super::error::{RequestError, Unknown};
 use super::response::PutResponse;
-use crate::wire::{Answer, Outcome, Response, SideEffect};
+use crate::rt;
+use crate::wire::{Answer, Outcome, Request, Response, SideEffect};
+
+/// The client waits this much longer than the timeout that it gives the node, so that the node's
+/// own report of a timeout can arrive.
+pub(super) const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
+
+/// The shortest silence of a node after which a read is hedged, that is, sent to another node as
+/// well.
+const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// How long the client waits at least for the outcome of a ring change. A node waits up to 20
 /// seconds for that outcome, because it may have to wait for the next leader. When nothing can be
@@ -31,6 +43,20 @@ impl RetryPolicy {
             SideEffect::Ring => RING_CHANGE_TIMEOUT,
             SideEffect::None => self.wait.map_or(Duration::ZERO, |wait| wait + self.timeout),
             SideEffect::Write { .. } => Duration::ZERO,
+        }
+    }
+
+    /// The deadlines of an attempt that is sent now. If it is a read that can be hedged
+    /// `elsewhere`, a silent node is reported early.
+    pub(super) fn deadlines(&self, deadline: Instant, elsewhere: bool) -> Deadlines {
+        let now = Instant::now();
+        let half = deadline.saturating_duration_since(now) / 2;
+        Deadlines {
+            reply: deadline.max(now + self.min_timeout()),
+            // Silence is what a wait for a change expects.
+            silence: (elsewhere && self.side_effect == SideEffect::None && self.wait.is_none())
+                .then(|| now + half.max(HEDGE_DELAY_MIN)),
+            needs_live_node: self.side_effect != SideEffect::None,
         }
     }
 
@@ -90,6 +116,30 @@ impl RetryPolicy {
             NoReply::Protocol(why) => format!("the node broke the protocol: {why}"),
         }
     }
+}
+
+/// Waits for a future until `deadline`, and starts a timer only if it has to wait.
+pub(super) async fn within<T>(
+    deadline: Instant,
+    future: impl Future<Output = T>,
+) -> Result<T, rt::TimedOut> {
+    let mut future = pin!(future);
+    match future::poll_once(future.as_mut()).await {
+        Some(done) => Ok(done),
+        None => rt::timeout(deadline.saturating_duration_since(Instant::now()), future).await,
+    }
+}
+
+/// Limits the node's timeout to the time left, so that its own report of a timeout still arrives.
+pub(super) fn cap_timeout(request: &mut Request, left: Duration) {
+    if let Some(hop) = request.hop_mut() {
+        *hop.timeout_ms = millis(left).min(*hop.timeout_ms);
+    }
+}
+
+/// A duration as it is sent: whole milliseconds, at least one, and at most about seven weeks.
+pub(super) fn millis(wait: Duration) -> u32 {
+    u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
 pub(super) fn unknown(

@@ -1,28 +1,28 @@
-//! The nodes of a benchmark, and which of them are the replicas of a slot.
+//! The nodes that a client may send requests to, and which of them are the replicas of a slot.
 //!
 //! Invariant: a node keeps its index in the list, even when it is no longer a member.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 
-use crate::cli::connection::with_port;
-use crate::cli::error::CliError;
 use crate::ring::Slot;
 use crate::wire::{MemberInfo, RingInfo};
 
 /// A node that requests may be sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Node {
+pub(crate) struct Node {
     /// The node's name in messages.
     pub name: String,
     /// The node's addresses. There are several only if an endpoint's host name resolves to several.
     pub addrs: Vec<SocketAddr>,
+    /// The node's zone, or empty.
+    pub zone: String,
     /// Whether the node was up when the routes were last updated.
     pub up: bool,
 }
 
 /// Where requests go.
 #[derive(Debug, Default)]
-pub(super) struct Routes {
+pub(crate) struct Routes {
     pub nodes: Vec<Node>,
     /// The indices in `nodes` of the current members.
     pub members: Vec<usize>,
@@ -33,46 +33,41 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    /// Routes by which any request may go to any of these endpoints.
-    pub(super) fn to_endpoints(endpoints: &[String]) -> Result<Self, CliError> {
-        let mut nodes = Vec::new();
-        for endpoint in endpoints.iter().map(|endpoint| with_port(endpoint)) {
-            let addrs = endpoint.to_socket_addrs().map_err(|error| {
-                CliError::usage(
-                    format!("the endpoint {endpoint} has no address: {error}"),
-                    "correct it, or leave it out",
-                )
-            })?;
-            nodes.push(Node { name: endpoint, addrs: addrs.collect(), up: true });
-        }
+    /// Routes by which any request may go to any of these nodes.
+    #[cfg(feature = "cli")]
+    pub(crate) fn to_any_of(nodes: Vec<Node>) -> Self {
         let members: Vec<usize> = (0..nodes.len()).collect();
-        Ok(Routes { nodes, partitions: vec![(0, members.clone())], members, epoch: None })
+        Routes { nodes, partitions: vec![(0, members.clone())], members, epoch: None }
     }
 
     /// Routes by which each request goes to a replica of its key.
-    pub(super) fn to_replicas(ring: &RingInfo, members: &[MemberInfo]) -> Self {
+    #[cfg(any(test, feature = "cli"))]
+    pub(crate) fn to_replicas(ring: &RingInfo, members: &[MemberInfo]) -> Self {
         let mut routes = Routes::default();
         routes.update_from_ring(ring, members);
         routes
     }
 
-    /// Whether the ring may change the routes.
-    pub(super) fn follow_ring(&self) -> bool {
-        self.epoch.is_some()
+    /// The epoch of the ring that the routes come from, if they come from one.
+    #[cfg(feature = "cli")]
+    pub(crate) fn epoch(&self) -> Option<u32> {
+        self.epoch
     }
 
-    /// Updates the routes, unless they already come from a ring with this epoch.
-    pub(super) fn update_from_ring(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
-        if self.epoch == Some(ring.epoch) {
-            return;
-        }
+    /// Updates the routes, and which members are up.
+    pub(crate) fn update_from_ring(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
         self.epoch = Some(ring.epoch);
         self.members.clear();
         let mut places = Vec::new();
         for member in members {
             let Ok(addr) = member.addr.parse::<SocketAddr>() else { continue };
             let up = member.state.starts_with('U');
-            let node = Node { name: member.name.clone(), addrs: vec![addr], up };
+            let node = Node {
+                name: member.name.clone(),
+                addrs: vec![addr],
+                zone: member.zone.clone(),
+                up,
+            };
             let place = self.nodes.iter().position(|known| known.addrs == node.addrs);
             let place = place.unwrap_or(self.nodes.len());
             match self.nodes.get_mut(place) {
@@ -91,8 +86,13 @@ impl Routes {
             .collect();
     }
 
+    /// The index in `nodes` of the member with this name.
+    pub(crate) fn member_named(&self, name: &str) -> Option<usize> {
+        self.members.iter().rev().copied().find(|member| self.nodes[*member].name == name)
+    }
+
     /// The indices in `nodes` of the replicas of a slot.
-    pub(super) fn replicas(&self, slot: Slot) -> &[usize] {
+    pub(crate) fn replicas(&self, slot: Slot) -> &[usize] {
         let after = self.partitions.partition_point(|(first, _)| *first <= slot.number());
         self.partitions.get(after.wrapping_sub(1)).map_or(&[], |(_, replicas)| replicas)
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::request::{Boxed, millis};
+use super::request::Boxed;
+use super::retry_policy::millis;
 use super::types::after_write;
 use super::{Client, ClientError, GetRequest, GetResponse, InvalidRequest, RequestError};
 use crate::causality::{Dot, Value};

@@ -4,8 +4,8 @@
 
 use std::future::Future;
 use std::marker::PhantomData;
-use std::pin::{Pin, pin};
-use std::sync::{Arc, Weak};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -15,25 +15,17 @@ use super::Client;
 use super::checks::{check_protocol, check_request};
 use super::client_error::ClientError;
 use super::connection::{Connection, Deadlines, NoReply, SendError, SentRequest};
+use super::direct::{self, Attempt};
 use super::error::RequestError;
 use super::invalid::InvalidRequest;
-use super::pool::Pool;
-use super::request::millis;
-use super::retry_policy::RetryPolicy;
+use super::pool::{Pool, Route};
+use super::retry_policy::{RetryPolicy, TIMEOUT_GRACE, cap_timeout, within};
 use crate::ring::{Epoch, Token};
 use crate::rt;
 use crate::wire::{FailureCode, Frame, Message, Outcome, Request, Response, SideEffect};
 
-/// The client waits this much longer than the timeout that it gives the node, so that the node's
-/// own report of a timeout can arrive.
-const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
-
 /// The pause before a node that is not ready is asked again.
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
-
-/// The shortest silence of a node after which a read is hedged, that is, sent to another node as
-/// well.
-const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
 impl<E: From<RequestError>> Client<E> {
     /// Sends a `Put`, `Get` or `Question` and waits for its reply. Until the request's timeout:
@@ -56,6 +48,15 @@ impl<E: From<RequestError>> Client<E> {
         let mut tries = self.pool.len() + 1;
         // The first attempt of a hedged read. Its silent node may still be the first to answer.
         let mut earlier: Option<SentRequest> = None;
+        let route = self.route(&frame, &policy);
+        if let Some(route) = &route
+            && let Some(sent) = direct::send(route, &mut frame, &policy, (deadline, true)).await
+        {
+            match direct::finish(route, sent, &mut frame, &policy, deadline).await {
+                Attempt::Final(ended) => return policy.outcome(ended),
+                Attempt::Untaken(silent) => earlier = silent,
+            }
+        }
         loop {
             let elsewhere = self.pool.len() > 1 && tries > 1;
             let mut sent = match self.send_by(deadline, &mut frame, &policy, elsewhere).await {
@@ -159,8 +160,37 @@ impl<E: From<RequestError>> Client<E> {
     pub(super) async fn start_request(&self, request: Request) -> Result<Pending<E>, E> {
         let (mut frame, policy) = self.prepare(request)?;
         let deadline = Instant::now() + policy.timeout;
-        let sent = self.send_by(deadline, &mut frame, &policy, false).await?;
-        Ok(Pending { sent, policy, pool: Arc::downgrade(&self.pool), error: PhantomData })
+        let route = self.route(&frame, &policy);
+        let direct = match &route {
+            Some(route) => direct::send(route, &mut frame, &policy, (deadline, false)).await,
+            None => None,
+        };
+        let stage = match (direct, route) {
+            (Some(sent), Some(route)) => {
+                let client = self.with_error_type::<RequestError>();
+                Stage::AtReplica(Rest(Mutex::new(Box::pin(async move {
+                    // The endpoint would have tried the other replicas, too.
+                    match direct::finish(&route, sent, &mut frame, &policy, deadline).await {
+                        Attempt::Final(ended) => policy.outcome(ended),
+                        Attempt::Untaken(_) => policy.outcome(
+                            client.send_by(deadline, &mut frame, &policy, false).await?.await,
+                        ),
+                    }
+                }))))
+            }
+            (_, _route) => {
+                let sent = self.send_by(deadline, &mut frame, &policy, false).await?;
+                Stage::AtEndpoint { sent, policy, pool: Arc::downgrade(&self.pool), _route }
+            }
+        };
+        Ok(Pending { stage, error: PhantomData })
+    }
+
+    /// The route of a request for a key. A wait for a change always goes to the endpoint.
+    fn route(&self, frame: &Frame<Request>, policy: &RetryPolicy) -> Option<Route> {
+        let may_route =
+            self.is_routed && policy.wait.is_none() && frame.message.spec().keyed().is_some();
+        may_route.then(|| self.pool.route(frame.token))?
     }
 
     /// Sends a request before the deadline. If it is a read that can be hedged `elsewhere`, a
@@ -172,16 +202,7 @@ impl<E: From<RequestError>> Client<E> {
         policy: &RetryPolicy,
         elsewhere: bool,
     ) -> Result<SentRequest, RequestError> {
-        let now = Instant::now();
-        let half = deadline.saturating_duration_since(now) / 2;
-        let deadlines = Deadlines {
-            reply: deadline.max(now + policy.min_timeout()),
-            // Silence is what a wait for a change expects.
-            silence: (elsewhere && policy.side_effect == SideEffect::None && policy.wait.is_none())
-                .then(|| now + half.max(HEDGE_DELAY_MIN)),
-            needs_live_node: policy.side_effect != SideEffect::None,
-        };
-        let sent = within(deadline, self.send(frame, deadlines)).await;
+        let sent = within(deadline, self.send(frame, policy.deadlines(deadline, elsewhere))).await;
         sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout }))
     }
 
@@ -223,23 +244,47 @@ impl<E: From<RequestError>> Client<E> {
 #[derive(Debug)]
 #[must_use = "await it for the reply"]
 pub struct Pending<E = ClientError> {
-    sent: SentRequest,
-    policy: RetryPolicy,
-    pool: Weak<Pool>,
+    stage: Stage,
     error: PhantomData<fn() -> E>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    AtEndpoint { sent: SentRequest, policy: RetryPolicy, pool: Weak<Pool>, _route: Option<Route> },
+    AtReplica(Rest),
+}
+
+type BoxedReply = Pin<Box<dyn Future<Output = Result<Response, RequestError>> + Send>>;
+
+/// What remains to be done for a request. The mutex is never locked; it keeps [`Pending`] `Sync`.
+struct Rest(Mutex<BoxedReply>);
+
+impl std::fmt::Debug for Rest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rest").finish_non_exhaustive()
+    }
 }
 
 impl<E: From<RequestError>> Future for Pending<E> {
     type Output = Result<Message, E>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let ended = std::task::ready!(Pin::new(&mut self.sent).poll(context));
-        if ended.as_ref().is_ok_and(lacks_replicas)
-            && let Some(pool) = self.pool.upgrade()
-        {
-            pool.move_on(self.sent.connection());
-        }
-        Poll::Ready(self.policy.outcome(ended).map(Message::from).map_err(E::from))
+        let outcome = match &mut self.stage {
+            Stage::AtReplica(Rest(rest)) => {
+                let rest = rest.get_mut().expect("it is never locked");
+                std::task::ready!(rest.as_mut().poll(context))
+            }
+            Stage::AtEndpoint { sent, policy, pool, .. } => {
+                let ended = std::task::ready!(Pin::new(&mut *sent).poll(context));
+                if ended.as_ref().is_ok_and(lacks_replicas)
+                    && let Some(pool) = pool.upgrade()
+                {
+                    pool.move_on(sent.connection());
+                }
+                policy.outcome(ended)
+            }
+        };
+        Poll::Ready(outcome.map(Message::from).map_err(E::from))
     }
 }
 
@@ -269,22 +314,6 @@ async fn reply_or_pending(sent: SentRequest) -> Result<Response, NoReply> {
     match sent.await {
         Ok(message) if !lacks_replicas(&message) => Ok(message),
         Ok(_) | Err(_) => future::pending().await,
-    }
-}
-
-/// Waits for a future until `deadline`, and starts a timer only if it has to wait.
-async fn within<T>(deadline: Instant, future: impl Future<Output = T>) -> Result<T, rt::TimedOut> {
-    let mut future = pin!(future);
-    match future::poll_once(future.as_mut()).await {
-        Some(done) => Ok(done),
-        None => rt::timeout(deadline.saturating_duration_since(Instant::now()), future).await,
-    }
-}
-
-/// Limits the node's timeout to the time left, so that its own report of a timeout still arrives.
-fn cap_timeout(request: &mut Request, left: Duration) {
-    if let Some(hop) = request.hop_mut() {
-        *hop.timeout_ms = millis(left).min(*hop.timeout_ms);
     }
 }
 

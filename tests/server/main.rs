@@ -35,6 +35,7 @@ mod redis;
 mod renewals;
 mod restored;
 mod rollback;
+mod routing;
 mod salvage;
 mod secret;
 mod split;

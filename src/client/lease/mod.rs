@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 use super::backoff::Backoff;
 use super::invalid::LEASE_TTL_MAX;
-use super::request::{millis, whole_millis};
+use super::request::whole_millis;
+use super::retry_policy::millis;
 use super::serial::{Serial, unfitting};
 use super::{Client, ClientError, InvalidRequest, RequestError};
 use crate::key::Key;

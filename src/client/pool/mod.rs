@@ -1,10 +1,11 @@
 //! Chooses the node for new requests. The client uses one node at a time, and fails over when the
 //! connection breaks, the node stops replying, or another node serves what this one refused.
 //!
-//! Invariant: all new requests go through one connection. Requests in flight on an abandoned
-//! connection may still be answered there. Not here: the order in which endpoints are tried
-//! (`failover`), and which spare connections are kept (`spares`).
+//! Invariant: one endpoint is in use at a time. Requests in flight on an abandoned connection may
+//! still be answered there. Not here: the order in which endpoints are tried (`failover`), which
+//! spare connections are kept (`spares`), and the connections to replicas (`replicas`).
 
+mod replicas;
 mod waits;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,6 +22,8 @@ use super::staggered::Staggered;
 use crate::rt;
 use crate::wire::Welcome;
 
+use replicas::Replicas;
+pub(super) use replicas::Route;
 pub(super) use waits::Reservation;
 use waits::WaitPools;
 
@@ -45,6 +48,7 @@ pub(super) struct Pool {
     carries: Carries,
     /// The pools for this client's waits for a change.
     pub(super) waits: WaitPools,
+    replicas: Arc<Mutex<Replicas>>,
 }
 
 #[derive(Debug)]
@@ -138,6 +142,7 @@ impl Pool {
             dialling_spare,
             carries,
             waits,
+            replicas: Arc::default(),
         }
     }
 

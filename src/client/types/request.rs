@@ -7,7 +7,8 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use super::results::{Decode, append};
-use crate::client::request::{Boxed, millis};
+use crate::client::request::Boxed;
+use crate::client::retry_policy::millis;
 use crate::client::{Client, ClientError, InvalidRequest, RequestError, retry_policy};
 use crate::key::Key;
 use crate::wire::{

@@ -9,7 +9,7 @@ use futures_lite::Stream;
 
 use super::waiter::Waiter;
 use super::{Items, Source};
-use crate::client::request::millis;
+use crate::client::retry_policy::millis;
 use crate::client::{Client, ClientError, RequestError, Versioned};
 use crate::key::Key;
 use crate::wire::{

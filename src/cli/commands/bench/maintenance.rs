@@ -85,7 +85,7 @@ impl Links {
             self.expire_requests(at, now, ended);
         }
         self.dial(now);
-        if self.routes.follow_ring() && now >= self.asked + RECONNECT_INTERVAL {
+        if self.routes.epoch().is_some() && now >= self.asked + RECONNECT_INTERVAL {
             self.asked = now;
             self.ask_for_ring(now);
         }

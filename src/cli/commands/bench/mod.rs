@@ -1,8 +1,8 @@
 //! `bench`: measures reads and writes, with percentiles of the latency that a client sees.
 //!
 //! `schedule` says when requests are due, and `requests` generates them. `links` sends each to a
-//! node that `routes` offers and `selector` considers the fastest. `event_loop` drives all of
-//! these, `stats` counts the outcomes, and `report` prints them.
+//! node that the client's `Routes` offer and `selector` considers the fastest. `event_loop` drives
+//! all of these, `stats` counts the outcomes, and `report` prints them.
 //!
 //! Invariant: the client costs little CPU time compared with the nodes: it has one thread, one
 //! poll, and no task per request.
@@ -15,28 +15,28 @@ mod maintenance;
 mod policy;
 mod report;
 mod requests;
-mod routes;
 mod schedule;
 mod selector;
 mod stats;
 mod timer;
 
 use std::io;
+use std::net::ToSocketAddrs;
 use std::time::{Duration, Instant};
 
 use self::event_loop::{EventLoop, Results};
 use self::links::Links;
 use self::requests::{Requests, millis};
-use self::routes::Routes;
 use self::schedule::Schedule;
 use self::stats::Stats;
 use crate::cli::args::{BenchArgs, Common, Format};
-use crate::cli::connection::{Client, connect, wrong_answer};
+use crate::cli::connection::{Client, connect, with_port, wrong_answer};
 use crate::cli::credentials::credentials;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::words::{count, grouped, size};
+use crate::client::routes::{Node, Routes};
 use crate::key::Key;
 use crate::rt;
 use crate::server::raise_open_files_limit;
@@ -100,13 +100,28 @@ pub(crate) async fn bench(
 async fn routes(common: &Common, client: Client, args: &BenchArgs) -> Result<Routes, CliError> {
     if args.endpoints_only {
         let endpoints = common.endpoint.clone();
-        return rt::blocking(move || Routes::to_endpoints(&endpoints)).await;
+        return rt::blocking(move || to_endpoints(&endpoints)).await;
     }
     let Answer::Ring(ring) = client.ask(Question::Ring).await? else { return Err(wrong_answer()) };
     match client.ask(Question::Members).await? {
         Answer::Members(members) => Ok(Routes::to_replicas(&ring, &members)),
         _ => Err(wrong_answer()),
     }
+}
+
+/// Routes by which any request may go to any of these endpoints.
+fn to_endpoints(endpoints: &[String]) -> Result<Routes, CliError> {
+    let mut nodes = Vec::new();
+    for endpoint in endpoints.iter().map(|endpoint| with_port(endpoint)) {
+        let addrs = endpoint.to_socket_addrs().map_err(|error| {
+            CliError::usage(
+                format!("the endpoint {endpoint} has no address: {error}"),
+                "correct it, or leave it out",
+            )
+        })?;
+        nodes.push(Node { name: endpoint, addrs: addrs.collect(), zone: String::new(), up: true });
+    }
+    Ok(Routes::to_any_of(nodes))
 }
 
 /// Prints a note for each unreachable node. Returns the number of reachable ones; it is an error if

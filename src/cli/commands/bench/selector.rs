@@ -15,7 +15,7 @@
 //! after another.
 //!
 //! Invariant: the choice depends only on the events that were reported here. Not here: which nodes
-//! are replicas of a key (`routes`), and which can take requests at all (`links`).
+//! are replicas of a key (`Routes`), and which can take requests at all (`links`).
 
 use std::time::{Duration, Instant};
 
