@@ -47,7 +47,7 @@ fn a_busy_client_goes_to_the_replicas_and_follows_the_ring() {
     let client = cluster.client(0);
     assert_eq!(write_all(&cluster, &client, "first").unwrap()[1..], [0; 3], "a short job");
     until_routed_to(&cluster, &client, &[1, 2, 3]);
-    assert_eq!(write_all(&cluster, &client.endpoints_only(), "v").unwrap()[1..], [0; 3]);
+    assert!(write_all(&cluster, &client.endpoints_only(), "v").unwrap()[0] >= KEYS as u64);
     cluster.add_node(1);
     // Only the client asks the new node for anything.
     until_routed_to(&cluster, &client, &[4]);

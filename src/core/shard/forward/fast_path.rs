@@ -41,7 +41,7 @@ pub(super) struct Buffers {
 #[derive(Debug)]
 pub(in crate::shard) struct FastForward {
     origin: Origin,
-    pub(super) token: Token,
+    token: Token,
     began: Duration,
     /// The client's timeout, which the frame does not have.
     timeout_ms: u32,
@@ -50,7 +50,7 @@ pub(in crate::shard) struct FastForward {
 
 impl FastForward {
     /// The replica that has the request.
-    pub(super) fn replica(&self) -> MemberNumber {
+    fn replica(&self) -> MemberNumber {
         self.buffers.replicas[0]
     }
 }
@@ -98,7 +98,7 @@ impl Forwards {
         }
         let (began, timeout) = (core.now.elapsed, core.config.timeout(timeout_ms));
         let mut buffers = self.buffers.pop().unwrap_or_default();
-        self.order_replicas(core, (token, options), Some(began + timeout), &mut buffers.replicas);
+        self.order_replicas(core, (token, options), true, &mut buffers.replicas);
         let view = core.view.as_ref().expect("admitted only with a ring");
         // A local request is changed for a replica in another zone.
         let is_in_scope = |it: &MemberNumber| zones::is_in_scope(view, options, *it);
@@ -106,7 +106,7 @@ impl Forwards {
             self.recycle(buffers);
             return false;
         };
-        let id = self.begin(core, token);
+        let id = self.begin(core, token, Some(replica));
         let final_options = options.with_by_policy(false).with_no_default_ttl(false);
         let (flags, slot, epoch) =
             (final_options.to_flags() | FLAG_FORWARDED, token.slot(), core.epoch());

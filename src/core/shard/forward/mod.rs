@@ -68,12 +68,9 @@ pub(super) struct Forwards {
     pub(super) fast: Window<FastForward>,
     /// The buffers of finished requests on the fast path, for reuse.
     buffers: Vec<Buffers>,
-    /// How many requests of both paths are in flight for each token. It spares most requests the
-    /// search for an earlier one with their key.
-    by_token: foldhash::HashMap<Token, u32>,
-    /// Until when a request may be in flight that went to another zone, and not to the replica
-    /// that is usually asked first.
-    detours_until: Duration,
+    /// For each token with requests in flight on either path: their number, and the replica that
+    /// the latest of them has gone to.
+    by_token: foldhash::HashMap<Token, (u32, Option<MemberNumber>)>,
 }
 
 impl Forwards {
@@ -93,8 +90,7 @@ impl Forwards {
         let due = wait_until.unwrap_or(core.now.elapsed);
         let deadline = due + timeout;
         let mut replicas = Vec::new();
-        let ordered_until = wait_until.is_none().then_some(deadline);
-        self.order_replicas(core, (token, options), ordered_until, &mut replicas);
+        self.order_replicas(core, (token, options), wait_until.is_none(), &mut replicas);
         let hedge_delay = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
@@ -111,7 +107,7 @@ impl Forwards {
             hedge_delay,
             failure: None,
         };
-        let id = self.begin(core, token);
+        let id = self.begin(core, token, None);
         if wait_until.is_some() {
             core.waits.insert(reply_to, id);
         }
@@ -119,10 +115,16 @@ impl Forwards {
         self.try_next_replica(core, id, forward);
     }
 
-    /// Counts a new request, and returns its ID.
-    fn begin<D: Disk>(&mut self, core: &mut Core<D>, token: Token) -> u64 {
+    /// Counts a new request with its replica, if that is chosen already. Returns its ID.
+    fn begin<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        token: Token,
+        to: Option<MemberNumber>,
+    ) -> u64 {
         core.metrics.forwards += 1;
-        *self.by_token.entry(token).or_default() += 1;
+        let (count, latest) = self.by_token.entry(token).or_default();
+        (*count, *latest) = (*count + 1, to.or(*latest));
         core.ids.draw()
     }
 
@@ -133,71 +135,54 @@ impl Forwards {
     }
 
     fn count_down(&mut self, token: Token) {
-        if let Entry::Occupied(mut count) = self.by_token.entry(token) {
-            *count.get_mut() -= 1;
-            if *count.get() == 0 {
-                count.remove();
+        if let Entry::Occupied(mut requests) = self.by_token.entry(token) {
+            requests.get_mut().0 -= 1;
+            if requests.get().0 == 0 {
+                requests.remove();
             }
         }
     }
 
     /// Fills `replicas` with those that are up, in the order in which they will be asked. The own
-    /// zone comes first, and within a zone slow replicas come last. A request that keeps its order
-    /// with others for the key has a `deadline`.
+    /// zone comes first, and within a zone slow replicas come last. `is_ordered` says whether the
+    /// request keeps its order with others for the key.
     fn order_replicas<D: Disk>(
-        &mut self,
+        &self,
         core: &Core<D>,
         (token, options): (Token, Options),
-        deadline: Option<Duration>,
+        is_ordered: bool,
         replicas: &mut Vec<MemberNumber>,
     ) {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let may_ask = |it: MemberNumber| options.available || zones::is_in_scope(view, options, it);
         let replica_set = view.ring.replica_set(token.slot()).iter().copied();
         replicas.extend(replica_set.filter(|replica| view.is_up(*replica) && may_ask(*replica)));
-        let usual = replicas.iter().copied().min_by_key(|replica| !view.is_near(*replica));
-        let now = core.now.elapsed;
-        let has_slow = replicas.iter().any(|replica| core.slow_peers.is_slow(*replica, now));
-        // Lagging replicas keep their place, because requests could overtake each other whenever
-        // their route changes.
-        if has_slow {
-            replicas.sort_by_key(|replica| core.slow_peers.is_slow(*replica, now));
-        }
+        // Lagging replicas keep their place, so that the route of a key changes seldom.
+        replicas.sort_by_key(|replica| core.slow_peers.is_slow(*replica, core.now.elapsed));
         if options.local {
             // Another zone makes the answer short, so even a late replica of this one comes first.
             replicas.sort_by_key(|replica| !view.is_near(*replica));
         } else {
             zones::nearest_first(view, &core.slow_peers, replicas);
         }
-        let Some(deadline) = deadline else { return };
-        // A replica that has just become slow may still hold an earlier request for this key. This
-        // one follows it there, however long that takes, so that they take effect in order. The
-        // same holds for a request on its way to another zone.
-        if (has_slow || now < self.detours_until)
-            && let Some(before) = self.latest_replica_of(core, token)
-            && let Some(index) = replicas.iter().position(|replica| *replica == before)
+        // The order may have been another when an earlier request for this key was sent. This one
+        // follows it, however slow that replica is, so that they take effect in order.
+        if is_ordered
+            && let Some((_, before)) = self.by_token.get(&token)
+            && let Some(index) = replicas.iter().position(|replica| Some(*replica) == *before)
         {
             replicas[..=index].rotate_right(1);
         }
-        if replicas.first().is_some_and(|first| usual != Some(*first) && !view.is_near(*first)) {
-            self.detours_until = self.detours_until.max(deadline);
-        }
-    }
-
-    /// The replica that has the latest request in flight for this token.
-    fn latest_replica_of<D: Disk>(&self, core: &Core<D>, token: Token) -> Option<MemberNumber> {
-        self.by_token.get(&token)?;
-        let slow =
-            self.waiting.latest(|it| (it.token == token).then(|| it.pending.last().copied()));
-        let fast = self.fast.latest(|it| (it.token == token).then(|| Some(it.replica())));
-        // IDs may wrap around.
-        slow.into_iter().chain(fast).min_by_key(|(id, _)| core.ids.0.wrapping_sub(*id))?.1
     }
 
     /// Sends the request to the next replica that is up. Gives up if there is none and no answer is
     /// pending.
     fn try_next_replica<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
+        let is_hedge = !forward.pending.is_empty();
         send_to_next_replica(core, id, &mut forward);
+        if !is_hedge && let Some((_, latest)) = self.by_token.get_mut(&forward.token) {
+            *latest = forward.pending.first().copied().or(*latest);
+        }
         if forward.pending.is_empty() {
             self.give_up_on_replicas(core, id, forward);
         } else {

@@ -124,14 +124,6 @@ impl<T> Waiting<T> {
         self.waiters.iter().filter(|(_, waiter)| meets(waiter)).map(|(id, _)| *id).collect()
     }
 
-    /// The result of `pick` for the newest request for which it gives one, with its ID.
-    pub(in crate::shard) fn latest<R>(&self, pick: impl Fn(&T) -> Option<R>) -> Option<(u64, R)> {
-        self.waiters
-            .iter()
-            .rev()
-            .find_map(|(id, waiter)| Some((*id, pick(waiter.request.as_ref()?)?)))
-    }
-
     /// Whether any request meets a condition. Requests that are taken are skipped.
     pub(in crate::shard) fn any(&self, is: impl Fn(&T) -> bool) -> bool {
         self.waiters.values().filter_map(|waiter| waiter.request.as_ref()).any(is)

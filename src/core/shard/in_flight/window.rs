@@ -139,13 +139,6 @@ impl<T> Window<T> {
         taken.map(|(place, _)| self.first.wrapping_add(place as u64)).collect()
     }
 
-    /// The result of `pick` for the newest request for which it gives one, with its ID.
-    pub(in crate::shard) fn latest<R>(&self, pick: impl Fn(&T) -> Option<R>) -> Option<(u64, R)> {
-        self.waiters.iter().enumerate().rev().find_map(|(place, waiter)| {
-            Some((self.first.wrapping_add(place as u64), pick(&waiter.as_ref()?.request)?))
-        })
-    }
-
     /// Whether any request meets a condition.
     pub(in crate::shard) fn any(&self, is: impl Fn(&T) -> bool) -> bool {
         self.waiters.iter().flatten().any(|place| is(&place.request))
