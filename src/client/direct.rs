@@ -4,6 +4,7 @@
 //! it is a read. The endpoint then tries all replicas, and its hints, as it does without routing.
 //! Not here: the choice of the replica (`pool`), and all later attempts (`submit`).
 
+use std::ops::ControlFlow;
 use std::time::Instant;
 
 use super::checks::check_protocol;
@@ -11,14 +12,6 @@ use super::connection::{NoReply, SentRequest};
 use super::pool::Route;
 use super::retry_policy::{RetryPolicy, TIMEOUT_GRACE, cap_timeout, within};
 use crate::wire::{FailureCode, Frame, Request, Response, SideEffect};
-
-/// How the attempt has ended.
-pub(super) enum Attempt {
-    /// The request has ended like this.
-    Final(Result<Response, NoReply>),
-    /// The endpoint must take the request. A read whose replica is silent may still be answered.
-    Untaken(Option<SentRequest>),
-}
 
 /// Sends a request to the replica of its route. `None` if nothing was sent.
 pub(super) async fn send(
@@ -33,15 +26,16 @@ pub(super) async fn send(
     within(deadline, sending).await.ok()?.ok()
 }
 
-/// Waits for the replica's answer. If the endpoint must take the request, its timeout is cut to the
-/// time that is left.
+/// Waits for the replica's answer, and breaks with the end of the request. If the endpoint must
+/// take the request instead, its timeout is cut to the time that is left. A read whose replica is
+/// silent may then still be answered there.
 pub(super) async fn finish(
     route: &Route,
     mut sent: SentRequest,
     frame: &mut Frame<Request>,
     policy: &RetryPolicy,
     deadline: Instant,
-) -> Attempt {
+) -> ControlFlow<Result<Response, NoReply>, Option<SentRequest>> {
     let ended = (&mut sent).await;
     let (is_untaken, is_unwell) = match &ended {
         Ok(Response::Failure(reason)) => match reason.code() {
@@ -55,7 +49,7 @@ pub(super) async fn finish(
                 (false, false)
             }
         },
-        Ok(_) => return Attempt::Final(ended),
+        Ok(_) => return ControlFlow::Break(ended),
         Err(NoReply::TimedOut) => (false, true),
         Err(NoReply::Silent | NoReply::Broken(_) | NoReply::Protocol(_)) => {
             (policy.side_effect == SideEffect::None, true)
@@ -66,8 +60,8 @@ pub(super) async fn finish(
     }
     let left = deadline.saturating_duration_since(Instant::now() + TIMEOUT_GRACE);
     if !is_untaken || left.is_zero() {
-        return Attempt::Final(ended);
+        return ControlFlow::Break(ended);
     }
     cap_timeout(&mut frame.message, left);
-    Attempt::Untaken(matches!(ended, Err(NoReply::Silent)).then_some(sent))
+    ControlFlow::Continue(matches!(ended, Err(NoReply::Silent)).then_some(sent))
 }

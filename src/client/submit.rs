@@ -4,6 +4,7 @@
 
 use std::future::Future;
 use std::marker::PhantomData;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
@@ -15,7 +16,7 @@ use super::Client;
 use super::checks::{check_protocol, check_request};
 use super::client_error::ClientError;
 use super::connection::{Connection, Deadlines, NoReply, SendError, SentRequest};
-use super::direct::{self, Attempt};
+use super::direct;
 use super::error::RequestError;
 use super::invalid::InvalidRequest;
 use super::pool::{Pool, Route};
@@ -30,6 +31,8 @@ const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 impl<E: From<RequestError>> Client<E> {
     /// Sends a `Put`, `Get` or `Question` and waits for its reply. Until the request's timeout:
     ///
+    /// - A request that a replica has refused, or a read that it does not answer, goes to the
+    ///   endpoint.
     /// - A read is retried when its connection breaks, and is hedged at another node when its node
     ///   is silent for half of the time.
     /// - A request that a node refused because it is not ready is retried at another node, or at
@@ -53,8 +56,8 @@ impl<E: From<RequestError>> Client<E> {
             && let Some(sent) = direct::send(route, &mut frame, &policy, (deadline, true)).await
         {
             match direct::finish(route, sent, &mut frame, &policy, deadline).await {
-                Attempt::Final(ended) => return policy.outcome(ended),
-                Attempt::Untaken(silent) => earlier = silent,
+                ControlFlow::Break(ended) => return policy.outcome(ended),
+                ControlFlow::Continue(silent) => earlier = silent,
             }
         }
         loop {
@@ -151,8 +154,8 @@ impl<E: From<RequestError>> Client<E> {
 
     /// Sends a `Put`, `Get` or `Question` and returns a future of its reply, so that a caller can
     /// pipeline many requests without a task for each. This method waits only while 256 requests
-    /// are in flight, or a write waits for the answer to a heartbeat. The request is not retried,
-    /// but after a refusal for lack of replicas, later ones go to another endpoint.
+    /// are in flight, or a write waits for the answer to a heartbeat. A request that the endpoint
+    /// has got is not retried, but after a refusal for lack of replicas, later ones go to another.
     pub async fn start(&self, message: Message) -> Result<Pending<E>, E> {
         self.start_request(as_request(message)?).await
     }
@@ -171,8 +174,8 @@ impl<E: From<RequestError>> Client<E> {
                 Stage::AtReplica(Rest(Mutex::new(Box::pin(async move {
                     // The endpoint would have tried the other replicas, too.
                     match direct::finish(&route, sent, &mut frame, &policy, deadline).await {
-                        Attempt::Final(ended) => policy.outcome(ended),
-                        Attempt::Untaken(_) => policy.outcome(
+                        ControlFlow::Break(ended) => policy.outcome(ended),
+                        ControlFlow::Continue(_) => policy.outcome(
                             client.send_by(deadline, &mut frame, &policy, false).await?.await,
                         ),
                     }
