@@ -12,6 +12,9 @@ const VERSION: u8 = 4;
 const HEAD_BYTES: usize = 9;
 const SKIP_METADATA: u8 = 0x02;
 const VALUES: u8 = 0x01;
+/// The flags of a result with rows.
+const ONE_TABLE: usize = 0x01;
+const NO_METADATA: usize = 0x04;
 
 /// What a client asks for. The values are those on the wire.
 #[derive(Clone, Copy)]
@@ -106,11 +109,30 @@ pub fn stream_of(reply: &[u8]) -> usize {
     u16::from_be_bytes([reply[2], reply[3]]).into()
 }
 
+/// Takes the description of the columns off a result, and returns their number. The result of a
+/// lightweight transaction has their names even if the request has asked to leave them out.
+fn skip_metadata(body: &mut &[u8]) -> Fallible<usize> {
+    let (flags, columns) = (number(body, 4)?, number(body, 4)?);
+    let skip_names = |body: &mut &[u8], count: usize| {
+        (0..count).try_for_each(|_| number(body, 2).and_then(|length| take(body, length).map(drop)))
+    };
+    if flags & NO_METADATA == 0 {
+        // A keyspace and a table are named once, or else for each column.
+        let (once, each) = if flags & ONE_TABLE != 0 { (2, 1) } else { (0, 3) };
+        skip_names(body, once)?;
+        for _ in 0..columns {
+            skip_names(body, each)?;
+            let _simple_type = take(body, 2)?;
+        }
+    }
+    Ok(columns)
+}
+
 fn result(mut body: &[u8]) -> Fallible<Reply<'_>> {
     match number(&mut body, 4)? {
         1 => Ok(Reply::Void),
         2 => {
-            let (_flags, columns) = (number(&mut body, 4)?, number(&mut body, 4)?);
+            let columns = skip_metadata(&mut body)?;
             if number(&mut body, 4)? == 0 {
                 return Ok(Reply::NoRow);
             }
@@ -268,12 +290,15 @@ mod tests {
     fn reads_replies_only_when_they_are_complete() {
         let row = b"\0\0\0\x02\0\0\0\x04\0\0\0\x01\0\0\0\x01\0\0\0\x03abc";
         let two = b"\0\0\0\x02\0\0\0\x04\0\0\0\x02\0\0\0\x01\0\0\0\x01\0\0\0\0\x02ab";
+        let named =
+            b"\0\0\0\x02\0\0\0\x01\0\0\0\x01\0\x01k\0\x01t\0\x01c\0\x04\0\0\0\x01\0\0\0\x01\x01";
         let none = b"\0\0\0\x02\0\0\0\x04\0\0\0\x01\0\0\0\0";
         let replies = [
             (frame(2, b""), Reply::Ready),
             (frame(8, b"\0\0\0\x01"), Reply::Void),
             (frame(8, row), Reply::Row(b"abc", None)),
             (frame(8, two), Reply::Row(b"\0", Some(b"ab"))),
+            (frame(8, named), Reply::Row(b"\x01", None)),
             (frame(8, none), Reply::NoRow),
             (frame(8, b"\0\0\0\x04\0\x02idrest"), Reply::Prepared(b"id")),
         ];

@@ -13,8 +13,8 @@ pub fn form(nodes: &[(SocketAddr, u16)], servers: &mut [Process]) -> Fallible<()
     wait_until("all nodes of Redis listen", servers, || {
         Ok(nodes.iter().all(|(addr, _)| connect(*addr).is_ok()))
     })?;
-    let run = |at: usize, words: &str| {
-        let words = Vec::from_iter(words.split(' ').map(str::as_bytes));
+    let run = |at: usize, line: &str| {
+        let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
         Fallible::Ok(String::from_utf8(ask(&mut connect(nodes[at].0)?, &words)?.1)?)
     };
     let first_slot = |leader: usize| (leader * SLOTS).div_ceil(nodes.len() / 3);
