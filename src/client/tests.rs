@@ -35,7 +35,8 @@ fn connect(endpoints: &[&str]) -> Result<Client, ClientError> {
     let connect_timeout = TEST_TIMEOUT;
     let options =
         ClientOptions { name: "till-3".to_owned(), connect_timeout, ..ClientOptions::default() };
-    block_on(Client::connect(endpoints, options))
+    // A script does not expect to be asked for the ring.
+    block_on(Client::connect(endpoints, options)).map(|client| client.endpoints_only())
 }
 
 fn key(name: &str) -> Key {
