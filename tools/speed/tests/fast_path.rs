@@ -3,24 +3,24 @@
 
 use ringdove_speed::{BATCH, Kind, Nodes};
 
-/// The limit on allocations for each request, in the shards of all nodes together. It is
-/// above zero because some allocations are made for each batch.
-const MOST: [(Kind, f64); 2] = [(Kind::Put, 0.3), (Kind::Get, 0.1)];
 const BATCHES: u64 = 40;
 
 #[test]
 fn a_plain_request_builds_no_message_and_allocates_next_to_nothing() {
-    stays_on_the_fast_path(3);
+    stays_on_the_fast_path(3, [(Kind::Put, 0.3), (Kind::Get, 0.1)]);
 }
 
 #[test]
 fn so_does_a_forwarded_request() {
-    stays_on_the_fast_path(6);
+    // Each node gets fewer requests, so its buffers take longer to reach their size.
+    stays_on_the_fast_path(6, [(Kind::Put, 1.2), (Kind::Get, 0.2)]);
 }
 
-fn stays_on_the_fast_path(count: u16) {
+/// `limits` has the most allocations for each request, in the shards of all nodes together. They
+/// are above zero because some allocations are made for each batch.
+fn stays_on_the_fast_path(count: u16, limits: [(Kind, f64); 2]) {
     let mut nodes = Nodes::new(count, 20_000, 100);
-    for (kind, most) in MOST {
+    for (kind, most) in limits {
         // Buffers grow to their size first.
         nodes.prepare(kind);
         nodes.serve();
