@@ -6,7 +6,6 @@ mod conditional;
 mod load;
 mod null_node;
 mod options;
-mod placement;
 mod ports;
 mod process;
 mod report;

@@ -3,6 +3,7 @@
 mod cassandra;
 mod etcd;
 mod null;
+mod placement;
 mod redis;
 mod ringdove;
 
@@ -130,7 +131,7 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 /// The bytes of a key, the same for all stores.
-pub fn key(number: u32) -> [u8; 16] {
+fn key(number: u32) -> [u8; 16] {
     let mut key = [b'0'; 16];
     let mut rest = number;
     for digit in key.iter_mut().rev() {

@@ -3,12 +3,12 @@
 use std::net::TcpStream;
 use std::process::Command;
 
+use super::placement::Placement;
 use super::{Cluster, Environment, loopback};
 use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::null_node::{Kind, append, first};
 use crate::options::Store;
-use crate::placement::Placement;
 use crate::process::{Process, wait_until};
 
 pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {

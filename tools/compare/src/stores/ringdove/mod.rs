@@ -14,13 +14,13 @@ use ringdove::wire::{
     self, Answer, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put, Question,
 };
 
+use super::placement::Placement;
 use super::redis::Redis;
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
 use crate::conditional::{Measure, measure};
 use crate::load::{Client, Polled, Protocol, Work};
 use crate::options::{Read, Store};
-use crate::placement::Placement;
 use crate::process::{Process, is_installed};
 use http::Http;
 use serial::Serial;

@@ -1,12 +1,12 @@
 //! Which nodes are the replicas of a key: the ring with which Ringdove founds a cluster.
 
-#[path = "../../../src/core/rings.rs"]
+#[path = "../../../../src/core/rings.rs"]
 mod rings;
 
 use ringdove::key::Key;
 use ringdove::ring::{Partition, Ring, Token};
 
-use crate::stores::key;
+use super::key;
 
 /// The founding ring of a number of nodes.
 pub struct Placement(Ring);
