@@ -145,6 +145,8 @@ pub enum Rule {
     LifeFence,
     /// An actor is listed as retired only when no member holds a hint with one of its dots.
     NoHintsListed,
+    /// An actor is not listed while the proposal of an open serial turn has its dots.
+    NoProposalsListed,
     /// An actor is listed as retired only when no stray copy has one of its dots. A stray copy is
     /// one that the ring does not know of.
     NoStraysListed,
@@ -360,7 +362,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 153] = [
+    pub const ALL: [Rule; 154] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -418,6 +420,7 @@ impl Rule {
         Rule::OwnLifeSpared,
         Rule::LifeFence,
         Rule::NoHintsListed,
+        Rule::NoProposalsListed,
         Rule::NoStraysListed,
         Rule::CloseCovered,
         Rule::StartOver,

@@ -115,6 +115,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::SerialAdopt, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialOpen, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialNewEpoch, "a_lost_majority_votes_again_only_under_a_new_epoch"),
+    (Rule::NoProposalsListed, "an_actor_is_listed_when_its_decisions_are_committed"),
     (Rule::SerialNoGap, "a_serial_read_shows_no_turn_without_the_one_before"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
 ];
@@ -221,6 +222,7 @@ const SERIAL: &[Rule] = &[
     Rule::SerialOnce,
     Rule::SerialNewEpoch,
     Rule::SweepMarks,
+    Rule::NoProposalsListed,
 ];
 
 /// The rules of watches and of the feed.
@@ -247,6 +249,7 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::AbsenceIsKnown,
     Rule::SerialConfirm,
     Rule::SerialNoGap,
+    Rule::NoProposalsListed,
 ];
 
 /// Histories of the ring register are short, so its rules get this many times as many runs.

@@ -14,8 +14,8 @@
 //!    not list. The leader collects the reports (`control/actor_gc.rs`).
 //! 3. **Fenced** (`vote`, `actors`). The leader asks the actor's own member whether the ID is in
 //!    use, and then every other member. Each shard durably records that it accepts no new write of
-//!    the actor, and votes for listing it once it holds no hint of it. From then on, every dot of
-//!    the actor that any replica will ever have is already on some replica's disk.
+//!    the actor, and votes for listing it once it holds no hint and no open proposal of it. From
+//!    then on, every dot of the actor that any replica will ever have is on some replica's disk.
 //! 4. **Listed** (`retired_list`). When all shards of all members have voted, the next ring lists
 //!    the actor. A copy that has dots of a listed actor but no record of the fence was restored
 //!    from an older backup, so its slots are reset (`shard::slot_reset`).

@@ -8,15 +8,16 @@
 //! everything that its vote rests on is durable: the fence, and the removal of the last hint.
 //!
 //! - `Mine`: the shard writes as that actor.
-//! - `NotYet`: it holds an undelivered hint of the actor, or a stray copy with its dots. A stray
-//!   copy is one that the ring does not know of.
-//! - `MayList`: it holds neither, and accepts no write of the actor from now on.
+//! - `NotYet`: it holds dots of the actor that the replicas may still need: in an undelivered hint,
+//!   in the proposal of an open serial turn, or in a stray copy. A stray copy is one that the ring
+//!   does not know of.
+//! - `MayList`: it holds none of these, and accepts no write of the actor from now on.
 //!
-//! Invariant: a shard that voted `MayList` does so for ever, whatever arrives and however often it
-//! restarts, unless its disk is rolled back. It accepts no new write of the actor, neither as a
-//! replica nor as a hint. Data that other nodes held already still arrives by their hints until the
-//! actor is listed, and by anti-entropy for ever. Not here: what follows the listing (`fold`), and
-//! the leader's requests (`control::actor_gc`).
+//! Invariant: a shard that voted `MayList` accepts no new write of the actor, neither as a replica
+//! nor as a hint, however often it restarts, unless its disk is rolled back. Data that other nodes
+//! held already still arrives by their hints and proposals until the actor is listed, and by
+//! anti-entropy for ever. Not here: what follows the listing (`fold`), and the leader's requests
+//! (`control::actor_gc`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -80,7 +81,14 @@ impl ActorVotes {
             core.store.stage_refused(actor);
             core.staged();
         }
-        let verdict = |actor| (actor, verdict(core, hints, actor, strays.contains(&actor)));
+        // Anti-entropy may have copied a part of a decision, and only its proposal has the rest.
+        let proposed = core.actors_of_open_proposals();
+        let verdict = |actor| match verdict(core, hints, actor, strays.contains(&actor)) {
+            Verdict::MayList if proposed.contains(&actor) && holds(Rule::NoProposalsListed) => {
+                (actor, Verdict::NotYet)
+            }
+            verdict => (actor, verdict),
+        };
         let verdicts = actors.into_iter().map(verdict).collect();
         self.next_answer += 1;
         let id = self.next_answer;

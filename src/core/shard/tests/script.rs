@@ -35,6 +35,7 @@
 //!
 //! refuse n1 actor=N                proposes the actor ID of n1's N-th start for retirement
 //! list n1 actor=N [late=n2]        lists it as retired, if all nodes agree
+//!                                  with `serial`, both mean the ID of its serial operations
 //! outdate n1                       gives a node the previous ring
 //! learn [n1]                       gives one node, or all, the newest ring
 //! ring STEP [late="n2,n3"]         decides a ring, which the late nodes do not learn of:
@@ -114,6 +115,11 @@ impl Args {
 
     fn number(&self, name: &str) -> Result<Option<u64>, Box<dyn Error>> {
         Ok(self.named.get(name).map(|number| number.parse()).transpose()?)
+    }
+
+    fn actor(&self) -> Result<Actor, Box<dyn Error>> {
+        let actor = Actor::new(self.node(0)?, self.number("actor")?.ok_or("actor=")?);
+        Ok(if self.plain.iter().any(|it| it == "serial") { actor.serial() } else { actor })
     }
 
     /// The nodes that do not learn of the new ring.
@@ -435,10 +441,7 @@ impl ScriptRunner {
                 cluster.salvage(args.node(0)?, &key);
             }
             "heal" => cluster.heal(),
-            "refuse" => {
-                let actor_nonce = args.number("actor")?.ok_or("actor=")?;
-                cluster.refuse(Actor::new(args.node(0)?, actor_nonce));
-            }
+            "refuse" => cluster.refuse(args.actor()?),
             "outdate" => cluster.forget_retired(args.node(0)?, 1),
             "learn" if args.plain.is_empty() => cluster.all_learn(),
             "learn" => cluster.learns(args.node(0)?),
@@ -504,8 +507,7 @@ impl goldenscript::Runner for ScriptRunner {
                 self.request(&args, Token::of(&get.key), Request::from(get))?;
             }
             "list" => {
-                let actor_nonce = args.number("actor")?.ok_or("actor=")?;
-                let (actor, late) = (Actor::new(args.node(0)?, actor_nonce), args.late()?);
+                let (actor, late) = (args.actor()?, args.late()?);
                 if let Err(node) = self.cluster().list_retired(actor, &late) {
                     shown = format!("n{node} does not confirm\n");
                 }

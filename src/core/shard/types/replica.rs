@@ -113,13 +113,12 @@ impl<D: Disk> Shard<D> {
 
     fn reason_to_decline(&self, head: Head, batch: &WriteBatch) -> Option<Decline> {
         let core = &self.core;
+        // A decision is no new write: a majority has held its proposal, as a node holds a hint.
+        let is_decision = batch.turn.is_some_and(|turn| turn > 0);
+        let reason = if is_decision { StoreReason::Hint } else { StoreReason::Write };
         if !core.view.as_ref().is_some_and(|view| view.takes(head.slot)) {
             Some(Decline::NotMine)
-        } else if batch
-            .deltas
-            .iter()
-            .any(|(key, delta)| core.is_fenced(head.slot, key, delta, StoreReason::Write))
-        {
+        } else if batch.deltas.iter().any(|(key, it)| core.is_fenced(head.slot, key, it, reason)) {
             Some(Decline::OtherRing)
         } else if core.unsynced.len() + self.types.held_acks.len() >= core.config.unsynced_max {
             Some(Decline::Overloaded)

@@ -3,6 +3,7 @@
 //! Invariant: the marks of a turn are deleted only after a majority has that turn, and by a delete
 //! whose context names the turn. So a copy that lacks a proposal because of this delete can tell.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
@@ -53,6 +54,19 @@ impl<D: Disk> Core<D> {
             }
         }
         Ok(marks)
+    }
+
+    /// The actors whose dots are in a local proposal for a turn that the local copy lacks.
+    pub(in crate::shard) fn actors_of_open_proposals(&mut self) -> BTreeSet<Actor> {
+        let mut actors = BTreeSet::new();
+        for slot in Vec::from_iter(self.marked.keys().copied()) {
+            let last = self.last_turn(slot);
+            // A proposal that cannot be read here cannot be committed from here either.
+            let marks = self.marks(slot).into_iter().flatten().filter_map(|(_, mark)| mark);
+            let dots = marks.filter(|mark| mark.turn > last).filter_map(|mark| mark.first_dot());
+            actors.extend(dots.map(|dot| dot.actor));
+        }
+        actors
     }
 
     /// Adds a mark to the local copy, and returns its delta.

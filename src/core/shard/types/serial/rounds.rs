@@ -330,11 +330,12 @@ impl<D: Disk> Shard<D> {
         })
     }
 
-    /// Whether a decision has dots of an actor that is being retired, which no node accepts.
+    /// Whether a decision has new dots of a listed actor, which no node accepts. Like a hint, it
+    /// passes the fence until then, and its proposal delays the listing (`actor_gc::vote`).
     fn is_fenced(&self, proposal: &Mark) -> bool {
         let slot = Token::of(&proposal.key).slot();
         let mut deltas = proposal.decision.iter().flatten();
-        deltas.any(|(key, delta)| self.core.is_fenced(slot, key, delta, StoreReason::Write))
+        deltas.any(|(key, delta)| self.core.is_fenced(slot, key, delta, StoreReason::Hint))
     }
 
     /// Writes the decision of a turn to its key.
