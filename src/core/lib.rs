@@ -10,6 +10,7 @@
 extern crate self as ringdove;
 
 // Data types and their encodings.
+mod checksum;
 pub mod fields;
 #[cfg(test)]
 mod histories;

@@ -14,6 +14,7 @@ use thiserror::Error;
 use super::proposal::Proposal;
 use super::register::{Founders, Kept, Votes, refound};
 use crate::causality::Secret;
+use crate::checksum::crc32c;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{is_zero, pack, unpack};
 use crate::ring::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name};
@@ -411,7 +412,7 @@ impl ControlState {
         let mut bytes = Vec::with_capacity(12 + body.len());
         bytes.extend_from_slice(MAGIC);
         bytes.put_u32_le(if self.protocol_needed() > 0 { VERSION_SWITCHED } else { VERSION });
-        bytes.put_u32_le(crc32c::crc32c(&body));
+        bytes.put_u32_le(crc32c(&body));
         bytes.extend_from_slice(&body);
         bytes
     }
@@ -425,7 +426,7 @@ impl ControlState {
         if !(1..=VERSION_SWITCHED).contains(&reader.u32_le()?) {
             return Err(Malformed("a control state of another version"));
         }
-        if reader.u32_le()? != crc32c::crc32c(reader.rest()) {
+        if reader.u32_le()? != crc32c(reader.rest()) {
             return Err(Malformed("a control state's checksum is wrong"));
         }
         let state: ControlState =

@@ -31,6 +31,7 @@ use super::gossip::{
 };
 pub use super::limits::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
 use crate::causality::Secret;
+use crate::checksum::crc32c;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};
 use crate::ring::{ClusterId, Epoch, NodeId};
@@ -258,7 +259,7 @@ impl Datagram {
         let mut bytes = Vec::with_capacity(12 + body.len());
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&[VERSION, 0, 0, 0]);
-        bytes.put_u32_le(crc32c::crc32c(&body));
+        bytes.put_u32_le(crc32c(&body));
         bytes.extend_from_slice(&body);
         assert!(bytes.len() <= MAX_DATAGRAM, "a datagram of {} bytes", bytes.len());
         bytes
@@ -276,7 +277,7 @@ impl Datagram {
         if reader.take(4)? != [VERSION, 0, 0, 0] {
             return Err(Malformed("a datagram of another version"));
         }
-        if reader.u32_le()? != crc32c::crc32c(reader.rest()) {
+        if reader.u32_le()? != crc32c(reader.rest()) {
             return Err(Malformed("a datagram's checksum is wrong"));
         }
         let datagram: Datagram =

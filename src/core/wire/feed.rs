@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::question::serde_bytes_vec;
+use crate::checksum::crc32c;
 
 /// The most changes on one page. A higher limit is lowered to this one.
 pub const CHANGES_MAX: u32 = 1000;
@@ -147,7 +148,7 @@ pub struct BadFeedCursor;
 impl FeedCursor {
     /// The cursor with this content. Only nodes make content that a node accepts.
     pub fn seal(mut content: Vec<u8>) -> Self {
-        let checksum = crc32c::crc32c(&content);
+        let checksum = crc32c(&content);
         content.extend_from_slice(&checksum.to_le_bytes());
         FeedCursor(content.into())
     }
@@ -156,7 +157,7 @@ impl FeedCursor {
     pub(super) fn content(&self) -> Result<&[u8], BadFeedCursor> {
         match self.0.split_last_chunk::<CHECKSUM_BYTES>() {
             Some((content, checksum))
-                if !content.is_empty() && crc32c::crc32c(content).to_le_bytes() == *checksum =>
+                if !content.is_empty() && crc32c(content).to_le_bytes() == *checksum =>
             {
                 Ok(content)
             }

@@ -9,6 +9,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::{Kind, WireError};
+use crate::checksum::crc32c;
 use crate::ring::{Epoch, Slot, Token};
 
 /// The length of a frame's header.
@@ -139,7 +140,7 @@ pub fn is_failure(frame: &[u8]) -> bool {
 /// Whether the checksum of a whole frame is right.
 #[inline]
 pub fn is_intact(header: &Header, frame: &[u8]) -> bool {
-    frame.len() == header.frame_bytes() && crc32c::crc32c(&frame[CHECKED_FROM..]) == header.checksum
+    frame.len() == header.frame_bytes() && crc32c(&frame[CHECKED_FROM..]) == header.checksum
 }
 
 /// Takes the first frame off `buffer`, once all of it is there, and verifies its checksum. The body
@@ -149,7 +150,7 @@ pub fn split_raw(buffer: &mut BytesMut) -> Result<Option<(Header, Bytes)>, WireE
     if buffer.len() < header.frame_bytes() {
         return Ok(None);
     }
-    let found = crc32c::crc32c(&buffer[CHECKED_FROM..header.frame_bytes()]);
+    let found = crc32c(&buffer[CHECKED_FROM..header.frame_bytes()]);
     if found != header.checksum {
         return Err(WireError::Checksum { expected: header.checksum, found });
     }
@@ -174,7 +175,7 @@ pub fn seal(
     }
     let length = (bytes - HEADER_BYTES) as u32;
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
-    let checksum = crc32c::crc32c(&out[start + CHECKED_FROM..]);
+    let checksum = crc32c(&out[start + CHECKED_FROM..]);
     out[start + 4..start + CHECKED_FROM].copy_from_slice(&checksum.to_le_bytes());
     Ok(())
 }

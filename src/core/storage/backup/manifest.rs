@@ -25,6 +25,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 use std::str::FromStr;
 
+use crate::checksum::crc32c;
 use crate::storage::{Batch, LogEnd};
 
 /// The file name of the manifest in a backup.
@@ -53,7 +54,7 @@ pub(in crate::storage) struct FileChecksum {
 
 impl FileChecksum {
     pub(in crate::storage) fn of(bytes: &[u8]) -> Self {
-        FileChecksum { len: bytes.len() as u64, crc: crc32c::crc32c(bytes) }
+        FileChecksum { len: bytes.len() as u64, crc: crc32c(bytes) }
     }
 }
 
@@ -97,7 +98,7 @@ impl Manifest {
         for (path, FileChecksum { len, crc }) in files {
             let _ = writeln!(text, "file {crc:08x} {len} {path}");
         }
-        let crc = crc32c::crc32c(text.as_bytes());
+        let crc = crc32c(text.as_bytes());
         let _ = writeln!(text, "end {crc:08x}");
         text
     }

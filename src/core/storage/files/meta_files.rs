@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use super::directory::{Directory, DirectoryError, NOTE};
 use super::disk::lacks_room;
 use super::private;
+use crate::checksum::{crc32c, crc32c_append};
 use crate::fields::{Reader, WriteFields};
 use crate::storage::FileName;
 
@@ -171,7 +172,7 @@ pub(in crate::storage) fn note_file(name: &str) -> FileName {
 }
 
 fn note_crc(header: &[u8], document: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(header), document)
+    crc32c_append(crc32c(header), document)
 }
 
 #[cfg(test)]

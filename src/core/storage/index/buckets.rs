@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use crate::checksum::crc32c;
 use crate::key::parts;
 use crate::ring::Slot;
 
@@ -16,7 +17,7 @@ use crate::ring::Slot;
 pub(in crate::storage) struct Buckets(BTreeMap<(u32, Slot), u32>);
 
 fn hash(bucket: &[u8]) -> u32 {
-    crc32c::crc32c(bucket)
+    crc32c(bucket)
 }
 
 impl Buckets {

@@ -27,6 +27,7 @@
 //! Invariant: bytes that differ in any way from the output of [`seal`] are not a batch. Not here:
 //! where a log ends, and whether a bad batch is a torn write or damage (`recover`).
 
+use crate::checksum::{crc32c, crc32c_append};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::{Batch, LogEnd};
 
@@ -108,8 +109,8 @@ pub(in crate::storage) fn seal(bytes: &mut Vec<u8>, header: Header) -> u32 {
     head.put_u32_le(header.records);
     head.put_u32_le(header.previous);
     bytes.resize(bytes.len().next_multiple_of(ALIGNMENT), 0);
-    head.put_u32_le(crc32c::crc32c_append(crc32c::crc32c(&head), &bytes[HEADER_BYTES..]));
-    let link = crc32c::crc32c(&head);
+    head.put_u32_le(crc32c_append(crc32c(&head), &bytes[HEADER_BYTES..]));
+    let link = crc32c(&head);
     head.put_u32_le(link);
     bytes[..HEADER_BYTES].copy_from_slice(&head);
     link
@@ -125,7 +126,7 @@ pub(in crate::storage) fn read_header(bytes: &[u8]) -> Result<Header, BatchError
     let link = u32::from_le_bytes(link.try_into().expect("the header ends with 4 bytes"));
     // Verify the checksum before the format, so that a flipped bit is not taken for a later
     // release.
-    if !header.starts_with(&MAGIC) || crc32c::crc32c(sealed) != link {
+    if !header.starts_with(&MAGIC) || crc32c(sealed) != link {
         return Err(BatchError::Header);
     }
     let (format, flags, header) = fields(sealed, link).expect("the header's length was checked");
@@ -150,7 +151,7 @@ pub(in crate::storage) fn read(bytes: &[u8]) -> Result<(Header, &[u8]), BatchErr
     let Some(padded) = bytes.get(HEADER_BYTES..header.stride()) else {
         return Err(BatchError::Body(header));
     };
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..CRC_AT]), padded);
+    let crc = crc32c_append(crc32c(&bytes[..CRC_AT]), padded);
     if crc.to_le_bytes() != bytes[CRC_AT..HEADER_CRC_AT] {
         return Err(BatchError::Body(header));
     }

@@ -45,6 +45,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::causality::Actor;
+use crate::checksum::{crc32c, crc32c_append};
 use crate::fields::WriteFields;
 use crate::rules::{Rule, holds};
 use crate::storage::files::lock::LockedFile;
@@ -188,7 +189,7 @@ impl RestoreFile {
         // and the boot ID at once.
         let header = self.header_of(shards, actor_nonce);
         if bytes[..HEADER_BYTES] != header
-            || bytes[HEADER_BYTES..HEADER_BYTES + 4] != crc32c::crc32c(&header).to_le_bytes()
+            || bytes[HEADER_BYTES..HEADER_BYTES + 4] != crc32c(&header).to_le_bytes()
         {
             return Ok(None);
         }
@@ -246,7 +247,7 @@ impl RestoreFile {
     pub fn keep_state(&self, state: &[u8]) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(8 + state.len());
         bytes.put_u32_le(state.len() as u32);
-        bytes.put_u32_le(crc32c::crc32c(state));
+        bytes.put_u32_le(crc32c(state));
         bytes.extend_from_slice(state);
         self.file.write_all_at(&bytes, STATE_AT)
     }
@@ -269,7 +270,7 @@ impl RestoreFile {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             read => read?,
         }
-        Ok((crc32c::crc32c(&state) == number(4)).then_some(state))
+        Ok((crc32c(&state) == number(4)).then_some(state))
     }
 
     /// Records that the control state with the checksum `next` is about to replace the one with the
@@ -297,7 +298,7 @@ impl RestoreFile {
             self.record_log_end(shard, Some(*end))?;
         }
         let mut header = self.header.to_vec();
-        header.put_u32_le(crc32c::crc32c(&self.header));
+        header.put_u32_le(crc32c(&self.header));
         self.file.write_all_at(&header, 0)
     }
 
@@ -335,7 +336,7 @@ impl RestoreFile {
 }
 
 fn line_crc(header: &[u8], said: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(header), said)
+    crc32c_append(crc32c(header), said)
 }
 
 /// The kernel's ID of the current boot. Without it, a file that is not on tmpfs could survive a

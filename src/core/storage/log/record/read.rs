@@ -10,6 +10,7 @@ use super::{
     VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
+use crate::checksum::crc32c;
 use crate::fields::{Malformed, Reader};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -22,7 +23,7 @@ const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET];
 /// Whether the bytes that a [`ValuePointer`] covers match their checksum.
 pub(in crate::storage) fn is_intact(bytes: &[u8]) -> bool {
     let (crc, rest) = bytes.split_at(VALUE_CRC_BYTES.min(bytes.len()));
-    crc == crc32c::crc32c(rest).to_le_bytes()
+    crc == crc32c(rest).to_le_bytes()
 }
 
 /// Verifies and decodes the bytes that a [`ValuePointer`] covers.

@@ -9,6 +9,7 @@ use super::{
     REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, ShortRecord, THERE, VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
+use crate::checksum::crc32c;
 use crate::fields::WriteFields;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -139,7 +140,7 @@ impl<'a> RecordWriter<'a> {
         value: ValueRef<'_>,
     ) {
         let store = |out: &mut Vec<u8>| {
-            out.put_u32_le(crc32c::crc32c(value.as_bytes()));
+            out.put_u32_le(crc32c(value.as_bytes()));
             out.extend_from_slice(value.as_bytes());
         };
         let expires = value.expires_at();
@@ -273,7 +274,7 @@ pub(in crate::storage) fn put_value(out: &mut Vec<u8>, value: &Value) {
     let at = out.len();
     out.put_u32_le(0);
     value.encode(out);
-    let crc = crc32c::crc32c(&out[at + VALUE_CRC_BYTES..]);
+    let crc = crc32c(&out[at + VALUE_CRC_BYTES..]);
     patch_u32(out, at, crc);
 }
 
