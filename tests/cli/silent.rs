@@ -10,8 +10,9 @@ use ringdove::key::Key;
 use ringdove::rt;
 use serde_json::Value;
 
-use super::process::{Ended, PATIENCE, ringdove};
+use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
 use super::stable::Three;
+use super::tools::free_addr;
 
 fn key(number: u32) -> Key {
     Key::new("default", format!("k{number}").as_bytes()).expect("a key")
@@ -89,4 +90,34 @@ fn commands_get_past_a_node_that_stops_while_they_run() {
     let ended = ringdove(&[&args[..], &["--endpoint", &endpoints]].concat()).output();
     let measured = Ended::of(ended.expect("it ends")).with(0).json();
     assert_eq!((&measured["unknown"], &measured["failed"]), (&0.into(), &0.into()), "{measured}");
+}
+
+#[test]
+fn a_load_gets_past_a_replica_that_stops_while_it_runs() {
+    let (dir, addrs) = (directory(), [(); 5].map(|()| free_addr().to_string()));
+    let seeds = addrs.join(",");
+    let peers = addrs.each_ref().map(|addr| {
+        let data = dir.path().join(addr.replace(':', "-"));
+        let data = data.to_str().expect("a path in UTF-8");
+        Peer::listening(&["start", "--listen", addr, "--seeds", &seeds, "--data", data])
+    });
+    run(&["status", "--wait", "1m", "--endpoint", &seeds]).with(0);
+    let args = ["put", "--lines", "-", "--in-flight", "8", "-o", "json", "--endpoint", &addrs[0]];
+    let mut put = ringdove(&args).stdin(Stdio::piped()).spawn().expect("it runs");
+    let mut lines = put.stdin.take().expect("piped");
+    // After these the command has connections to the replicas.
+    (0..1000).for_each(|number| writeln!(lines, "k{number}\tv").expect("it reads"));
+    while peers[0].run(&["get", "k999"]).code != 0 {}
+    peers[4].freeze();
+    (1000..2000).for_each(|number| writeln!(lines, "k{number}\tv").expect("it reads"));
+    drop(lines);
+    let summary = Ended::of(put.wait_with_output().expect("it ends")).json();
+    let [written, unknown] =
+        ["written", "unknown"].map(|it| summary[it].as_u64().expect("counted"));
+    // Only writes that were sent before the node was found silent may be unknown.
+    assert!(written + unknown == 2000 && unknown <= 16, "{summary}");
+    let keys = String::from_iter((0..2000).map(|number| format!("k{number}\n")));
+    let read = peers[1].fed(&["get", "--lines", "-"], keys.as_bytes());
+    let found = read.out.lines().filter(|line| line.ends_with("\tv")).count();
+    assert!(found as u64 >= written, "{found} of {summary}");
 }

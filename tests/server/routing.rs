@@ -2,6 +2,7 @@
 
 use ringdove::client::{Client, Level, Message};
 use ringdove::rt::block_on;
+use ringdove::wire::{ProposedChange, Question};
 
 use super::{Cluster, eventually, get, key, values};
 
@@ -27,7 +28,7 @@ fn write_all(cluster: &Cluster, client: &Client, value: &str) -> Result<Vec<u64>
 }
 
 /// Writes until these nodes get requests from the client.
-fn until_routed_to(cluster: &Cluster, client: &Client, nodes: &[usize]) {
+pub(super) fn until_routed_to(cluster: &Cluster, client: &Client, nodes: &[usize]) {
     eventually("requests go to the replicas", || {
         let got = write_all(cluster, client, "warm")?;
         let is_routed = nodes.iter().all(|node| got[*node] > 0);
@@ -53,6 +54,21 @@ fn a_busy_client_goes_to_the_replicas_and_follows_the_ring() {
     until_routed_to(&cluster, &client, &[4]);
     write_all(&cluster, &client, "last").unwrap();
     assert_all_have(&client, "last");
+}
+
+#[test]
+fn a_client_stays_in_the_zone_of_its_endpoint() {
+    let cluster = Cluster::start(&[1; 6]);
+    let client = cluster.client(0);
+    until_routed_to(&cluster, &client, &[1, 2, 3, 4, 5]);
+    let west = |member: &str| ProposedChange::Zone { member: member.into(), zone: "west".into() };
+    let changes = vec![west("n0"), west("n1")];
+    block_on(client.ask(Question::Change { basis: String::new(), changes })).unwrap();
+    eventually("requests go only to the west", || match write_all(&cluster, &client, "v")?[..] {
+        [_, (1..), 0, 0, 0, 0] => Ok(()),
+        ref got => Err(format!("{got:?}")),
+    });
+    assert_all_have(&client, "v");
 }
 
 #[test]

@@ -491,3 +491,19 @@ fn a_caller_without_a_token_gets_little_time_and_little_room() {
         .replace("connection: close", "connection: close\r\nauthorization: Bearer x");
     assert_eq!(status(&answer(tls(at, &secret), twice.as_bytes())), 400);
 }
+
+#[test]
+fn a_client_presents_its_token_to_the_replicas_that_it_goes_to() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[1; 4], &secret);
+    let client = connect(cluster.addrs[0], &token(&secret, Role::Write, "default")).unwrap();
+    super::routing::until_routed_to(&cluster, &client, &[1, 2, 3]);
+    for number in 0..60 {
+        let other = ringdove::key::Key::new("other", &[b'k', number]).unwrap();
+        let refusal = rt::block_on(client.put(&other, "v").send()).unwrap_err();
+        assert!(
+            matches!(&refusal, ClientError::Refused(it) if it.message.contains("token")),
+            "{refusal}"
+        );
+    }
+}
