@@ -33,11 +33,6 @@ pub(crate) async fn connect_with(
     common: &Common,
     credentials: Option<Credentials>,
 ) -> Result<Client, CliError> {
-    let options = ClientOptions {
-        name: common.writer.clone(),
-        timeout: common.timeout,
-        connect_timeout: common.timeout.min(CONNECT_TIMEOUT),
-    };
     if common.endpoint.iter().any(|endpoint| endpoint.trim().is_empty()) {
         return Err(CliError::usage(
             "an endpoint is empty",
@@ -52,7 +47,16 @@ pub(crate) async fn connect_with(
     }
     let endpoints: Vec<String> =
         common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    Ok(Client::open(&endpoints, options, credentials).await?)
+    Ok(Client::open(&endpoints, client_options(common), credentials).await?)
+}
+
+/// The options of a client, from the command line.
+pub(crate) fn client_options(common: &Common) -> ClientOptions {
+    ClientOptions {
+        name: common.writer.clone(),
+        timeout: common.timeout,
+        connect_timeout: common.timeout.min(CONNECT_TIMEOUT),
+    }
 }
 
 /// Completes an endpoint to `host:port`. A missing port is the default port, and a missing host is

@@ -36,7 +36,7 @@ use crate::wire::{self, Frame, HEARTBEAT_ID, Request, Response, Welcome, WireErr
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.
-const IN_FLIGHT_MAX: usize = 256;
+pub(crate) const IN_FLIGHT_MAX: usize = 256;
 /// With this many unsent bytes in the outbox, further requests wait (backpressure).
 const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The size of one read from the socket.

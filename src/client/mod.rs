@@ -137,7 +137,7 @@ mod request;
 mod response;
 mod retry_policy;
 mod ring_changes;
-pub(crate) mod routes;
+mod routes;
 mod serial;
 mod spares;
 mod stable;
@@ -156,6 +156,8 @@ use bytes::Bytes;
 
 pub use client_error::{ClientError, EndpointError};
 pub use conditional::{ConditionalRequest, ConditionalResponse};
+#[cfg(feature = "cli")]
+pub(crate) use connection::IN_FLIGHT_MAX;
 pub use error::{DialFailure, NotStable, RequestError, Unknown};
 pub use invalid::InvalidRequest;
 pub use lease::{

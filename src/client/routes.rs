@@ -9,11 +9,11 @@ use crate::wire::{MemberInfo, RingInfo};
 
 /// A node that requests may be sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Node {
-    /// The node's name in messages.
+pub(super) struct Node {
+    /// The node's name.
     pub name: String,
-    /// The node's addresses. There are several only if an endpoint's host name resolves to several.
-    pub addrs: Vec<SocketAddr>,
+    /// The address at which the other members reach the node.
+    pub addr: SocketAddr,
     /// The node's zone, or empty.
     pub zone: String,
     /// Whether the node was up when the routes were last updated.
@@ -22,53 +22,24 @@ pub(crate) struct Node {
 
 /// Where requests go.
 #[derive(Debug, Default)]
-pub(crate) struct Routes {
+pub(super) struct Routes {
     pub nodes: Vec<Node>,
     /// The indices in `nodes` of the current members.
     pub members: Vec<usize>,
     /// The first slot of each partition, and the indices of its replicas.
     partitions: Vec<(u16, Vec<usize>)>,
-    /// The epoch of the ring that the routes come from; `None` if they come from endpoints.
-    epoch: Option<u32>,
 }
 
 impl Routes {
-    /// Routes by which any request may go to any of these nodes.
-    #[cfg(feature = "cli")]
-    pub(crate) fn to_any_of(nodes: Vec<Node>) -> Self {
-        let members: Vec<usize> = (0..nodes.len()).collect();
-        Routes { nodes, partitions: vec![(0, members.clone())], members, epoch: None }
-    }
-
-    /// Routes by which each request goes to a replica of its key.
-    #[cfg(any(test, feature = "cli"))]
-    pub(crate) fn to_replicas(ring: &RingInfo, members: &[MemberInfo]) -> Self {
-        let mut routes = Routes::default();
-        routes.update_from_ring(ring, members);
-        routes
-    }
-
-    /// The epoch of the ring that the routes come from, if they come from one.
-    #[cfg(feature = "cli")]
-    pub(crate) fn epoch(&self) -> Option<u32> {
-        self.epoch
-    }
-
     /// Updates the routes, and which members are up.
-    pub(crate) fn update_from_ring(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
-        self.epoch = Some(ring.epoch);
+    pub(super) fn update_from_ring(&mut self, ring: &RingInfo, members: &[MemberInfo]) {
         self.members.clear();
         let mut places = Vec::new();
         for member in members {
             let Ok(addr) = member.addr.parse::<SocketAddr>() else { continue };
             let up = member.state.starts_with('U');
-            let node = Node {
-                name: member.name.clone(),
-                addrs: vec![addr],
-                zone: member.zone.clone(),
-                up,
-            };
-            let place = self.nodes.iter().position(|known| known.addrs == node.addrs);
+            let node = Node { name: member.name.clone(), addr, zone: member.zone.clone(), up };
+            let place = self.nodes.iter().position(|known| known.addr == addr);
             let place = place.unwrap_or(self.nodes.len());
             match self.nodes.get_mut(place) {
                 Some(known) => *known = node,
@@ -87,12 +58,12 @@ impl Routes {
     }
 
     /// The index in `nodes` of the member with this name.
-    pub(crate) fn member_named(&self, name: &str) -> Option<usize> {
+    pub(super) fn member_named(&self, name: &str) -> Option<usize> {
         self.members.iter().rev().copied().find(|member| self.nodes[*member].name == name)
     }
 
     /// The indices in `nodes` of the replicas of a slot.
-    pub(crate) fn replicas(&self, slot: Slot) -> &[usize] {
+    pub(super) fn replicas(&self, slot: Slot) -> &[usize] {
         let after = self.partitions.partition_point(|(first, _)| *first <= slot.number());
         self.partitions.get(after.wrapping_sub(1)).map_or(&[], |(_, replicas)| replicas)
     }
@@ -140,7 +111,8 @@ mod tests {
         let (ann, bob, cyd) =
             (member("ann", 1, "UN"), member("bob", 2, "DN"), member("cyd", 3, "UN"));
         let before = ring(1, [&["ann", "bob"], &["bob"]]);
-        let mut routes = Routes::to_replicas(&before, &[ann.clone(), bob]);
+        let mut routes = Routes::default();
+        routes.update_from_ring(&before, &[ann.clone(), bob]);
         assert_eq!(
             (routes.replicas(slot(8_191)), routes.replicas(slot(8_192))),
             (&[0, 1][..], &[1][..])

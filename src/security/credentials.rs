@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::authority::{authority_certificate, pem_of};
 use super::secret_file::Secrets;
-use super::socket::Tls;
 use super::stream::Stream;
 use super::tls::{self, Connector, TlsConnectError};
 use super::token::{Buckets, Grant, Role, Token, TokenError};
@@ -62,39 +61,6 @@ impl Credentials {
                 secrets.all.iter().map(|secret| Token::new(secret, &grant)).collect()
             }
         }
-    }
-
-    /// Starts TLS for a newly connected non-blocking socket, and returns the token to present. TLS
-    /// sends no application data before the node has proved that it has the secret.
-    #[cfg_attr(
-        not(feature = "cli"),
-        allow(dead_code, reason = "only the benchmark has sockets of its own")
-    )]
-    pub(crate) fn begin(&self) -> (Box<Tls>, Token) {
-        let token = self.tokens().swap_remove(0);
-        let connector = Connector::of_client(token.authority()).expect("a key of 32 bytes");
-        (Box::new(connector.begin()), token)
-    }
-
-    /// Narrows several secrets down to the newest one that none of `nodes` rejects. During a secret
-    /// rotation that may be an older one. [`Credentials::begin`] needs this, because it tries only
-    /// one secret.
-    #[cfg(any(feature = "cli", test))]
-    pub(crate) async fn accepted_by(self, nodes: &[SocketAddr], limit: Duration) -> Self {
-        let tokens = self.tokens();
-        if tokens.len() == 1 {
-            return self;
-        }
-        'tokens: for token in tokens {
-            let one = Credentials::from(token);
-            for node in nodes {
-                if matches!(one.connect(*node, limit).await, Err(TlsConnectError::Foreign)) {
-                    continue 'tokens;
-                }
-            }
-            return one;
-        }
-        self
     }
 
     /// Connects to a node and verifies that it has the secret. Returns the connection and the token

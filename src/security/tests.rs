@@ -93,14 +93,13 @@ fn a_node_that_has_the_next_secret_already_reaches_one_that_has_the_old() {
 }
 
 #[test]
-fn a_client_that_tries_one_secret_takes_one_that_all_nodes_have() {
+fn a_client_with_two_secrets_presents_the_one_that_the_node_has() {
     let [old, new] = [(); 2].map(|()| ClusterSecret::random());
     let both = Credentials::from(Secrets { all: vec![new.clone(), old.clone()], plain: false });
     rt::block_on(async {
-        let (changing, _met) = listen(security(&[&new, &old], false)).await;
         for only in [&old, &new] {
-            let (other, _met) = listen(security(&[only], false)).await;
-            let (_, token) = both.clone().accepted_by(&[changing, other], LIMIT).await.begin();
+            let (at, _met) = listen(security(&[only], false)).await;
+            let (_, token) = both.connect(at, LIMIT).await.expect("let in");
             assert_eq!(token.secret(), SecretId::of(only));
             assert_eq!(
                 token.claims().map(|grant| grant.until),
@@ -191,16 +190,27 @@ fn a_driver_goes_on_where_the_handshake_ended() {
     });
 }
 
+/// The first TLS record that a client sends.
+async fn client_hello(secret: &ClusterSecret) -> Vec<u8> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let at = listener.local_addr().expect("an address");
+    let record = async {
+        let (mut socket, _) = listener.accept().await.expect("a caller");
+        let mut record = vec![0; 5];
+        socket.read_exact(&mut record).await.expect("a header");
+        record.resize(5 + usize::from(u16::from_be_bytes([record[3], record[4]])), 0);
+        socket.read_exact(&mut record[5..]).await.expect("a body");
+        record
+    };
+    futures_lite::future::zip(record, credentials(secret).connect(at, LIMIT)).await.0
+}
+
 #[test]
 fn malformed_handshakes_end_and_keep_nobody_else_out() {
     let secret = ClusterSecret::random();
     rt::block_on(async {
         let (at, met) = listen(security(&[&secret], false)).await;
-        let (mut tls, _) = credentials(&secret).begin();
-        let mut hello = Vec::new();
-        let nothing: &[u8] = &[];
-        // The ClientHello is sent first, whatever is written.
-        tls.write(&mut hello, nothing).expect("a hello");
+        let hello = client_hello(&secret).await;
         assert!(hello.len() > 200 && hello[0] == 22);
         for _ in 0..200 {
             let mut altered = hello.clone();

@@ -33,14 +33,13 @@ use rustls::server::{
 };
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
-use rustls::{AlertDescription, ClientConfig, ClientConnection, RootCertStore, ServerConfig};
+use rustls::{AlertDescription, ClientConfig, RootCertStore, ServerConfig};
 
 use super::authority::{
     self, MEMBER_SUFFIX, NodeCertificate, anchor, member_host, member_name, secret_named,
 };
 use super::host_certificate::HostCertificate;
 use super::secret::{ClusterSecret, SecretId};
-use super::socket::Tls;
 use super::stream::Stream;
 use crate::rt::{self, TcpStream};
 
@@ -75,16 +74,6 @@ impl Connector {
     /// key.
     pub(super) fn of_client(public_key: [u8; 32]) -> Result<Self, rustls::Error> {
         Connector::new(public_key, None)
-    }
-
-    /// The TLS state of a new connection, before its handshake.
-    #[cfg_attr(
-        not(feature = "cli"),
-        allow(dead_code, reason = "only the benchmark has sockets of its own")
-    )]
-    pub(super) fn begin(&self) -> Tls {
-        let begun = ClientConnection::new(Arc::clone(&self.config), self.name.clone());
-        Tls::new(begun.expect("the configuration is complete").into())
     }
 
     fn new(public_key: [u8; 32], own: Option<NodeCertificate>) -> Result<Self, rustls::Error> {

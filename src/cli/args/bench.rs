@@ -15,7 +15,8 @@ Examples:
 
 Without --rate, each connection keeps --in-flight requests open, and sends the next one when one
 is answered. With --rate, requests are due at fixed times, and latency counts from then: a slow
-answer delays no later request. Each request goes to a replica of its key.
+answer delays no later request. Each connection is a client of the Rust library, which also
+connects to the replicas of its keys.
 The keys stay in the bucket (`bench` by default).";
 
 /// The arguments of `bench`.

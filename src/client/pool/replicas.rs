@@ -160,7 +160,7 @@ impl Pool {
             if !link.is_dialling && !link.is_avoided() {
                 *has_failure |= link.connection.take().is_some();
                 link.is_dialling = true;
-                self.dial_replica(*at, routes.nodes[*at].addrs[0].to_string(), cluster);
+                self.dial_replica(*at, routes.nodes[*at].addr.to_string(), cluster);
             }
             false
         })

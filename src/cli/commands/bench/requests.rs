@@ -1,9 +1,8 @@
-//! Generates the requests of a benchmark: chooses the key and the operation, and encodes the frame.
+//! Generates the requests of a benchmark: chooses the key and the operation, and executes it.
 //!
 //! Invariant: the same seed gives the same keys in the same order, however fast the nodes answer.
 
-use std::fmt::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use rand::distr::Distribution;
@@ -11,10 +10,11 @@ use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_distr::Zipf;
 
-use crate::cli::args::{BenchArgs, Common, OptionArgs};
+use crate::cli::args::BenchArgs;
+use crate::cli::connection::Client;
+use crate::client::RequestError;
 use crate::key::Key;
-use crate::ring::{Epoch, Token};
-use crate::wire::{self, Basis, Frame, Get, Options, Put, WireError};
+use crate::wire::Consistency;
 
 /// One request, from the moment when it is due.
 #[derive(Debug, Clone, Copy)]
@@ -40,33 +40,24 @@ pub(super) struct Requests {
     args: BenchArgs,
     random: ChaCha8Rng,
     choice: KeyDistribution,
-    value: Bytes,
-    writer: String,
-    timeout_ms: u32,
-    /// A reusable buffer for the text of a key.
-    text: String,
 }
 
 impl Requests {
-    pub(super) fn new(common: &Common, args: &BenchArgs) -> Self {
-        let mut random = ChaCha8Rng::seed_from_u64(args.seed);
-        let mut value = vec![0; args.value_bytes as usize];
-        random.fill_bytes(&mut value);
+    pub(super) fn new(args: &BenchArgs) -> Self {
         let choice = match args.zipf {
             None => KeyDistribution::Uniform,
             Some(theta) => KeyDistribution::Zipfian(
                 Zipf::new(args.keys as f64, theta).expect("both were checked when they were typed"),
             ),
         };
-        Requests {
-            args: args.clone(),
-            random,
-            choice,
-            value: value.into(),
-            writer: common.writer.clone(),
-            timeout_ms: millis(common.timeout),
-            text: String::new(),
-        }
+        Requests { args: args.clone(), random: ChaCha8Rng::seed_from_u64(args.seed), choice }
+    }
+
+    /// Random bytes for the values.
+    pub(super) fn value(&mut self) -> Bytes {
+        let mut value = vec![0; self.args.value_bytes as usize];
+        self.random.fill_bytes(&mut value);
+        value.into()
     }
 
     /// The next request.
@@ -80,62 +71,44 @@ impl Requests {
         };
         Request { due, reads: self.random.random_bool(self.args.read_share), counts, key }
     }
-
-    /// The key of a request, and its position in the ring.
-    pub(super) fn key(&mut self, request: &Request) -> (Key, Token) {
-        self.text.clear();
-        write!(self.text, "key-{:010}", request.key).expect("a string takes any text");
-        let key = Key::new(&self.args.bucket, self.text.as_bytes())
-            .expect("the bucket was checked and the key is short");
-        let token = Token::of(&key);
-        (key, token)
-    }
-
-    /// Appends the frame of a request.
-    pub(super) fn encode(
-        &self,
-        request: &Request,
-        (key, token): (Key, Token),
-        id: u64,
-        out: &mut Vec<u8>,
-    ) -> Result<(), WireError> {
-        let timeout_ms = self.timeout_ms;
-        let message = if request.reads {
-            let level = self.args.read.read_level.unwrap_or_default();
-            wire::Request::from(Get {
-                key,
-                floor: Bytes::new(),
-                level,
-                timeout_ms,
-                forwarded: false,
-            })
-        } else {
-            wire::Request::from(Put {
-                key,
-                value: Some(self.value.clone()),
-                basis: Basis::Overwrite,
-                level: self.args.write.write_level.unwrap_or_default(),
-                strict: self.args.write.strict,
-                // Not derived from the seed: nodes would take the writes of a second run for
-                // retries.
-                operation: rand::random(),
-                again: false,
-                writer: self.writer.clone(),
-                timeout_ms,
-                forwarded: false,
-            })
-        };
-        let OptionArgs { local, available } = self.args.options;
-        let message =
-            message.with_options(Options::NONE.with_local(local).with_available(available));
-        let frame = Frame { slot: token.slot(), epoch: Epoch(0), request: id, token, message };
-        wire::encode(&frame, out)
-    }
 }
 
-/// A duration as the protocol carries it: whole milliseconds, at least one.
-pub(super) fn millis(wait: Duration) -> u32 {
-    u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1)
+/// What all requests have in common.
+pub(super) struct Workload {
+    bucket: String,
+    value: Bytes,
+    read: Consistency,
+    write: Consistency,
+}
+
+impl Workload {
+    pub(super) fn new(args: &BenchArgs, value: Bytes) -> Self {
+        // The levels are always named, so that they are the ones in the report.
+        let read = Consistency {
+            level: Some(args.read.read_level.unwrap_or_default()),
+            strict: false,
+            local: args.options.local,
+            available: args.options.available,
+        };
+        let level = Some(args.write.write_level.unwrap_or_default());
+        let write = Consistency { level, strict: args.write.strict, ..read };
+        Workload { bucket: args.bucket.clone(), value, read, write }
+    }
+
+    /// Executes a request. Returns the number of values that a read has found, or 0 for a write.
+    pub(super) async fn execute(
+        &self,
+        client: &Client,
+        request: &Request,
+    ) -> Result<usize, RequestError> {
+        let key = Key::new(&self.bucket, format!("key-{:010}", request.key).as_bytes())
+            .expect("the bucket was checked and the key is short");
+        if request.reads {
+            let got = client.get(&key).consistency(self.read).send().await?;
+            return Ok(got.values.len() + usize::from(got.omitted));
+        }
+        client.put(&key, self.value.clone()).consistency(self.write).send().await.map(|_| 0)
+    }
 }
 
 #[cfg(test)]
@@ -148,7 +121,7 @@ mod tests {
         let words = ["ringdove", "bench", "--keys", "100"].iter().chain(flags);
         let cli = parse(words.map(Into::into)).expect("a command line");
         let Command::Bench(args) = &cli.command else { panic!("bench was typed") };
-        let mut requests = Requests::new(&cli.common, args);
+        let mut requests = Requests::new(args);
         let now = Instant::now();
         std::iter::repeat_with(|| requests.next(now, true).key).take(1_000).collect()
     }

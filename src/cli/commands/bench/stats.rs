@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use super::completion::{Completion, Outcome};
+use super::clients::Completion;
 use super::requests::Request;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::client::{ClientError, RequestError, Unknown};
+use crate::client::RequestError;
 use crate::wire::FailureCode;
 
 /// A request that is sent more than this after its due time counts as late: the client held it up,
@@ -81,50 +81,37 @@ impl Stats {
         }
     }
 
-    /// Counts a request that has ended. Returns whether it succeeded.
-    pub(super) fn end(&mut self, ended: Completion) -> bool {
+    /// Counts a request that has ended.
+    pub(super) fn end(&mut self, ended: Completion) {
         let Completion { request, sent, at, outcome, .. } = ended;
-        let is_accepted = matches!(outcome, Outcome::Read(_) | Outcome::Written);
+        if matches!(outcome, Err(RequestError::Unreachable { .. })) {
+            return self.unsent(&request);
+        }
         if !request.counts {
-            return is_accepted;
+            return;
         }
         self.sent_late += u64::from(sent > request.due + SEND_DELAY_MAX);
-        let waited = at.saturating_duration_since(request.due).as_micros();
-        let waited = u64::try_from(waited).unwrap_or(u64::MAX).max(1);
         match outcome {
-            Outcome::Read(values) => {
-                self.not_found += u64::from(values == 0);
+            Ok(values) => {
+                self.not_found += u64::from(request.reads && values == 0);
                 self.conflicts += u64::from(values > 1);
-                self.reads.record(waited).expect("a histogram that grows takes any wait");
+                let waited = at.saturating_duration_since(request.due).as_micros();
+                let waited = u64::try_from(waited).unwrap_or(u64::MAX).max(1);
+                let latencies = if request.reads { &mut self.reads } else { &mut self.writes };
+                latencies.record(waited).expect("a histogram that grows takes any wait");
+                self.last = self.last.max(Some(at));
             }
-            Outcome::Written => {
-                self.writes.record(waited).expect("a histogram that grows takes any wait");
+            Err(error) if error.may_have_applied() => {
+                self.unknown += 1;
+                self.error.get_or_insert_with(|| error.into());
             }
-            Outcome::Refused(failure) => {
-                self.overloaded += u64::from(failure.code == FailureCode::Overloaded);
-                self.fail(ClientError::Refused(failure));
+            Err(error) => {
+                if let RequestError::Refused(reason) = &error {
+                    self.overloaded += u64::from(reason.code() == FailureCode::Overloaded);
+                }
+                self.fail(error);
             }
-            // Without an answer a read has simply failed, but a write may have been applied.
-            Outcome::TimedOut if request.reads => {
-                self.fail(RequestError::Timeout { after: self.timeout });
-            }
-            Outcome::TimedOut => self.count_unknown(format!("no answer within {:?}", self.timeout)),
-            Outcome::Unclear(why) | Outcome::Disconnected(why) if request.reads => {
-                self.fail(RequestError::Broken(why));
-            }
-            Outcome::Unclear(why) | Outcome::Disconnected(why) => self.count_unknown(why),
         }
-        if is_accepted {
-            self.last = self.last.max(Some(at));
-        }
-        is_accepted
-    }
-
-    /// Counts a write that may or may not have been applied.
-    fn count_unknown(&mut self, why: String) {
-        self.unknown += 1;
-        let unknown = Unknown { operation: 0, why, reply: None, repeatable: false };
-        self.error.get_or_insert_with(|| RequestError::Unknown(Box::new(unknown)).into());
     }
 
     fn fail(&mut self, error: impl Into<CliError>) {
