@@ -14,7 +14,6 @@
 //! with the connection. The requests in flight and the unsent bytes are bounded. Not here: failover
 //! (`pool`).
 
-use std::collections::HashMap;
 use std::future::{Future, poll_fn};
 use std::net::Shutdown;
 use std::pin::Pin;
@@ -36,7 +35,7 @@ use crate::wire::{self, Frame, HEARTBEAT_ID, Request, Response, Welcome, WireErr
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.
-pub(crate) const IN_FLIGHT_MAX: usize = 256;
+const IN_FLIGHT_MAX: usize = 256;
 /// With this many unsent bytes in the outbox, further requests wait (backpressure).
 const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The size of one read from the socket.
@@ -102,6 +101,8 @@ pub(super) struct Deadlines {
     /// Whether the request is held back while the node may be frozen. Once sent, it could not be
     /// retried elsewhere.
     pub needs_live_node: bool,
+    /// Whether the request is sent even if [`IN_FLIGHT_MAX`] others are in flight.
+    pub exceeds_limit: bool,
 }
 
 #[derive(Debug)]
@@ -121,7 +122,7 @@ struct State {
     outbox: Vec<u8>,
     /// Requests that wait for room in the outbox, or for the answer to a heartbeat.
     blocked_senders: Vec<Waker>,
-    waiting: HashMap<u64, WaitingRequest>,
+    waiting: foldhash::HashMap<u64, WaitingRequest>,
     last_request: u64,
     broken: Option<NoReply>,
     /// Whether a request has timed out, or the node has sent nothing for too long.
@@ -315,7 +316,10 @@ impl Connection {
         frame: &mut Frame<Request>,
         deadlines: Deadlines,
     ) -> Result<SentRequest, SendError> {
-        let permit = self.shared.permits.acquire().await.ok_or(SendError::Unusable)?;
+        let permit = match deadlines.exceeds_limit {
+            true => None,
+            false => Some(self.shared.permits.acquire().await.ok_or(SendError::Unusable)?),
+        };
         self.wait_until_ready(deadlines.needs_live_node).await;
         let mut state = self.shared.state();
         if !state.is_usable() {
@@ -371,7 +375,7 @@ impl Connection {
 pub(super) struct SentRequest {
     connection: Arc<Connection>,
     request: u64,
-    _permit: Permit,
+    _permit: Option<Permit>,
 }
 
 impl SentRequest {

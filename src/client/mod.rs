@@ -156,8 +156,6 @@ use bytes::Bytes;
 
 pub use client_error::{ClientError, EndpointError};
 pub use conditional::{ConditionalRequest, ConditionalResponse};
-#[cfg(feature = "cli")]
-pub(crate) use connection::IN_FLIGHT_MAX;
 pub use error::{DialFailure, NotStable, RequestError, Unknown};
 pub use invalid::InvalidRequest;
 pub use lease::{
@@ -239,6 +237,8 @@ pub struct Client<E = ClientError> {
     options: Arc<ClientOptions>,
     /// Whether requests may go straight to the replicas of their keys.
     is_routed: bool,
+    /// Whether requests are sent even if their connection has its limit of them in flight.
+    exceeds_limit: bool,
     error: PhantomData<fn() -> E>,
 }
 
@@ -287,7 +287,13 @@ impl Client<RequestError> {
             options.connect_timeout,
         ));
         pool.connection().await?;
-        Ok(Client { pool, options: Arc::new(options), is_routed: true, error: PhantomData })
+        Ok(Client {
+            pool,
+            options: Arc::new(options),
+            is_routed: true,
+            exceeds_limit: false,
+            error: PhantomData,
+        })
     }
 }
 
@@ -296,7 +302,8 @@ impl<E: From<RequestError>> Client<E> {
     /// [`ClientError`]. It shares the connection.
     pub fn with_error_type<F: From<RequestError>>(&self) -> Client<F> {
         let (pool, options) = (Arc::clone(&self.pool), Arc::clone(&self.options));
-        Client { pool, options, is_routed: self.is_routed, error: PhantomData }
+        let Client { is_routed, exceeds_limit, .. } = *self;
+        Client { pool, options, is_routed, exceeds_limit, error: PhantomData }
     }
 
     /// A clone that sends all requests to an endpoint, and never connects to other members. Use it
@@ -304,6 +311,13 @@ impl<E: From<RequestError>> Client<E> {
     /// each to every node.
     pub fn endpoints_only(&self) -> Self {
         Client { is_routed: false, ..self.with_error_type() }
+    }
+
+    /// A clone whose requests do not wait while their connection is full. A node sheds load only
+    /// from such clients, and a benchmark with a fixed rate has to be one.
+    #[cfg(any(feature = "cli", test))]
+    pub(crate) fn without_backpressure(&self) -> Self {
+        Client { exceeds_limit: true, ..self.with_error_type() }
     }
 
     /// How the connected node described itself in the handshake. `None` while there is no

@@ -34,6 +34,8 @@ pub(super) struct RetryPolicy {
     pub(super) side_effect: SideEffect,
     /// How long the node may wait for a change, in addition to the timeout.
     pub(super) wait: Option<Duration>,
+    /// See [`Deadlines::exceeds_limit`].
+    pub(super) exceeds_limit: bool,
 }
 
 impl RetryPolicy {
@@ -57,6 +59,7 @@ impl RetryPolicy {
             silence: (elsewhere && self.side_effect == SideEffect::None && self.wait.is_none())
                 .then(|| now + half.max(HEDGE_DELAY_MIN)),
             needs_live_node: self.side_effect != SideEffect::None,
+            exceeds_limit: self.exceeds_limit,
         }
     }
 

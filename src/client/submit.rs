@@ -124,7 +124,8 @@ impl<E: From<RequestError>> Client<E> {
     ) -> Option<Result<Response, NoReply>> {
         let has_effect = policy.side_effect != SideEffect::None;
         let reply = deadline + policy.wait.unwrap_or_default();
-        let deadlines = Deadlines { reply, silence: None, needs_live_node: has_effect };
+        let deadlines =
+            Deadlines { reply, silence: None, needs_live_node: has_effect, exceeds_limit: false };
         let send_by = deadline - TIMEOUT_GRACE;
         let time_left = || send_by.checked_duration_since(Instant::now());
         let mut asked = vec![refusing.endpoint];
@@ -217,8 +218,12 @@ impl<E: From<RequestError>> Client<E> {
             None => (Token(0), self.options.timeout),
         };
         let wait = request.wait_ms().map(duration_of);
-        let policy =
-            RetryPolicy { timeout: timeout + TIMEOUT_GRACE, side_effect: spec.effect, wait };
+        let policy = RetryPolicy {
+            timeout: timeout + TIMEOUT_GRACE,
+            side_effect: spec.effect,
+            wait,
+            exceeds_limit: self.exceeds_limit,
+        };
         let frame =
             Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message: request };
         Ok((frame, policy))

@@ -203,6 +203,20 @@ fn the_next_request_waits_while_256_are_in_flight() {
 }
 
 #[test]
+fn a_client_without_backpressure_sends_more_than_256() {
+    let (addr, script) = serving(|node| {
+        let requests: Vec<Frame> = (0..300).map(|_| node.request()).collect();
+        requests.iter().for_each(|request| node.reply(request, found(request)));
+    });
+    let client = connect(&[&addr]).expect("connected").without_backpressure();
+    let start = |_| block_on(client.start(client.get(&key("ann")).into_message())).expect("sent");
+    for pending in Vec::from_iter((0..300).map(start)) {
+        assert_eq!(shown(block_on(pending).expect("answered")), "ann");
+    }
+    script.join().expect("the script ran");
+}
+
+#[test]
 fn a_refused_handshake_is_reported_with_the_nodes_message() {
     let refuse = |listener: TcpListener| {
         let mut node = Node::accept(&listener);

@@ -278,7 +278,8 @@ impl Follower {
         let mut frame = Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message };
         // A timeout would make the client leave its endpoint, which only its own requests should.
         let reply = Instant::now() + IDLE_TIMEOUT;
-        let deadlines = Deadlines { reply, silence: None, needs_live_node: false };
+        let deadlines =
+            Deadlines { reply, silence: None, needs_live_node: false, exceeds_limit: false };
         match endpoint.send(&mut frame, deadlines).await.ok()?.await.ok()? {
             Response::Answer(answer) => Some(answer),
             other => {

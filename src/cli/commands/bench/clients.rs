@@ -15,10 +15,13 @@ use crate::cli::credentials::credentials;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::client::{IN_FLIGHT_MAX, RequestError};
+use crate::client::RequestError;
 use crate::rt;
 use crate::wire::{Answer, Question};
 
+/// The limit of requests in flight per client. It is above the 256 that a node serves for each
+/// connection, because only the excess tells the node that it is overloaded.
+const IN_FLIGHT_MAX: usize = 2048;
 /// How many clients are considered for one request, because checking hundreds would cost more than
 /// the request. The next request starts at another client.
 const CANDIDATES_MAX: usize = 8;
@@ -81,7 +84,7 @@ impl Clients {
         });
         let mut clients = Vec::new();
         for client in Vec::from_iter(opening) {
-            let client = client.await?;
+            let client = client.await?.without_backpressure();
             clients.push((if args.endpoints_only { client.endpoints_only() } else { client }, 0));
         }
         Ok(Clients { clients, nodes: reached, turn: 0, completions: async_channel::unbounded() })
