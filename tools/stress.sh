@@ -5,9 +5,9 @@
 #   tools/stress.sh [SECONDS] [ROUNDS]      5 3
 #
 # Three nodes, and a fourth that joins. Each round first measures how many requests the nodes can
-# take, and then has an open loop with half as many. For the overload the client gets a processor of
-# its own, because it would take more and more time from the nodes. Each line of the tables is the
-# median of all rounds.
+# take, and then has an open loop with half as many. For the overload the nodes get a quarter of one
+# processor and the client all others, so that it can send four times what they can take. Each line
+# of the tables is the median of all rounds.
 #
 # RINGDOVE   the binary of the nodes; an optimised one is built when it is unset
 # CLIENT     the binary that measures (the same)
@@ -28,8 +28,8 @@ PIDS+=("")
 PROCESSORS=$(taskset -pc $$ | sed 's/.* //' | tr , '\n' | while IFS=- read -r from to; do seq "$from" "${to:-$from}"; done | paste -sd ,)
 RESULTS=$(mktemp)
 MEASURED=$(mktemp)
-SPINNING=""
-trap '[ -z "$SPINNING" ] || kill "$SPINNING"; end_peers; rm -f "$RESULTS" "$MEASURED"' EXIT
+SPINNING=()
+trap '[ ${#SPINNING[@]} = 0 ] || kill "${SPINNING[@]}"; end_peers; rm -f "$RESULTS" "$MEASURED"' EXIT
 
 # field NAME [reads|writes]: prints a field of the last measurement.
 field() {
@@ -59,9 +59,9 @@ nodes_on() {
 # over TIMES: 1 is a closed loop with as many requests in flight as are useful. Other values are
 # multiples of its rate.
 over() {
-    local CLIENT_ON=${PROCESSORS##*,}
+    local CLIENT_ON=${PROCESSORS#*,}
     if [ "$1" = 1 ]; then
-        bench --connections 64 --warm 1 --in-flight 64
+        bench --connections 64 --warm 1 --in-flight 16
         MOST=$(field per_second | cut -d . -f 1)
         echo "most $MOST" | tee -a "$RESULTS" >&2
     else
@@ -70,6 +70,12 @@ over() {
     echo "over-$1 $(($(field per_second | cut -d . -f 1) * 1000 / MOST)) $(field p99_us reads) $(field p99_us writes)" \
         "$(($(field overloaded) * 1000000 / $(field due)))" \
         "$((($(field failed) + $(field unknown) - $(field overloaded)) * 1000000 / $(field due)))" | tee -a "$RESULTS" >&2
+}
+
+# spin PROCESSOR POLICY: starts a busy loop, with this scheduling policy of chrt.
+spin() {
+    timeout $((LENGTH * 3 + 60)) chrt "$2" 0 taskset -c "$1" sh -c 'while :; do :; done' &
+    SPINNING+=($!)
 }
 
 kill_peer() {
@@ -153,14 +159,14 @@ round() {
     kill -CONT "${PIDS[1]}"
     all_see_each_other
 
-    nodes_on "${PROCESSORS%,*}"
+    nodes_on "${PROCESSORS%%,*}"
+    for _ in $(seq 9); do spin "${PROCESSORS%%,*}" --other; done
     # The client's processor is equally busy in all three cases: processors share caches, and
     # virtual ones a quota.
-    timeout $((LENGTH * 3 + 60)) chrt --idle 0 taskset -c "${PROCESSORS##*,}" sh -c 'while :; do :; done' &
-    SPINNING=$!
+    spin "${PROCESSORS##*,}" --idle
     for times in 1 2 4; do over $times; done
-    kill "$SPINNING"
-    SPINNING=""
+    kill "${SPINNING[@]}"
+    SPINNING=()
     nodes_on "$PROCESSORS"
 
     join
@@ -198,7 +204,7 @@ done | awk '{
 echo
 echo "The join took $(medians joined)seconds."
 echo
-echo "With the client on a processor of its own, the nodes answer at most $(medians most)requests per second. Goal: as many answers as at the capacity, and quick ones."
+echo "With a quarter of one processor, the nodes answer at most $(medians most)requests per second. Goal: as many answers as at the capacity, and quick ones."
 echo
 echo '| requests, of the capacity | answered | refused as overloaded | failed otherwise | reads: p99 ms | writes: p99 ms |'
 echo '|---|---|---|---|---|---|'
