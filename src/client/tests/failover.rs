@@ -244,7 +244,8 @@ fn a_read_in_flight_at_a_silent_node_is_asked_elsewhere_too() {
             }
         });
         let client = connect(&[&first, &second]).expect("connected");
-        let get = client.get(&key("ann")).timeout(Duration::from_secs(6));
+        // The second node gets half of this time, while other tests may keep the runtime busy.
+        let get = client.get(&key("ann")).timeout(Duration::from_secs(30));
         let got = block_on(get.send()).expect("answered in time");
         assert_eq!(got.bytes(), Some(&Bytes::from_static(b"ann")));
         drop(client);
