@@ -15,6 +15,7 @@ use super::keys::on_list;
 use super::relay;
 use super::replica_write::on_store;
 use super::replies::{Head, ReplyTo};
+use super::slot_reset::is_stale_beside;
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
@@ -214,6 +215,9 @@ impl<D: Disk> Shard<D> {
                 self.anti_entropy.folding.on_fold_report(core, from, head, reports)
             }
             PeerMessage::Ask(ask) => self.anti_entropy.on_ask(core, from, head, ask),
+            PeerMessage::Page(page) if is_stale_beside(core, head.slot, &page.clock) => {
+                self.rebuild_stale_slot(head.slot);
+            }
             PeerMessage::Page(page) => {
                 self.anti_entropy.on_page(core, from, head, page);
                 self.on_clock_grown(head.slot);
@@ -320,6 +324,8 @@ impl<D: Disk> Shard<D> {
         // Hints and hedged reads, which stand in for the member, exist only on the slow path.
         self.move_all_to_slow_path();
         self.core.relays.forget(member);
+        // The member may come back with another disk.
+        self.anti_entropy.folding.forget_reports_of(member);
         for id in self.waiting() {
             self.puts.on_relay_lost(&mut self.core, id, member);
             self.on_peer_lost(member, id);

@@ -8,8 +8,10 @@
 //!
 //! A stale slot can be told from one that merely has not folded yet. Every member's log records the
 //! fence before an actor is listed, so a log that learns of the listing and has no fence is older.
-//! A backup from between the fence and the listing has no more dots than the shard reported, and
-//! these do no harm.
+//!
+//! A backup from between the fence and the folding cannot be told in this way. It may be stale too,
+//! because the node may have reported its dots after it had lost that copy. So a slot that lost
+//! data is rebuilt if a peer has folded an actor whose dots it still names.
 //!
 //! Writes that arrived since this process began are applied again after the reset, because perhaps
 //! no other replica has them. That is as safe as a late delta, because it is the same delta. Their
@@ -27,7 +29,7 @@ use super::core::Core;
 use super::in_flight::continuations::AfterRead;
 use super::in_flight::loads::Values;
 use super::local_replica::written::as_written;
-use crate::causality::{Actor, Delta, Dot, Entry, Renewal, Renewals, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token, View};
 use crate::rules::{Rule, holds};
@@ -83,6 +85,16 @@ fn reapply<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, delta: Delta<Valu
     }
 }
 
+/// Whether a slot has come back with dots that a peer with this clock may have folded without
+/// having had them.
+pub(super) fn is_stale_beside<D: Disk>(core: &Core<D>, slot: Slot, theirs: &DotSet) -> bool {
+    // A slot that has caught up has seen its peers' clocks before they folded.
+    core.is_recovering_slot(slot)
+        && core.recovery.with_retired_dots.contains(&slot)
+        && core.store.clock(slot).by_actor().any(|(actor, _)| theirs.covers_all_of(actor))
+        && holds(Rule::StartOver)
+}
+
 impl<D: Disk> Shard<D> {
     /// Resets the slots that hold dots of newly listed actors which this shard never fenced.
     /// Returns the writes that arrived since this process began, which must be applied again.
@@ -127,6 +139,17 @@ impl<D: Disk> Shard<D> {
             self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         }
         Replay { written, values }
+    }
+
+    /// Rebuilds a slot without the dots of retired actors. It is then copied from the beginning.
+    pub(super) fn rebuild_stale_slot(&mut self, slot: Slot) {
+        let Some(view) = self.core.view.clone() else { return };
+        log::debug!("slot {} is older than a peer's folded clock, and is rebuilt", slot.number());
+        // Deletes leave no value in the log, so they come from the recently coordinated writes.
+        let written = self.puts.dedup_cache.writes_in(&[slot].into(), self.core.store.retired());
+        self.rebuild(slot, &view);
+        self.replay(Replay { written, values: Vec::new() });
+        self.core.retire_if_dots_are_lost();
     }
 
     /// Applies writes again after a reset: remembered deltas at once, and values as they are read

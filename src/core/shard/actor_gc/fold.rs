@@ -18,7 +18,8 @@
 //! A node that was restored from a backup may have dots that no replica had when the actor was
 //! folded, so its data must not be trusted (`shard::slot_reset` says why). Its ring may be as old
 //! as its data, and it cannot know that it is stale before it gets the newer ring. Until then,
-//! members with the newer ring ignore its data ([`is_outdated`]).
+//! members with the newer ring ignore its data ([`is_outdated`]). What it had reported no longer
+//! counts either, so a report is forgotten when its lane breaks or its sender is catching up.
 //!
 //! Invariant: the dot sets of an incoming message are resolved with the list in this shard's log. A
 //! message that covers more retired actors comes from a node with a newer ring, and has no effect.
@@ -52,7 +53,7 @@ pub(in crate::shard) struct Folding {
     /// reading all clocks would hold up requests for milliseconds.
     closed: Vec<u32>,
     /// The ID of the last request to each peer, by class of slots, and the last slot in it.
-    asked: BTreeMap<(MemberNumber, u16), (u64, Slot)>,
+    asked: BTreeMap<(MemberNumber, u16), (Option<u64>, Slot)>,
     /// This shard's reports that wait for an fsync.
     waiting: BTreeMap<u64, (MemberNumber, Head, Reports)>,
     next: u64,
@@ -206,7 +207,7 @@ impl Folding {
         let slots: Vec<Slot> = in_turn.filter(behind).take(SLOTS_PER_ROUND).collect();
         if let Some(last) = slots.last().copied() {
             let request = core.ids.draw();
-            self.asked.insert((peer, class), (request, last));
+            self.asked.insert((peer, class), (Some(request), last));
             let wanted = PeerMessage::ClosingWanted(RetiredDotsRequest { slots });
             core.send(peer, Head::slot(leading_slot(class), request), wanted);
         }
@@ -272,7 +273,7 @@ impl Folding {
         reports: Reports,
     ) {
         let Some(view) = core.view.clone() else { return };
-        let asked = self.asked.get(&(from, head.slot.number())).map(|(id, _)| *id);
+        let asked = self.asked.get(&(from, head.slot.number())).and_then(|(id, _)| *id);
         // A report covers only the actors that the peer knew to be listed. One from a shorter list
         // would wrongly show no dots of the others.
         if asked != Some(head.request) || reports.listed < core.store.retired().count() {
@@ -357,6 +358,16 @@ impl Folding {
         core.strip_residuals_of(slot);
         self.reports.remove(&slot);
         core.metrics.slots_folded += 1;
+    }
+
+    /// Forgets a peer's reports, and the requests for them. They may describe a disk that has been
+    /// replaced since with a backup that has more dots.
+    pub(in crate::shard) fn forget_reports_of(&mut self, peer: MemberNumber) {
+        self.reports.values_mut().for_each(|reports| drop(reports.remove(&peer)));
+        // The last slot stays, so that the next request still goes on after it.
+        for (_, (request, _)) in self.asked.range_mut((peer, 0)..=(peer, u16::MAX)) {
+            *request = None;
+        }
     }
 
     /// Forgets all reports and requests, because they do not cover newly listed actors.

@@ -76,6 +76,9 @@ impl AntiEntropy {
         if !core.holds_class(class, classes) {
             return;
         }
+        if recovering {
+            self.folding.forget_reports_of(from);
+        }
         let own = partition_fingerprints(core, &view.ring, class, classes);
         let (mut slots, mut partitions) = (Vec::new(), Vec::new());
         let (mut equal, mut lacking) = (Vec::new(), Vec::new());

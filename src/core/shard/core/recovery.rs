@@ -14,6 +14,9 @@ pub(in crate::shard) struct Recovery {
     pub(in crate::shard) begun: bool,
     /// For each slot that has not caught up, the members that this process has copied it from.
     pub(in crate::shard) slots: BTreeMap<Slot, CopiedFrom>,
+    /// The slots that had dots of fenced or listed actors when recovery began, and have not been
+    /// reset since. Other replicas may have folded these actors without them (`slot_reset`).
+    pub(in crate::shard) with_retired_dots: BTreeSet<Slot>,
     pub(in crate::shard) new_epoch: NewEpoch,
 }
 

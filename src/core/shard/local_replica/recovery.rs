@@ -91,6 +91,10 @@ impl<D: Disk> Core<D> {
         };
         let slots = Slot::all().filter(|slot| self.is_in_shard(*slot) && shared(slot));
         self.recovery.slots = slots.map(|slot| (slot, BTreeMap::new())).collect();
+        let has_retired_dots = |slot: &Slot| {
+            self.store.clock(*slot).by_actor().any(|(actor, _)| self.is_retired(actor))
+        };
+        self.recovery.with_retired_dots = self.store.slots().filter(has_retired_dots).collect();
         log::warn!(
             "shard {}: synced data is missing; {} slots do not count for quorum reads until they catch up",
             self.config.shard,
@@ -187,6 +191,7 @@ impl<D: Disk> Core<D> {
 
     /// Makes a slot that was reset catch up from the beginning.
     pub(in crate::shard) fn restart_recovery(&mut self, slot: Slot) {
+        self.recovery.with_retired_dots.remove(&slot);
         // If recovery has not begun yet, `start_recovery_if_needed` adds the slot when it does.
         if self.recovery.begun {
             self.recovery.slots.insert(slot, BTreeMap::new());

@@ -98,6 +98,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::LifeFence, "a_late_delta_of_a_retired_actor_is_refused"),
     (Rule::NoHintsListed, "an_actor_is_listed_when_its_hints_are_delivered"),
     (Rule::StartOver, "a_stale_slot_with_dots_of_a_retired_actor_is_reset"),
+    (Rule::StartOver, "a_backup_from_after_the_fence_is_rebuilt"),
     (Rule::StartOver, "a_new_member_drops_inherited_dots_of_folded_actors"),
     (Rule::Retire, "a_gap_in_the_own_actor_retires_it"),
     (Rule::Retire, "a_dot_lost_with_an_old_copy_retires_its_actor"),
