@@ -16,15 +16,16 @@ use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;
 
 impl Cluster {
-    /// Whether a log opens although one of its live values is unreadable. That is possible because
-    /// recovery does not read segments that have key files.
+    /// Whether a log opens although the value of an entry or a hint is unreadable. That is possible
+    /// because recovery does not read segments that have key files.
     pub(crate) fn has_corrupt_value(&self, node: usize) -> bool {
         let options =
             Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
         let disks = self.nodes[node].disks.iter().filter(|_| self.counts.flips > 0);
         disks.filter_map(|disk| Store::open(disk.copy(0), options).ok()).any(|(mut store, _)| {
             let entries = store.occupied().flat_map(|slot| store.walk(slot, None));
-            let values = Vec::from_iter(entries.flat_map(|(_, entry)| entry.values().to_vec()));
+            let mut values = Vec::from_iter(entries.flat_map(|(_, entry)| entry.values().to_vec()));
+            values.extend(store.hints().flat_map(|(_, hint)| hint.delta.values.clone()));
             values.into_iter().any(|(_, place)| store.read(place).is_err())
         })
     }
