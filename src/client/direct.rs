@@ -5,6 +5,7 @@
 //! Not here: the choice of the replica (`pool`), and all later attempts (`submit`).
 
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::time::Instant;
 
 use super::checks::check_protocol;
@@ -22,7 +23,7 @@ pub(super) async fn send(
 ) -> Option<SentRequest> {
     let replica = route.replica()?;
     check_protocol(&frame.message, &replica.welcome).ok()?;
-    let sending = replica.send(frame, policy.deadlines(deadline, may_hedge));
+    let sending = pin!(replica.send(frame, policy.deadlines(deadline, may_hedge)));
     within(deadline, sending).await.ok()?.ok()
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a change that may have happened is reported as unknown, never as failed.
 
-use std::pin::pin;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use futures_lite::future;
@@ -122,14 +122,18 @@ impl RetryPolicy {
 }
 
 /// Waits for a future until `deadline`, and starts a timer only if it has to wait.
+///
+/// The future is borrowed, because an argument of an `async fn` would take its room twice.
 pub(super) async fn within<T>(
     deadline: Instant,
-    future: impl Future<Output = T>,
+    mut future: Pin<&mut impl Future<Output = T>>,
 ) -> Result<T, rt::TimedOut> {
-    let mut future = pin!(future);
     match future::poll_once(future.as_mut()).await {
         Some(done) => Ok(done),
-        None => rt::timeout(deadline.saturating_duration_since(Instant::now()), future).await,
+        // Boxed, because a timer is large, and the future of every request would contain it.
+        None => {
+            Box::pin(rt::timeout(deadline.saturating_duration_since(Instant::now()), future)).await
+        }
     }
 }
 

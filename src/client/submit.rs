@@ -5,7 +5,7 @@
 use std::future::Future;
 use std::marker::PhantomData;
 use std::ops::ControlFlow;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -98,7 +98,7 @@ impl<E: From<RequestError>> Client<E> {
                     if left <= pause || !waits {
                         return policy.outcome(ended);
                     }
-                    rt::sleep(pause).await;
+                    Box::pin(rt::sleep(pause)).await;
                     cap_timeout(&mut frame.message, left - pause);
                 }
                 Ok(response) if lacks_replicas(response) && self.pool.len() > 1 => {
@@ -131,13 +131,13 @@ impl<E: From<RequestError>> Client<E> {
         let mut asked = vec![refusing.endpoint];
         loop {
             time_left()?;
-            let spare = within(send_by, self.pool.spare(refusing, &asked)).await.ok()??;
+            let spare = within(send_by, pin!(self.pool.spare(refusing, &asked))).await.ok()??;
             asked.push(spare.endpoint);
             cap_timeout(&mut frame.message, time_left()?);
             if check_protocol(&frame.message, &spare.welcome).is_err() {
                 continue;
             }
-            let Ok(sent) = within(send_by, spare.send(frame, deadlines)).await.ok()? else {
+            let Ok(sent) = within(send_by, pin!(spare.send(frame, deadlines))).await.ok()? else {
                 continue;
             };
             let ended = sent.await;
@@ -206,7 +206,8 @@ impl<E: From<RequestError>> Client<E> {
         policy: &RetryPolicy,
         elsewhere: bool,
     ) -> Result<SentRequest, RequestError> {
-        let sent = within(deadline, self.send(frame, policy.deadlines(deadline, elsewhere))).await;
+        let sending = pin!(self.send(frame, policy.deadlines(deadline, elsewhere)));
+        let sent = within(deadline, sending).await;
         sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout }))
     }
 

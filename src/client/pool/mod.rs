@@ -169,9 +169,15 @@ impl Pool {
 
     /// The connection in use. If there is no usable one, the endpoints are dialled.
     pub(super) async fn connection(self: &Arc<Self>) -> Result<Arc<Connection>, RequestError> {
-        if let Some(connection) = self.in_use() {
-            return Ok(connection);
+        match self.in_use() {
+            Some(connection) => Ok(connection),
+            // Boxed, because dialling is rare and its future is large. Otherwise the future of
+            // every request would contain it.
+            None => Box::pin(self.reconnect()).await,
         }
+    }
+
+    async fn reconnect(&self) -> Result<Arc<Connection>, RequestError> {
         let _turn = self.dialling.acquire().await;
         // Another request may have opened a connection while this one waited for the permit.
         if let Some(connection) = self.usable_connection() {
@@ -182,9 +188,7 @@ impl Pool {
             current.abandon();
             current.failover.order(rand::random_range(0..self.len()))
         };
-        // Boxed, because dialling is rare and its future is large. Otherwise the future of every
-        // request would contain it.
-        let (at, opened) = Box::pin(self.dial_round(order)).await?;
+        let (at, opened) = self.dial_round(order).await?;
         let connection = self.start(at, opened);
         self.current().install(&connection);
         Ok(connection)
