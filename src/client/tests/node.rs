@@ -4,11 +4,12 @@
 //! Invariant: it does only what its script says, and waits for a client for a bounded time.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use rustix::net::{self, AddressFamily, SocketType};
 
 use super::super::*;
 use super::TEST_TIMEOUT;
@@ -130,6 +131,10 @@ pub(super) fn wait_until(what: &str, holds: impl Fn() -> bool) {
 
 /// An endpoint at which no process listens.
 pub(super) fn unused_endpoint() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("bound").to_string()
+    let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+    net::bind(&socket, &SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+    let addr = SocketAddr::try_from(net::getsockname(&socket).expect("bound")).expect("IPv4");
+    // The socket stays bound, or another test could get the port and listen at it.
+    std::mem::forget(socket);
+    addr.to_string()
 }

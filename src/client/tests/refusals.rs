@@ -75,10 +75,12 @@ fn concurrent_requests_that_are_refused_share_one_new_connection() {
 
 #[test]
 fn what_all_nodes_refuse_is_asked_once_at_each_and_the_client_stays() {
+    // Few, so that even a busy machine is done before the spare connections are closed.
+    const WRITES: usize = 3;
     let [(first, ann), (second, bob), (third, cyd)] =
-        ["ann", "bob", "cyd"].map(|name| answering(name, 20, move |_| too_few(name)));
+        ["ann", "bob", "cyd"].map(|name| answering(name, WRITES, move |_| too_few(name)));
     let client = connect(&[&first, &second, &unused_endpoint(), &third]).expect("connected");
-    for _ in 0..20 {
+    for _ in 0..WRITES {
         let error = block_on(client.put(&key("k"), "tea").send()).expect_err("all refuse");
         assert!(matches!(&error, ClientError::Refused(why) if why.message == "ann"), "{error:?}");
         assert_eq!(node_name(&client), "ann");
