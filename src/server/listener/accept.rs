@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_lite::FutureExt;
 
 use super::admit::Caller;
+use super::handshakes::{HandshakePermit, Handshakes};
 use crate::rt::{self, TcpListener, TcpStream};
 use crate::security::is_wrong_secret;
 use crate::server::auth::access::Access;
@@ -22,6 +23,8 @@ use crate::server::state::context::NodeContext;
 
 /// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A caller that sends nothing for this long is idle, and counts as a client.
+const IDLE_AFTER: Duration = Duration::from_millis(10);
 /// The pause after `accept` has failed, for example for lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -29,8 +32,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeContext>) {
     let next_driver = Arc::new(AtomicUsize::new(0));
     let limits = ConnectionLimits::of(raise_limit(), context.shards);
-    // These flags make sure that a lasting problem is logged only once.
-    let (mut refused, mut crowded) = (false, false);
+    let handshakes = Handshakes::new(limits.handshakes);
+    // This flag makes sure that a lasting problem is logged only once.
+    let mut refused = false;
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -45,20 +49,14 @@ pub(in crate::server) async fn run(listener: TcpListener, context: Arc<NodeConte
             }
         };
         refused = false;
-        let Some(permit) = Permit::try_acquire(&context.handshakes_in_flight, limits.handshakes)
-        else {
-            if !std::mem::replace(&mut crowded, true) {
-                log::warn!(
-                    "{} connections are in their handshake; further ones are dropped",
-                    limits.handshakes
-                );
-            }
-            continue;
-        };
-        crowded = false;
+        // Meanwhile further callers wait in the listen queue of the operating system.
+        let permit = handshakes.acquire().await;
+        let handshakes = handshakes.clone();
         let (context, next_driver) = (Arc::clone(&context), Arc::clone(&next_driver));
         let handshake = async move {
-            if let Err(error) = receive(stream, &context, &next_driver, limits, permit).await {
+            if let Err(error) =
+                receive(stream, &context, &next_driver, limits, &handshakes, permit).await
+            {
                 log::debug!("a handshake failed: {error}");
             }
         };
@@ -72,23 +70,29 @@ async fn receive(
     context: &Arc<NodeContext>,
     next_driver: &AtomicUsize,
     limits: ConnectionLimits,
-    handshake_permit: Permit,
+    handshakes: &Handshakes,
+    mut handshake_permit: HandshakePermit,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     rt::end_when_gone(&stream)?;
-    let (front, handshake_permit) =
-        match rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await {
-            Ok(front) => (front?, handshake_permit),
-            Err(_) => {
-                // An idle connection must not hold a handshake permit, or a few connection pools
-                // could keep all other callers out.
-                drop(handshake_permit);
-                match wait_for_first_bytes(&stream, context, limits).await? {
-                    Some(front) => front,
-                    None => return Ok(()),
-                }
-            }
+    let front = if let Ok(front) = rt::timeout(IDLE_AFTER, fronts::recognise(&stream)).await {
+        front?
+    } else if let Some(_open) = context.connections.join()
+        && let Some(_permit) = Permit::try_acquire(&context.clients, limits.clients)
+    {
+        // An idle connection must not hold a handshake permit, or a few connection pools could keep
+        // all other callers out.
+        drop(handshake_permit);
+        let Some(resumed) = wait_for_first_bytes(&stream, context, handshakes).await? else {
+            return Ok(());
         };
+        handshake_permit = resumed.1;
+        resumed.0
+    } else {
+        // There is no room for another client. But the caller may be a member, and a client must be
+        // refused in its own protocol.
+        rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await??
+    };
     let caller = rt::timeout(HANDSHAKE_TIMEOUT, recognise(stream, front, context)).await??;
     if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
         return rt::timeout(HANDSHAKE_TIMEOUT, caller.refuse_plain()).await?;
@@ -118,23 +122,20 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
     Ok(Caller { stream, front, access: Access::Unauthenticated })
 }
 
-/// Waits for a caller that has sent nothing yet, as connection pools do. Meanwhile it counts as a
-/// client. Returns `None` if there is no permit for it, or if the node stops.
+/// Waits for a caller that has sent nothing yet, as connection pools do, and then for a permit for
+/// its handshake. Returns `None` if the node stops.
 async fn wait_for_first_bytes(
     stream: &TcpStream,
     context: &NodeContext,
-    limits: ConnectionLimits,
-) -> io::Result<Option<(Front, Permit)>> {
-    let Some(_open) = context.connections.join() else { return Ok(None) };
-    let Some(_permit) = Permit::try_acquire(&context.clients, limits.clients) else {
-        return Ok(None);
+    handshakes: &Handshakes,
+) -> io::Result<Option<(Front, HandshakePermit)>> {
+    let spoke = async {
+        let front = fronts::recognise(stream).await?;
+        Ok(Some((front, handshakes.acquire().await)))
     };
-    let spoke = async { fronts::recognise(stream).await.map(Some) };
     let stops = async {
         context.connections.finishing().await;
         Ok(None)
     };
-    let front = spoke.or(stops).await?;
-    let handshake_permit = Permit::try_acquire(&context.handshakes_in_flight, limits.handshakes);
-    Ok(front.zip(handshake_permit))
+    spoke.or(stops).await
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
+use super::handshakes::HandshakePermit;
 use crate::rt;
 use crate::security::Stream;
 use crate::server::auth::access::{Access, NEEDS_TLS};
@@ -82,7 +83,7 @@ impl Caller {
         self,
         context: &Arc<NodeContext>,
         (next_driver, clients_max): (&AtomicUsize, usize),
-        handshake_permit: Permit,
+        handshake_permit: HandshakePermit,
     ) -> io::Result<()> {
         let closed = match self.front {
             Front::Native | Front::Tls => {
@@ -147,7 +148,7 @@ async fn greet(
     caller: Caller,
     context: &Arc<NodeContext>,
     (next_driver, clients_max): (&AtomicUsize, usize),
-    handshake_permit: Permit,
+    handshake_permit: HandshakePermit,
 ) -> io::Result<()> {
     let Caller { mut stream, access, .. } = caller;
     let hello = match greet::read(&mut stream).await {

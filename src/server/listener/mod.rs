@@ -5,5 +5,6 @@
 
 pub(super) mod accept;
 pub(super) mod admit;
+mod handshakes;
 #[cfg(feature = "http")]
 pub(super) mod http;

@@ -183,7 +183,6 @@ impl Node {
             connections: TaskConnections::new(),
             control: control_mailbox,
             clients: Arc::new(AtomicUsize::new(0)),
-            handshakes_in_flight: Arc::new(AtomicUsize::new(0)),
             closed: AtomicBool::new(false),
             startup_gate: StartupGate::new(if was_member {
                 FIRST_CONTACT_TIMEOUT

@@ -54,8 +54,6 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) control: ControlMailbox,
     /// The number of connected clients.
     pub(in crate::server) clients: Arc<AtomicUsize>,
-    /// The number of handshakes in progress.
-    pub(in crate::server) handshakes_in_flight: Arc<AtomicUsize>,
     /// Whether the node is stopping, and accepts no more connections.
     pub(in crate::server) closed: AtomicBool,
     /// Clients wait here right after a start.
