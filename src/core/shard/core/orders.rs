@@ -12,15 +12,16 @@ use bytes::Bytes;
 
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::Position;
+use crate::storage::{Disk, Position, Store};
 use crate::types::{DataType, Order, Section, Subkey};
 
 /// The most members in all orders of a shard, apart from the one in use. Each takes about 130 bytes
 /// and its name.
 const MEMBERS_MAX: usize = 2_000_000;
 /// An order is dropped when more than this many members, and more than a quarter of all, have
-/// changed since it was last read.
-pub(in crate::shard) const CHANGED_MIN: usize = 4096;
+/// changed since it was last read. It is also dropped when more have changed than are left, so
+/// that the names of deleted members do not stay in memory.
+const CHANGED_MIN: usize = 4096;
 
 /// The order of one sorted set.
 #[derive(Debug, Default)]
@@ -37,6 +38,8 @@ pub(in crate::shard) struct CachedOrder {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Orders {
     by_key: BTreeMap<Position, CachedOrder>,
+    /// The keys, by the last use of their orders.
+    by_use: BTreeMap<u64, Position>,
     members: usize,
     uses: u64,
     /// Orders that are freed in steps, because freeing a million members takes too long for one.
@@ -46,18 +49,22 @@ pub(in crate::shard) struct Orders {
 impl Orders {
     /// Takes a key's order out, or begins a new one.
     pub(in crate::shard) fn take(&mut self, at: &Position) -> CachedOrder {
-        let found = self.by_key.remove(at).inspect(|it| self.members -= it.order.len());
+        let found = self.by_key.remove(at).inspect(|it| {
+            self.members -= it.order.len();
+            self.by_use.remove(&it.last_use);
+        });
         found.unwrap_or_else(|| CachedOrder { unbuilt_from: Some(0), ..CachedOrder::default() })
     }
 
     /// Keeps an order, and discards those that were used longest ago if there are too many members.
     pub(in crate::shard) fn keep(&mut self, at: Position, order: CachedOrder) {
-        while self.members > MEMBERS_MAX {
-            let oldest =
-                self.by_key.iter().min_by_key(|(_, it)| it.last_use).map(|(at, _)| at.clone());
-            self.discard(&oldest.expect("some order has these members"));
+        while self.members > MEMBERS_MAX
+            && let Some((_, oldest)) = self.by_use.pop_first()
+        {
+            self.discard(&oldest);
         }
         self.uses += 1;
+        self.by_use.insert(self.uses, at.clone());
         self.members += order.order.len();
         self.by_key.insert(at, CachedOrder { last_use: self.uses, ..order });
     }
@@ -67,16 +74,31 @@ impl Orders {
         self.discarded.push(order);
     }
 
-    /// Notes that the entry under a subkey has changed.
+    /// Notes that the entry under a subkey has changed on a scratch copy.
     pub(in crate::shard) fn note_change(&mut self, key: &Key) {
-        let subkey = Subkey::of(key).filter(|it| it.section == Section::Cells(DataType::SortedSet));
-        let Some(subkey) = subkey.filter(|_| !self.by_key.is_empty()) else { return };
-        let at = (Token::of(key), key.parent());
-        let Some(cached) = self.by_key.get_mut(&at) else { return };
-        cached.changed.insert(Bytes::copy_from_slice(subkey.member));
-        if cached.changed.len() > CHANGED_MIN.max(cached.order.len() / 4) {
+        self.mark(key);
+    }
+
+    /// Notes that the entry under a subkey is now as in `store`, and discards an order that is no
+    /// longer worth its memory.
+    pub(in crate::shard) fn note_stored_change<D: Disk>(&mut self, key: &Key, store: &Store<D>) {
+        let Some((at, changed)) = self.mark(key) else { return };
+        let collection = store.collection(at.0, &at.1);
+        let members = collection.map_or(0, |it| it.members(DataType::SortedSet)) as usize;
+        if changed > CHANGED_MIN.max(members / 4).min(members) {
             self.discard(&at);
         }
+    }
+
+    /// Marks a member as changed if its key has an order. Returns that key, and how many of its
+    /// members are marked.
+    fn mark(&mut self, key: &Key) -> Option<(Position, usize)> {
+        let subkey = Subkey::of(key).filter(|it| it.section == Section::Cells(DataType::SortedSet));
+        let subkey = subkey.filter(|_| !self.by_key.is_empty())?;
+        let at = (Token::of(key), key.parent());
+        let cached = self.by_key.get_mut(&at)?;
+        cached.changed.insert(Bytes::copy_from_slice(subkey.member));
+        Some((at, cached.changed.len()))
     }
 
     /// Discards the orders of a slot whose data is all gone.
@@ -92,12 +114,15 @@ impl Orders {
         !self.discarded.is_empty()
     }
 
-    /// Frees about this many members of a discarded order.
-    pub(in crate::shard) fn free(&mut self, members: usize) {
-        let Some(last) = self.discarded.last_mut() else { return };
-        (0..members).map_while(|_| last.changed.pop_last()).for_each(drop);
-        last.order.dismantle(members);
-        if last.order.is_empty() && last.changed.is_empty() {
+    /// Frees about this many members of the discarded orders.
+    pub(in crate::shard) fn free(&mut self, mut members: usize) {
+        while let Some(last) = self.discarded.last_mut() {
+            let size = last.order.len().max(last.changed.len());
+            if size > members {
+                (0..members).map_while(|_| last.changed.pop_last()).for_each(drop);
+                return last.order.dismantle(members);
+            }
+            members -= size;
             self.discarded.pop();
         }
     }

@@ -61,7 +61,7 @@ impl<D: Disk> Core<D> {
     ) -> bool {
         let is_staged = self.store.try_stage_subkey(at, value, replaces);
         if is_staged {
-            self.orders.note_change(&at.1);
+            self.orders.note_stored_change(&at.1, &self.store);
             self.staged();
             if !Subkey::is_marks(&at.1) {
                 self.key_changed(at.0, at.1.as_bytes());

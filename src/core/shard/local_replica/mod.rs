@@ -118,9 +118,7 @@ impl<D: Disk> Core<D> {
                 0 => self.marked.remove(&slot),
                 _ => self.marked.insert(slot, self.now.elapsed),
             };
-        } else if key.is_subkey() {
-            self.orders.note_change(key);
-        } else if is_worth_a_warning(self.config.siblings_warn, before, after) {
+        } else if !key.is_subkey() && is_worth_a_warning(self.config.siblings_warn, before, after) {
             log::warn!(
                 "key {key} has {after} conflicting values, and at most {} are allowed; `ringdove siblings show KEY` \
                  lists them",
@@ -132,6 +130,7 @@ impl<D: Disk> Core<D> {
         // a missing dot deleted.
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };
         self.store.stage_entry(slot, key, dots, deletes, entry);
+        self.orders.note_stored_change(key, &self.store);
         self.staged();
         // Without a new dot or a removed value, the entry was only written again.
         if (!dots.is_empty() || after != before) && self.listeners.exist() && !is_marks {

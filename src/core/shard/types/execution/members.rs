@@ -1,22 +1,12 @@
 //! The commands for the members of hashes, sets and sorted sets that need no order by score.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
-use rand::RngExt;
-use rand::seq::SliceRandom;
 
 use super::{Execution, Progress, Stop};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::types::{Content, DataType, Precedence, encode_member};
-use crate::wire::{CommandError, CommandResult, MEMBER_OVERHEAD, Member, ScoreConditions};
-
-/// A sample from a collection with up to this many entries is drawn uniformly from a list of all.
-const LISTED_FOR_SAMPLE_MAX: u64 = 256;
-/// A sample is drawn without a pause. It may have this many times the members of a step, because
-/// drawing one costs much less than writing one.
-const SAMPLE_STEPS: usize = 8;
+use crate::wire::{CommandResult, MEMBER_OVERHEAD, Member, ScoreConditions};
 
 impl<D: Disk> Execution<'_, D> {
     pub(super) fn put(
@@ -89,7 +79,7 @@ impl<D: Disk> Execution<'_, D> {
 
     /// A member's content if that is `wanted`, and otherwise an empty one. `None` if it does not
     /// exist.
-    fn content_if(
+    pub(super) fn content_if(
         &mut self,
         wanted: bool,
         data_type: DataType,
@@ -180,61 +170,6 @@ impl<D: Disk> Execution<'_, D> {
                 members.push((cell.member, content));
             }
             Ok(CommandResult::Members { members, next })
-        })
-    }
-
-    /// The first member after a random hash, or else the very first.
-    fn random_member(&mut self, data_type: DataType) -> Option<Bytes> {
-        let hash = self.core.rng.random::<u64>() >> 11;
-        let mut cells = self.cells_of(data_type, hash).chain(self.cells_of(data_type, 0));
-        cells.find(|cell| cell.is_live).map(|cell| cell.member)
-    }
-
-    pub(super) fn sample(
-        &mut self,
-        data_type: DataType,
-        count: u64,
-        distinct: bool,
-        contents: bool,
-    ) -> Result<CommandResult, Stop> {
-        self.check_type(data_type)?;
-        let len = self.member_count(data_type);
-        let most = (SAMPLE_STEPS * self.core.config.members_per_step) as u64;
-        let count = if distinct || len == 0 { count.min(len) } else { count };
-        let too_large = Stop::Error(CommandError::SampleTooLarge(most));
-        if count > most {
-            return Err(too_large);
-        }
-        self.paged(|it| {
-            let mut names = Vec::new();
-            // Drawing until enough members differ would take long if most of them are wanted.
-            if len <= LISTED_FOR_SAMPLE_MAX.max(2 * count) {
-                let live = it.cells_of(data_type, 0).filter(|cell| cell.is_live);
-                names.extend(live.take(len as usize).map(|cell| cell.member));
-                names.shuffle(&mut it.core.rng);
-                if !distinct {
-                    names = (0..count)
-                        .map(|_| names[it.core.rng.random_range(0..names.len())].clone())
-                        .collect();
-                }
-                names.truncate(count as usize);
-            }
-            let mut drawn = BTreeSet::new();
-            while (names.len() as u64) < count
-                && let Some(name) = it.random_member(data_type)
-            {
-                names.extend((!distinct || drawn.insert(name.clone())).then_some(name));
-            }
-            it.steps = it.steps.saturating_sub(names.len());
-            let mut members = Vec::with_capacity(names.len());
-            for name in names {
-                let content = it.content_if(contents, data_type, &name)?.unwrap_or(Content::EMPTY);
-                if !it.add_to_answer(name.len() + content.size()) {
-                    return Err(too_large);
-                }
-                members.push((name, content));
-            }
-            Ok(CommandResult::Members { members, next: None })
         })
     }
 }

@@ -16,6 +16,7 @@ mod expiry;
 mod keys;
 mod lease;
 mod members;
+mod sample;
 mod scratch;
 mod script;
 mod snapshot;
@@ -226,6 +227,13 @@ impl<'a, D: Disk> Execution<'a, D> {
     }
 
     fn has_room_for_answer_of(&self, command: &Command) -> bool {
+        // These results are a few bytes, and must not separate the writes of a transaction.
+        if matches!(
+            command,
+            Command::Increment { .. } | Command::Put { .. } | Command::Remove { .. }
+        ) {
+            return self.answer_bytes as u64 <= self.core.config.frame_values_max;
+        }
         let returns_string = matches!(
             command,
             Command::Get { .. }

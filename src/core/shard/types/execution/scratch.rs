@@ -210,7 +210,12 @@ impl<D: Disk> Execution<'_, D> {
         });
         let mut entry = before.clone();
         entry.apply(&mut scratch.clock, delta);
-        scratch.entries.insert(key.clone(), entry.clone());
+        // An empty entry only hides a stored one. Others would slow down every later pass.
+        if entry.is_empty() && self.core.store.entry_at(self.token, key).is_none() {
+            scratch.entries.remove(key);
+        } else {
+            scratch.entries.insert(key.clone(), entry.clone());
+        }
 
         let Some(subkey) = subkey else { return };
         self.core.orders.note_change(key);

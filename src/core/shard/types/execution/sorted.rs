@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Execution, Progress, Stop};
-use crate::shard::core::orders::{CHANGED_MIN, CachedOrder};
+use crate::shard::core::orders::CachedOrder;
 use crate::storage::Disk;
 use crate::types::DataType::SortedSet;
 use crate::types::{Content, Order, Range, Score};
@@ -11,6 +11,9 @@ use crate::wire::CommandResult;
 
 /// The order of a sorted set with up to this many entries is built for each command, and not kept.
 const UNCACHED_MAX: u64 = 32;
+/// For each member that it has written, a request that runs at once may put this many members in
+/// order. That is enough to build an order again which was discarded because of those writes.
+const ORDERED_PER_WRITE: usize = 8;
 
 impl<D: Disk> Execution<'_, D> {
     fn update_score(&mut self, order: &mut Order, member: &[u8]) -> Result<(), Stop> {
@@ -18,29 +21,44 @@ impl<D: Disk> Execution<'_, D> {
         Ok(())
     }
 
-    /// Goes on building an order, and brings it up to date.
+    /// Brings an order up to date, or pauses on the way.
     fn refresh(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
-        if let Some(from) = cached.unbuilt_from {
-            // A serial request cannot go on after a pause, so it builds nothing but the order.
-            // But if it has changed much, beginning again would discard the order each time.
-            let is_serial = self.scratch().is_some();
-            self.is_building_order = is_serial && self.draft.deltas.len() <= CHANGED_MIN;
-            if from > 0 && !is_serial || self.is_building_order {
+        if self.scratch().is_none() && !self.request.is_transaction {
+            if cached.unbuilt_from.is_some_and(|from| from > 0) {
                 self.shorten_step();
             }
+            return self.update_order(cached);
+        }
+        // The steps of these requests are their limit, so the order has steps of its own. A serial
+        // request begins again after a pause, and must then get further than its own writes.
+        let given = self.core.config.members_per_step + ORDERED_PER_WRITE * self.draft.deltas.len();
+        let own_steps = std::mem::replace(&mut self.steps, given);
+        let result = self.update_order(cached);
+        self.steps_given += given - self.steps;
+        self.steps = own_steps;
+        self.is_building_order = result == Err(Stop::Pause);
+        result
+    }
+
+    /// Takes a step that writes nothing, and so needs no room in the batch.
+    fn read_step(&mut self) -> Result<(), Stop> {
+        self.steps = self.steps.checked_sub(1).ok_or(Stop::Pause)?;
+        Ok(())
+    }
+
+    /// Goes on building an order, and then updates the members that have changed.
+    fn update_order(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
+        if let Some(from) = cached.unbuilt_from {
             // One cell more than there are steps, so that the loop pauses unless it is the end.
             for cell in Vec::from_iter(self.cells_of(SortedSet, from).take(self.steps + 1)) {
                 cached.unbuilt_from = Some(cell.hash);
-                self.step(0)?;
+                self.read_step()?;
                 self.update_score(&mut cached.order, &cell.member)?;
             }
             cached.unbuilt_from = None;
-            if self.is_building_order {
-                return Err(Stop::Pause);
-            }
         }
         while let Some(member) = cached.changed.first().cloned() {
-            self.step(0)?;
+            self.read_step()?;
             self.update_score(&mut cached.order, &member)?;
             cached.changed.pop_first();
         }
@@ -86,7 +104,11 @@ impl<D: Disk> Execution<'_, D> {
         limit: Option<u64>,
     ) -> Result<CommandResult, Stop> {
         // A transaction has more steps, so that its next command need not wait for another page.
-        let page = self.core.config.members_per_step.max(self.steps / 4);
+        let config = &self.core.config;
+        let page = config.members_per_step.max(match self.scratch() {
+            Some(_) => self.steps.min(config.members_per_transaction / 4),
+            None => self.steps / 4,
+        });
         let (found, wanted) = self.with_order(|order| {
             let mut span = order.span(range, reverse);
             if let Some((score, name)) = after {

@@ -1,9 +1,9 @@
 //! Lets the commands of a transaction run without a pause, so that their writes are in one batch.
 //!
 //! Nothing can be rolled back. So an upper bound of what the commands will write is worked out
-//! before the first one runs.
+//! before the first one runs. If that exceeds a limit, a trial on a scratch copy decides.
 
-use super::{Execution, Stop};
+use super::{Draft, Execution, Progress, Stop};
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 use crate::storage::Disk;
 use crate::types::{DataType, Section, Subkey};
@@ -31,27 +31,84 @@ impl<D: Disk> Execution<'_, D> {
             return Ok(false);
         }
         // Building the order of a large sorted set takes many steps, so it comes first.
-        if self.member_count(DataType::SortedSet) > 0 && commands.iter().any(needs_order) {
-            self.with_order(|_| ())?;
-        }
+        self.prepare_order()?;
         let Cost { entries, bytes } = self.cost()?;
         let names = (self.key.as_bytes().len() + self.request.writer.len()) as u64;
         let contexts = 2 * set_bytes(self.clock()) + 4 * DOT_BYTES;
-        let bytes = bytes + entries * (names + SUBKEY_OVERHEAD + contexts);
-        let config = &self.core.config;
-        if entries > config.members_per_transaction as u64 || bytes > config.frame_values_max {
-            return if writes == 1 { Ok(false) } else { Err(Stop::TooLarge) };
+        let mut bytes = bytes + entries * (names + SUBKEY_OVERHEAD + contexts);
+        let bytes_max = self.core.config.frame_values_max;
+        if entries > self.core.config.members_per_transaction as u64 || bytes > bytes_max {
+            if writes == 1 {
+                return Ok(false);
+            }
+            bytes = self.trial()?;
         }
-        if self.draft.bytes + bytes > config.frame_values_max {
+        if self.draft.bytes + bytes > bytes_max {
             return Err(Stop::Pause);
         }
         Ok(true)
     }
 
+    fn prepare_order(&mut self) -> Result<(), Stop> {
+        if self.member_count(DataType::SortedSet) > 0
+            && self.request.commands.iter().any(needs_order)
+        {
+            self.with_order(|_| ())?;
+        }
+        Ok(())
+    }
+
+    /// Runs the writes on a scratch copy, and returns an upper bound of their bytes. The estimate
+    /// cannot tell which members a range will have, or which conditions will hold.
+    fn trial(&mut self) -> Result<u64, Stop> {
+        let scratch = Draft::on_scratch(self.next_dot().actor.serial(), self.clock().clone());
+        let real = std::mem::replace(self.draft, scratch);
+        let steps = self.steps;
+        let steps_given = self.steps_given;
+        let result = self.run_writes();
+        // The order of a sorted set has followed the scratch copy, and must return to the store.
+        // The deltas stay in the draft until then, because they entitle it to the steps for that.
+        self.draft.scratch = None;
+        for (key, _) in &self.draft.deltas {
+            self.core.orders.note_stored_change(key, &self.core.store);
+        }
+        let restored = self.prepare_order();
+        *self.draft = real;
+        self.steps = steps;
+        self.steps_given = steps_given;
+        self.extended = None;
+        result.and_then(|bytes| restored.map(|()| bytes))
+    }
+
+    /// Runs the writes until they exceed a limit, and returns an upper bound of their bytes.
+    fn run_writes(&mut self) -> Result<u64, Stop> {
+        let mut members_left = self.core.config.members_per_transaction;
+        for command in self.request.commands.iter().filter(|it| it.writes()) {
+            // Reading a large value takes steps too.
+            self.steps = members_left + 1 + self.core.config.members_per_transaction / 4;
+            self.steps_given = self.steps;
+            let before = self.draft.deltas.len();
+            match self.run_one(command, &mut Progress::default()) {
+                Ok(_) | Err(Stop::Error(_)) => {}
+                Err(Stop::Pause) => return Err(Stop::TooLarge),
+                Err(stop) => return Err(stop),
+            }
+            let subkeys = self.draft.deltas[before..].iter().filter_map(|(key, _)| Subkey::of(key));
+            let mut cells = Vec::from_iter(subkeys.filter(|it| it.section != Section::TtlRecord));
+            cells.dedup_by(|one, other| one.is_in_cell_of(other));
+            // A member that is only named still takes time without a pause.
+            let members = cells.len().max(command.names().count());
+            members_left = members_left.checked_sub(members).ok_or(Stop::TooLarge)?;
+        }
+        // The store's contexts and runs differ a little from those of a scratch copy.
+        let bytes = self.draft.bytes + self.draft.deltas.len() as u64 * SUBKEY_OVERHEAD;
+        if bytes > self.core.config.frame_values_max { Err(Stop::TooLarge) } else { Ok(bytes) }
+    }
+
     /// Gives a command of a prepared transaction more steps than it can use for writing. They still
     /// limit how much it reads.
     pub(super) fn give_steps_for(&mut self, command: &Command) {
-        // Each member that is written may cost another step for the order of its sorted set.
+        // A page of a range has a quarter of the steps, and a write may also read large values.
         let factor = if command.writes() || needs_order(command) { 4 } else { 1 };
         let steps = factor * self.core.config.members_per_transaction + 1;
         self.steps_given = self.steps_taken() + steps;
