@@ -96,6 +96,22 @@ fn put_frame(client: &Client, request: u64, name: &str) -> Vec<u8> {
 }
 
 #[test]
+fn an_error_that_would_quote_megabytes_of_a_request_is_cut_short() {
+    let cluster = Cluster::start(&[1]);
+    let valid = encoded(9, Message::Question(wire::Question::Status));
+    // The name of an unknown question, as a string of MessagePack.
+    let name = vec![b'x'; 5 << 20];
+    let body = [&[0xdb][..], &(name.len() as u32).to_be_bytes(), &name].concat();
+    let mut frame = Vec::new();
+    wire::seal(wire::peek(&valid).unwrap().unwrap(), &mut frame, |out| out.extend(body)).unwrap();
+    let mut raw = Raw::connect(cluster.addrs[0]);
+    raw.stream.write_all(&frame).unwrap();
+    let Message::Failure(failure) = raw.frame().unwrap().message else { panic!("not refused") };
+    assert!(failure.message.contains("xxx") && failure.message.len() < 2_000);
+    put(&cluster.client(0), "k", "v", Level::One);
+}
+
+#[test]
 fn a_client_that_sends_nonsense_gets_an_error_and_no_other_notices() {
     let cluster = Cluster::start(&[2]);
     let client = cluster.client(0);
@@ -248,6 +264,17 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
     // A client that reads its replies is served again.
     raw.stream.write_all(&get_frame(1, "k")).unwrap();
     assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
+}
+
+#[test]
+fn pipelined_reads_that_a_single_node_answers_at_once_get_backpressure() {
+    let cluster = Cluster::start(&[1]);
+    put(&cluster.client(0), "k", &"v".repeat(2 << 20), Level::All);
+    let mut raw = Raw::connect(cluster.addrs[0]);
+    raw.stream.write_all(&Vec::from_iter((1..=50).flat_map(|it| get_frame(it, "k")))).unwrap();
+    for _ in 0..50 {
+        assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
+    }
 }
 
 #[test]

@@ -3,9 +3,12 @@
 mod differential;
 mod discovery;
 mod leases;
+mod limits;
+mod long_replies;
 mod pipelines;
 mod pubsub;
 mod renewals;
+mod samples;
 #[cfg(feature = "lua")]
 mod scripts;
 mod serial;

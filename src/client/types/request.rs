@@ -151,14 +151,17 @@ impl<E: From<RequestError>> Client<E> {
         let mut to_do = VecDeque::from(commands);
         // The result that the first command of `to_do` continues.
         let mut begun: Option<CommandResult> = None;
+        let mut held_back = VecDeque::new();
         while !to_do.is_empty() {
-            let answer = self.exchange(key, to_do.iter().cloned().collect(), terms).await;
+            let count = if held_back.is_empty() { to_do.len() } else { 1 };
+            let answer =
+                self.exchange(key, to_do.iter().take(count).cloned().collect(), terms).await;
             let answer = answer.map_err(|error| after_write(all.wrote, error))?;
             all.wrote |= answer.wrote;
             all.is_short |= answer.is_short;
             for result in answer.results {
                 let command = to_do.pop_front().expect("there are no more results than commands");
-                let rest = command.rest(&result);
+                let rest = command.next_part(&result, &mut held_back);
                 let result = match begun.take() {
                     Some(first) => append(first, result),
                     None => result,

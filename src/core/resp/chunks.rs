@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+
 /// The size at which [`Chunks::split_if_full`] begins another buffer.
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -12,10 +14,20 @@ const CHUNK_BYTES: usize = 256 << 10;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chunks {
     /// The buffers before `last`. None is empty or has spare capacity.
-    closed: VecDeque<Vec<u8>>,
+    closed: VecDeque<Buffer>,
     /// Their length.
     closed_bytes: usize,
+    /// The part of `closed_bytes` that is in shared buffers.
+    shared_bytes: usize,
     last: Vec<u8>,
+}
+
+/// A buffer that no longer grows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Buffer {
+    bytes: Bytes,
+    /// Whether other connections refer to the same memory.
+    is_shared: bool,
 }
 
 impl Chunks {
@@ -31,10 +43,26 @@ impl Chunks {
         self.closed_bytes + self.last.len()
     }
 
-    /// The memory of the buffers, in bytes.
+    /// The memory of the buffers that are not shared, in bytes.
     #[inline]
     pub fn capacity(&self) -> usize {
-        self.closed_bytes + self.last.capacity()
+        self.closed_bytes - self.shared_bytes + self.last.capacity()
+    }
+
+    /// The bytes of the buffers that are shared with other connections.
+    #[inline]
+    pub fn shared_bytes(&self) -> usize {
+        self.shared_bytes
+    }
+
+    /// Appends bytes that other connections send too. The caller accounts for their memory.
+    pub(super) fn push_shared(&mut self, bytes: Bytes) {
+        if !bytes.is_empty() {
+            self.split();
+            self.closed_bytes += bytes.len();
+            self.shared_bytes += bytes.len();
+            self.closed.push_back(Buffer { bytes, is_shared: true });
+        }
     }
 
     /// Whether there is more than one buffer.
@@ -46,17 +74,19 @@ impl Chunks {
     /// The bytes of the first buffer.
     #[inline]
     pub fn first(&self) -> &[u8] {
-        self.closed.front().unwrap_or(&self.last)
+        self.closed.front().map_or(&self.last[..], |it| &it.bytes[..])
     }
 
     /// Removes the first buffer, unless it is the only one.
     pub fn remove_first(&mut self) {
-        self.closed_bytes -= self.closed.pop_front().map_or(0, |it| it.len());
+        let Some(Buffer { bytes, is_shared }) = self.closed.pop_front() else { return };
+        self.closed_bytes -= bytes.len();
+        self.shared_bytes -= if is_shared { bytes.len() } else { 0 };
     }
 
     /// The buffers in order.
     pub(super) fn buffers(&self) -> impl Iterator<Item = &[u8]> {
-        self.closed.iter().chain([&self.last]).map(Vec::as_slice)
+        self.closed.iter().map(|it| &it.bytes[..]).chain([&self.last[..]])
     }
 
     /// Begins another buffer if the last one is large.
@@ -71,7 +101,7 @@ impl Chunks {
         if !last.is_empty() {
             last.shrink_to_fit();
             self.closed_bytes += last.len();
-            self.closed.push_back(last);
+            self.closed.push_back(Buffer { bytes: last.into(), is_shared: false });
         }
     }
 
@@ -85,6 +115,7 @@ impl Chunks {
         self.split();
         self.closed.append(&mut other.closed);
         self.closed_bytes += std::mem::take(&mut other.closed_bytes);
+        self.shared_bytes += std::mem::take(&mut other.shared_bytes);
         self.last = std::mem::take(&mut other.last);
     }
 }

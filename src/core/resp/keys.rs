@@ -8,6 +8,7 @@ use bytes::Bytes;
 use foldhash::HashSet;
 
 use super::expiry::{last_to_expire, with_expiry};
+use super::key_pages::in_pages;
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{self, Settings, Step, StepResult, newest, read, value, written, wrong_arity};
@@ -21,7 +22,11 @@ use crate::wire::{
 
 /// `MGET key [key ...]`
 pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let gets = gets(settings, &arguments[1..])?;
+    in_pages(settings, &arguments[1..], 1, get_values)
+}
+
+fn get_values(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
+    let gets = gets(settings, keys)?;
     let then = |answers: Vec<Response>| {
         let values = answers.into_iter().map(|answer| match answer {
             Response::Failure(FailureReason::WrongType { .. }) => Ok(Reply::Null),
@@ -61,7 +66,11 @@ pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 
 /// `EXISTS key [key ...]`; a key that is named twice counts twice.
 pub fn exists(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let gets = gets(settings, &arguments[1..])?;
+    in_pages(settings, &arguments[1..], 1, count_existing)
+}
+
+fn count_existing(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
+    let gets = gets(settings, keys)?;
     Ok(Step::Inspect(
         gets,
         Box::new(|answers, _| {
@@ -154,12 +163,17 @@ pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     }
     // Concurrent writes of one key have no order, so only the last one is sent.
     let mut seen = HashSet::default();
+    let latest = Vec::from_iter(pairs.rev().filter(|pair| seen.insert(&pair[0])));
+    let distinct = Vec::from_iter(latest.into_iter().rev().flatten().cloned());
+    in_pages(settings, &distinct, 2, set_values)
+}
+
+fn set_values(settings: &mut Settings, keys_and_values: &[Bytes]) -> StepResult {
     let mut puts = Vec::new();
-    for pair in pairs.rev().filter(|pair| seen.insert(&pair[0])) {
+    for pair in keys_and_values.chunks_exact(2) {
         let key = settings.key(&pair[0])?;
         puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
     }
-    puts.reverse();
     Ok(Step::AskAll(
         puts,
         Box::new(|answers, _| {
@@ -175,7 +189,7 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // A key that is named twice is deleted once.
     names.sort_unstable();
     names.dedup();
-    delete_keys(settings, &names)
+    in_pages(settings, &names, 1, |settings, page| delete_keys(settings, page))
 }
 
 /// Deletes distinct keys. The reply counts those that existed.

@@ -88,6 +88,26 @@ impl Reply {
         Reply::Map(fields.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
     }
 
+    /// The approximate memory of the reply, in bytes.
+    pub fn size(&self) -> usize {
+        let content = match self {
+            Reply::Error(words) => words.len(),
+            Reply::Bulk(bytes) | Reply::Raw(bytes) => bytes.len(),
+            Reply::Array(parts) | Reply::Several(parts) => parts.iter().map(Reply::size).sum(),
+            Reply::Map(fields) => {
+                fields.iter().map(|(name, value)| name.size() + value.size()).sum()
+            }
+            Reply::Pushes(messages) => messages.iter().flatten().map(Reply::size).sum(),
+            Reply::Encoded(_, _, parts) => parts.size(),
+            Reply::Simple(_)
+            | Reply::Number(_)
+            | Reply::Double(_)
+            | Reply::Null
+            | Reply::NullArray => 0,
+        };
+        size_of::<Reply>() + content
+    }
+
     /// Appends the encoded reply to `out`, without copying a long list that is encoded already.
     #[inline]
     pub fn move_to(self, version: Version, out: &mut Chunks) {

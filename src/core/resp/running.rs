@@ -9,8 +9,9 @@ use std::vec::IntoIter;
 
 use bytes::Bytes;
 
+use super::encoding::encode_in_steps;
 use super::reply::Reply;
-use super::step::{Continuation, Settings, Step, StepResult};
+use super::step::{Continuation, STEP_BYTES, Settings, Step, StepResult};
 use crate::wire::{CommandResult, FailureReason, Request, RequestOutcome, Response, SideEffect};
 
 /// The maximum number of requests in flight for one command.
@@ -24,14 +25,14 @@ pub struct Running {
     writes: usize,
     /// The first failure of one of the command's requests.
     refusal: Option<Box<FailureReason>>,
-    /// The size of the values that the command has read and may still hold.
-    held: usize,
 }
 
-/// The answers that the next step needs.
+/// What the next step waits for.
 enum Awaited {
     One(Continuation<Response>),
     Many(Box<Many>),
+    /// The connection's next turn.
+    Turn(Continuation<()>),
 }
 
 /// A step with several requests.
@@ -64,9 +65,18 @@ pub struct Finished {
 }
 
 impl Running {
-    /// The size of the values that the command has read and may still hold.
-    pub fn held(&self) -> usize {
-        self.held
+    /// Whether the command has yielded, and waits for [`Running::resume`].
+    pub fn has_yielded(&self) -> bool {
+        matches!(self.awaited, Some(Awaited::Turn(_)))
+    }
+
+    /// Runs the next step of a command that has yielded.
+    pub fn resume(&mut self, settings: &mut Settings, sender: &mut Sender<'_>) -> Option<Finished> {
+        let next = match self.awaited.take() {
+            Some(Awaited::Turn(then)) => then((), settings),
+            _ => unreachable!("only a command that has yielded is resumed"),
+        };
+        self.step(next, settings, sender)
     }
 
     /// Runs a step, and any following steps that need no answer.
@@ -77,6 +87,14 @@ impl Running {
         sender: &mut Sender<'_>,
     ) -> Option<Finished> {
         let (requests, then, keeps_values) = match step.unwrap_or_else(Step::Done) {
+            Step::Done(Reply::Array(elements)) if settings.held > STEP_BYTES => {
+                let first = encode_in_steps(elements, settings.version);
+                return self.step(Ok(first), settings, sender);
+            }
+            Step::Yield(then) => {
+                self.awaited = Some(Awaited::Turn(then));
+                return None;
+            }
             Step::Done(reply) => {
                 let reply = self.with_advice(self.with_unknown_outcome(reply), settings);
                 return Some(Finished { reply, closes: false });
@@ -104,13 +122,14 @@ impl Running {
         sender: &mut Sender<'_>,
     ) -> Option<Finished> {
         let has_failed = self.note_effect(&answer);
-        match self.awaited.take().expect("an answer comes only to a request in flight") {
-            Awaited::One(then) => {
-                self.held += value_bytes(&answer);
+        match self.awaited.take() {
+            Some(Awaited::Turn(_)) | None => unreachable!("only a request in flight is answered"),
+            Some(Awaited::One(then)) => {
+                settings.held += plain_value_bytes(&answer);
                 let next = then(answer, settings);
                 self.step(next, settings, sender)
             }
-            Awaited::Many(mut many) => {
+            Some(Awaited::Many(mut many)) => {
                 if !many.keeps_values {
                     drop_values(&mut answer);
                 }
@@ -119,7 +138,7 @@ impl Running {
                     // timeout.
                     many.unsent = Vec::new().into_iter().enumerate();
                 }
-                self.held += value_bytes(&answer);
+                settings.held += plain_value_bytes(&answer);
                 many.answers.push((place, answer));
                 many.in_flight -= 1;
                 self.send_more(many, settings, sender)
@@ -211,6 +230,10 @@ pub fn value_bytes(answer: &Response) -> usize {
     if let Response::Results(answer) = answer {
         return answer.results.iter().map(CommandResult::size).sum();
     }
+    plain_value_bytes(answer)
+}
+
+fn plain_value_bytes(answer: &Response) -> usize {
     let Response::GetReply(got) = answer else { return 0 };
     got.values.iter().map(|(_, value)| value.bytes.len()).sum()
 }

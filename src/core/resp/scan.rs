@@ -118,7 +118,8 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
         Box::new(move |answer, settings| {
             let KeyPage { keys, next, .. } = listed(answer, settings)?;
             let keys = keys.into_iter().filter(|line| glob::matches(&pattern, &line.key));
-            found.extend(keys.map(|line| Reply::Bulk(line.key.into())));
+            let keys = keys.map(|line| Reply::Bulk(line.key.into()));
+            found.extend(keys.inspect(|key| settings.held += key.size()));
             if found.len() > KEYS_MAX {
                 let words =
                     format!("more than {KEYS_MAX} keys match; list them in pages with SCAN");

@@ -23,7 +23,7 @@ use super::login::Login;
 use super::multi::Transaction;
 use super::node_stats::NodeStats;
 use super::parse::{Arguments, ProtocolError, first_argument};
-use super::reply::Reply;
+use super::reply::{Reply, Version, length};
 use super::running::{Finished, Running, Sender, value_bytes};
 use super::scripts::load_early;
 use super::step::Settings;
@@ -58,6 +58,8 @@ pub struct Session {
     first: u64,
     /// The commands that hold all their locks and start next.
     ready: VecDeque<u64>,
+    /// The commands that have yielded.
+    yielded: VecDeque<u64>,
     /// The total load of `commands`.
     load: Load,
     /// A pessimistic estimate of the size of a read's answer, from the latest answers.
@@ -126,6 +128,7 @@ impl Session {
             commands: VecDeque::new(),
             first: 0,
             ready: VecDeque::new(),
+            yielded: VecDeque::new(),
             load: Load::default(),
             answer_bytes: VALUE_BYTES_MAX,
             likely_bytes: ANSWER_BYTES_MIN,
@@ -216,6 +219,24 @@ impl Session {
     pub fn push_message(&self, publish: &Publish, pattern: Option<&Bytes>, out: &mut Chunks) {
         let parts = push(pattern, &publish.channel, &publish.message);
         Reply::Pushes(vec![parts]).encode(self.settings.version, out.last());
+    }
+
+    /// Like [`Session::push_message`], but `out` refers to the message's bytes instead of copying
+    /// them.
+    pub fn push_shared_message(
+        &self,
+        publish: &Publish,
+        pattern: Option<&Bytes>,
+        out: &mut Chunks,
+    ) {
+        let version = self.settings.version;
+        let mut parts = push(pattern, &publish.channel, &publish.message);
+        length(out.last(), if version == Version::Three { b'>' } else { b'*' }, parts.len());
+        parts.pop();
+        parts.iter().for_each(|part| part.encode(version, out.last()));
+        length(out.last(), b'$', publish.message.len());
+        out.push_shared(publish.message.clone());
+        out.last().extend_from_slice(b"\r\n");
     }
 
     /// Appends `+switch-master` events to `out`, which always ends with a whole reply. Returns
@@ -409,6 +430,18 @@ impl Session {
         self.begin_ready(ask, out);
     }
 
+    /// Whether a command with a long reply waits for [`Session::resume`].
+    pub fn has_yielded(&self) -> bool {
+        !self.yielded.is_empty()
+    }
+
+    /// Runs the next step of a command that has yielded, if there is one.
+    pub fn resume(&mut self, now_ms: u64, ask: &mut Vec<Request>, out: &mut Chunks) {
+        self.settings.now_ms = now_ms;
+        self.ready.extend(self.yielded.pop_front());
+        self.begin_ready(ask, out);
+    }
+
     fn push(&mut self, stage: Stage, keys: Vec<Token>, load: Load) {
         let mut command = Command { stage, keys, replies: 1, load: Load::default() };
         self.load.change(&mut command.load, load);
@@ -426,7 +459,7 @@ impl Session {
         }
     }
 
-    /// Starts a command, or passes an answer to it.
+    /// Starts or resumes a command, or passes an answer to it.
     fn advance(
         &mut self,
         number: u64,
@@ -441,27 +474,32 @@ impl Session {
         let reads_max = (EXPECTED_BYTES_MAX / self.answer_bytes).max(1);
         let sender = &mut Sender { send, reads_max };
         let mut load = command.load;
+        settings.held = if matches!(command.stage, Stage::Running(_)) { load.held } else { 0 };
         let finished = match (&mut command.stage, answer) {
             (Stage::Queued(arguments, _), None) => {
                 let mut running = Running::default();
                 let finished = running.step(begin(settings, arguments), settings, sender);
-                (command.stage, load.held) = (Stage::Running(running), 0);
+                command.stage = Stage::Running(running);
                 finished
             }
             (Stage::QueuedTogether(all, _), None) => {
                 let mut running = Running::default();
                 let finished =
                     running.step(begin_all(settings, std::mem::take(all)), settings, sender);
-                (command.stage, load.held) = (Stage::Running(running), 0);
+                command.stage = Stage::Running(running);
                 finished
             }
             (Stage::Running(running), Some(answer)) => {
-                let finished = running.answer(answer, settings, sender);
-                (load.reads, load.held) = (load.reads.saturating_sub(1), running.held());
-                finished
+                load.reads = load.reads.saturating_sub(1);
+                running.answer(answer, settings, sender)
             }
+            (Stage::Running(running), None) => running.resume(settings, sender),
             _ => unreachable!("a command begins once, and has answers only while it runs"),
         };
+        if matches!(&command.stage, Stage::Running(running) if running.has_yielded()) {
+            self.yielded.push_back(number);
+        }
+        load.held = settings.held;
         self.load.change(&mut command.load, load);
         if let Some(finished) = finished {
             self.complete(at, finished, out);

@@ -39,7 +39,13 @@ pub enum Step {
     AskAll(Vec<Request>, Continuation<Vec<Response>>),
     /// Like `AskAll`, but the bytes of the values are dropped from the answers, to save memory.
     Inspect(Vec<Request>, Continuation<Vec<Response>>),
+    /// The command has done enough work for one step. Other clients may be served before it goes
+    /// on, and its memory is checked against their common limit.
+    Yield(Continuation<()>),
 }
+
+/// A command yields after it has built or encoded this many bytes of its reply in one step.
+pub const STEP_BYTES: usize = 1 << 20;
 
 /// The function that turns an answer into the next step.
 pub type Continuation<A> = Box<dyn FnOnce(A, &mut Settings) -> Result<Step, Reply> + Send>;
@@ -64,6 +70,7 @@ pub fn and_then(
         Step::Ask(request, next) => Ok(Step::Ask(request, followed(next, then))),
         Step::AskAll(requests, next) => Ok(Step::AskAll(requests, followed(next, then))),
         Step::Inspect(requests, next) => Ok(Step::Inspect(requests, followed(next, then))),
+        Step::Yield(next) => Ok(Step::Yield(followed(next, then))),
     }
 }
 
@@ -92,6 +99,9 @@ pub fn unknown_if_partly_done(step: StepResult, has_written: bool) -> StepResult
         ),
         Step::AskAll(requests, next) => Step::AskAll(requests, many(next)),
         Step::Inspect(requests, next) => Step::Inspect(requests, many(next)),
+        Step::Yield(next) => Step::Yield(Box::new(move |(), settings| {
+            unknown_if_partly_done(next((), settings), has_written)
+        })),
     })
 }
 
@@ -145,6 +155,9 @@ pub struct Settings {
     pub scripts: Option<Arc<Scripts>>,
     /// The operation ID of the last write: random bits, then a counter.
     pub operation: u128,
+    /// The bytes that the current command holds for its reply. The values of plain reads are added
+    /// as they arrive. A command adds whatever else it keeps from one step to the next.
+    pub held: usize,
 }
 
 /// How long the node may take for one request of a command.
@@ -172,6 +185,7 @@ impl Settings {
             channels: Channels::default(),
             scripts: None,
             operation,
+            held: 0,
         }
     }
 

@@ -40,6 +40,12 @@ pub struct SendBuffer {
 }
 
 impl SendBuffer {
+    /// The bytes of the frames.
+    #[inline]
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Whether no frame waits to be sent.
     pub fn is_empty(&self) -> bool {
         self.frames.is_empty()

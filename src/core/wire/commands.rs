@@ -4,6 +4,8 @@
 //! together. Not here: how the types are stored (`types`), and running the commands
 //! (`shard::types`).
 
+mod rest;
+
 use std::num::NonZeroU128;
 
 use bytes::Bytes;
@@ -559,54 +561,30 @@ impl Command {
             _ => true,
         }
     }
-
-    /// The command that gets the rest of an incomplete result. A long result comes in several
-    /// answers, so that it holds up no other request.
-    pub fn rest(&self, result: &CommandResult) -> Option<Command> {
-        match (self, result) {
-            (
-                &Command::Lookup { data_type, ref members, contents },
-                CommandResult::Contents(found),
-            ) => {
-                let members = members.get(found.len()..).filter(|rest| !rest.is_empty())?.to_vec();
-                Some(Command::Lookup { data_type, members, contents })
-            }
-            (
-                &Command::Scan { data_type, limit: None, contents, .. },
-                CommandResult::Members { next, .. },
-            ) => Some(Command::Scan { data_type, cursor: (*next)?, limit: None, contents }),
-            (Command::Range { range, reverse, .. }, CommandResult::Members { members, next }) => {
-                let limit = Some((*next)?);
-                let Some((name, content)) = members.last() else { return Some(self.clone()) };
-                // Other clients' writes shift the ranks, so the next page begins after a member.
-                let range =
-                    if matches!(range, Range::Ranks(..)) { Range::ALL } else { range.clone() };
-                let after = Some((content.score()?, name.clone()));
-                Some(Command::Range { range, reverse: *reverse, after, skip: 0, limit })
-            }
-            _ => None,
-        }
-    }
 }
 
 impl CommandResult {
     /// An upper bound of the result's bytes in a frame.
     pub fn size(&self) -> usize {
+        COMMAND_OVERHEAD + self.data_size()
+    }
+
+    /// An upper bound of the bytes of the result's members and values.
+    pub fn data_size(&self) -> usize {
         let content = |it: &Option<Content>| MEMBER_OVERHEAD + it.as_ref().map_or(0, Content::size);
         let member = |(name, it): &Member| MEMBER_OVERHEAD + name.len() + it.size();
-        COMMAND_OVERHEAD
-            + match self {
-                CommandResult::Content(it) | CommandResult::Unmet(it) => content(it),
-                CommandResult::Contents(all) => all.iter().map(content).sum(),
-                CommandResult::Members { members, .. } => members.iter().map(member).sum(),
-                CommandResult::Snapshot { members, receipt } => {
-                    members.iter().map(member).sum::<usize>() + receipt.size()
-                }
-                CommandResult::Script(reply) => reply.len(),
-                CommandResult::State(state) => state.size(),
-                CommandResult::Lease { .. } => NAME_BYTES_MAX,
-                CommandResult::Contributions(all) => all.len() * 1024,
-                _ => 0,
+        match self {
+            CommandResult::Content(it) | CommandResult::Unmet(it) => content(it),
+            CommandResult::Contents(all) => all.iter().map(content).sum(),
+            CommandResult::Members { members, .. } => members.iter().map(member).sum(),
+            CommandResult::Snapshot { members, receipt } => {
+                members.iter().map(member).sum::<usize>() + receipt.size()
             }
+            CommandResult::Script(reply) => reply.len(),
+            CommandResult::State(state) => state.size(),
+            CommandResult::Lease { .. } => NAME_BYTES_MAX,
+            CommandResult::Contributions(all) => all.len() * 1024,
+            _ => 0,
+        }
     }
 }

@@ -23,6 +23,9 @@ use crate::shard::event::{Event, Origin};
 use crate::storage::Disk;
 use crate::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request, Response};
 
+/// A decoder's error may quote megabytes of a frame. It is cut to this length to fit into a reply.
+const PROBLEM_CHARS_MAX: usize = 1_024;
+
 impl<D: Disk> Driver<D> {
     /// Handles a complete frame from a client that the fast path did not take.
     pub(in crate::server) fn client_frame(&mut self, at: usize, mut bytes: BytesMut) {
@@ -147,7 +150,7 @@ impl<D: Disk> Driver<D> {
             return self.redis_answer(at, origin.request, frame.message);
         }
         let Role::Client(in_flight) = &mut connection.role else { return };
-        let entry = in_flight.end(origin.request).expect("a request has one reply");
+        let Some(entry) = in_flight.end(origin.request) else { return };
         // The requests in flight cannot be taken back, so dropping large replies is the only way to
         // bound the memory of a client that does not read.
         let frame = if connection.overfull() && frame.message.spec().is_large {
@@ -184,7 +187,8 @@ impl<D: Disk> Driver<D> {
             return self.close(at, why);
         }
         self.context.counters.clients_refused.increment();
-        let failure = FailureReason::MalformedFrame { problem: why.to_owned() };
+        let problem = why.chars().take(PROBLEM_CHARS_MAX).collect();
+        let failure = FailureReason::MalformedFrame { problem };
         let queued = connection.queue(&frame_of(request, Response::Failure(failure)));
         assert!(queued.is_ok(), "a few words fit into a frame");
         self.sockets.close_after_replies(at, self.now.elapsed);
@@ -206,7 +210,7 @@ impl<D: Disk> Driver<D> {
         }
         let waits = |connection: &Connection| match &connection.role {
             Role::Client(in_flight) => in_flight.len() > 0,
-            Role::Redis(redis) => redis.in_flight.len() > 0,
+            Role::Redis(redis) => redis.in_flight.len() > 0 || redis.has_work(),
             Role::Lane(_) => false,
         };
         if !self.sockets.connections.iter().any(|(_, connection)| waits(connection)) {

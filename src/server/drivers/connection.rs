@@ -209,6 +209,11 @@ impl Connection {
         }
     }
 
+    /// The bytes of unsent messages that this client shares with other subscribers.
+    pub(in crate::server) fn shared_bytes(&self) -> usize {
+        self.out.shared_bytes()
+    }
+
     fn keep_bytes(&self) -> usize {
         match &self.role {
             Role::Client(_) | Role::Redis(_) => CLIENT_KEEP_BYTES,
@@ -460,7 +465,8 @@ impl Connection {
     pub(in crate::server) fn write(&mut self, counters: &Counters) -> io::Result<bool> {
         let mut buffers = 0;
         while self.unsent() > 0 {
-            if buffers == BUFFERS_PER_WRITE {
+            // A subscriber that is held back could never keep up with its publishers.
+            if buffers >= BUFFERS_PER_WRITE && self.shared_bytes() == 0 {
                 return Ok(true);
             }
             counters.writes.increment();

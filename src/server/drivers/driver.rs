@@ -29,7 +29,8 @@ use mio::{Events, Poll, Token, Waker};
 use super::connection::{BUFFER_BYTES, Connection};
 use super::log_appender::LogAppender;
 use super::sockets::Sockets;
-use crate::resp::{Request, Switches, Topology};
+use super::turn::Turn;
+use crate::resp::{Switches, Topology};
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
@@ -42,8 +43,8 @@ use crate::shard::{Shard, ShardConfig};
 use crate::storage::{Disk, Store};
 use crate::wire::Response;
 
-/// The most items that one round takes from the inbox.
-const MAX_INBOX_ITEMS_PER_ROUND: usize = 4096;
+/// How many times as long as for its sockets a round may take for its inbox.
+const INBOX_TIME_FACTOR: u32 = 4;
 /// How much of the end of the log is cached in memory, because recent writes are often read.
 const TAIL_BYTES: usize = 32 << 20;
 const INBOX_TOKEN: Token = Token(usize::MAX);
@@ -76,9 +77,10 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) effects: Vec<Effect>,
     /// Messages for other drivers, sent at the end of the round.
     pub(in crate::server) outbox: Vec<(u16, Completion)>,
-    /// Requests of the Redis front, with the IDs of their connections. They are dispatched as soon
-    /// as the shard has finished its step.
-    pub(in crate::server) redis_requests: VecDeque<(u64, Request)>,
+    /// The IDs of the Redis connections whose commands can go on without waiting for an answer.
+    pub(in crate::server) scheduled_redis_clients: VecDeque<u64>,
+    /// Whether the last append of the round has let the shard stage more data.
+    must_append_again: bool,
     /// The nodes that are named to Redis clients; `None` while this node is not a member.
     pub(in crate::server) topology: Option<Arc<Topology>>,
     /// The primaries that were announced to Redis clients.
@@ -126,7 +128,8 @@ impl<D: Disk> Driver<D> {
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
             outbox: Vec::new(),
-            redis_requests: VecDeque::new(),
+            scheduled_redis_clients: VecDeque::new(),
+            must_append_again: false,
             topology: None,
             switches: Switches::default(),
             local_replies: Vec::new(),
@@ -179,7 +182,10 @@ impl<D: Disk> Driver<D> {
     }
 
     fn wait(&mut self, events: &mut Events) -> io::Result<()> {
-        let until = if self.sockets.busy() { Some(Duration::ZERO) } else { self.next_deadline() };
+        let has_work = self.sockets.busy()
+            || self.must_append_again
+            || !self.scheduled_redis_clients.is_empty();
+        let until = if has_work { Some(Duration::ZERO) } else { self.next_deadline() };
         let elapsed = self.context.clock.now().elapsed;
         let left = std::mem::take(&mut self.sockets.has_unread_requests);
         // Load shedding depends on how long rounds take, and on whether requests were left unread.
@@ -223,7 +229,7 @@ impl<D: Disk> Driver<D> {
         }
         self.drain_inbox();
         self.fire_timers();
-        self.dispatch_redis_requests();
+        self.continue_redis_clients();
         self.evict_largest_clients();
         // Closing a lane steps the shard, so it comes before the append.
         self.close_scheduled();
@@ -256,12 +262,14 @@ impl<D: Disk> Driver<D> {
 
     /// Appends the batch that the round staged.
     fn append(&mut self) {
+        self.must_append_again = false;
         if self.log.may_append(self.now.elapsed) {
             // In modes that do not wait for fsync, the `Appended` event may stage more data. A
-            // second append takes it.
-            for _ in 0..2 {
+            // second append takes it, and the next round takes what follows from that.
+            for is_last in [false, true] {
                 let Some(event) = self.log.append(&mut self.shard) else { break };
                 self.step(event);
+                self.must_append_again = is_last && self.shard.store().unwritten();
             }
             self.log.log_space_change(&self.shard, self.now.elapsed);
         }
@@ -270,12 +278,20 @@ impl<D: Disk> Driver<D> {
 
     fn drain_inbox(&mut self) {
         self.inbox.rearm();
-        for _ in 0..MAX_INBOX_ITEMS_PER_ROUND {
+        // The inbox has the requests and replies of many clients. It must keep up with the sockets,
+        // which only hand most requests over, so it gets several times as long as they have had.
+        let reading = self.context.clock.now().elapsed.saturating_sub(self.now.elapsed);
+        let mut turn = Turn::extended_by(INBOX_TIME_FACTOR * reading);
+        loop {
             match self.inbox.next() {
                 Some(InboxItem::View(view)) => self.on_view(view),
                 Some(InboxItem::Completion(completion)) => self.complete(completion),
                 Some(InboxItem::Request(origin, frame)) => self.step_request(origin, frame),
                 None => return,
+            }
+            self.evict_largest_clients();
+            if turn.is_over() {
+                break;
             }
         }
         // The sockets get their turn before the remaining items. The wake-up keeps the next poll

@@ -135,7 +135,7 @@ impl<D: Disk> Driver<D> {
         if full {
             return self.reply(origin, as_message(frame));
         }
-        let entry = in_flight.end(origin.request).expect("a request has one reply");
+        let Some(entry) = in_flight.end(origin.request) else { return };
         let took = self.now.elapsed.saturating_sub(entry.at);
         let end = if wire::is_failure(frame) {
             connection.push_failure(frame);

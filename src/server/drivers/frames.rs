@@ -6,11 +6,14 @@ use bytes::{Bytes, BytesMut};
 
 use super::connection::{Filled, Role};
 use super::driver::Driver;
+use super::turn::Turn;
 use crate::storage::Disk;
 use crate::wire;
 
 /// The most reads of one connection in one round, so that other connections get their turn.
 pub(in crate::server) const MAX_READS_PER_ROUND: usize = 4;
+/// At this size, the replies of the fast path move to their connections, where limits apply.
+const SEND_BUFFER_BYTES_MAX: usize = 1 << 20;
 
 impl<D: Disk> Driver<D> {
     /// Reads a connection until a short read or, with `until_empty`, until a read finds nothing. In
@@ -20,7 +23,8 @@ impl<D: Disk> Driver<D> {
             return self.read_commands(at, until_empty);
         }
         let mut buffer = std::mem::take(&mut self.buffer);
-        for turn in 0.. {
+        let mut turn = Turn::default();
+        for reads in 0.. {
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { break };
             if connection.paused(pressure) {
@@ -29,15 +33,15 @@ impl<D: Disk> Driver<D> {
             }
             // During an overload one read is enough: requests that will only be shed must not delay
             // those that were accepted.
-            if turn == if pressure.overloaded { 1 } else { MAX_READS_PER_ROUND } {
+            if reads == if pressure.overloaded { 1 } else { MAX_READS_PER_ROUND } {
                 self.sockets.schedule_read(at);
                 break;
             }
             match connection.fill(&mut buffer, &self.context.counters) {
                 Ok(Filled::Bytes { len, more }) => {
-                    self.handle_frames(at, &buffer[..len]);
+                    self.handle_frames(at, &buffer[..len], &mut turn);
                     self.flush_send_buffer();
-                    if !more && !until_empty {
+                    if !more && !until_empty || turn.was_over() {
                         break;
                     }
                 }
@@ -49,7 +53,7 @@ impl<D: Disk> Driver<D> {
                     if ended {
                         self.close(at, "the other end closed it");
                     } else if len > 0 {
-                        self.handle_frames(at, &buffer[..len]);
+                        self.handle_frames(at, &buffer[..len], &mut turn);
                         self.flush_send_buffer();
                     }
                     break;
@@ -59,10 +63,12 @@ impl<D: Disk> Driver<D> {
         }
         self.buffer = buffer;
         self.sockets.account_memory(at);
+        self.evict_largest_clients();
     }
 
-    /// Handles the complete frames in `bytes` until backpressure stops it, and keeps the rest.
-    fn handle_frames(&mut self, at: usize, mut bytes: &[u8]) {
+    /// Handles the complete frames in `bytes` until backpressure or the end of a client's turn
+    /// stops it, and keeps the rest.
+    fn handle_frames(&mut self, at: usize, mut bytes: &[u8], turn: &mut Turn) {
         let mut unprepared = bytes.len();
         while !bytes.is_empty() {
             if self.sockets.overloaded {
@@ -85,6 +91,10 @@ impl<D: Disk> Driver<D> {
                 self.sockets.has_unread_requests |= connection.is_at_request_limit();
                 return connection.keep(bytes);
             }
+            if turn.was_over() {
+                return connection.keep(bytes);
+            }
+            let is_client = matches!(connection.role, Role::Client(_));
             let header = match wire::peek(bytes) {
                 Ok(header) => header.filter(|header| header.frame_bytes() <= bytes.len()),
                 Err(malformed) => return self.malformed(at, 0, &malformed.to_string()),
@@ -93,6 +103,12 @@ impl<D: Disk> Driver<D> {
             let (frame, rest) = bytes.split_at(header.frame_bytes());
             if !self.fast_frame(at, &header, frame) {
                 self.handle_frame(at, BytesMut::from(frame));
+                if is_client && turn.is_over() {
+                    self.sockets.schedule_read(at);
+                }
+            } else if self.shard.send_buffer().size() >= SEND_BUFFER_BYTES_MAX {
+                self.flush_send_buffer();
+                self.evict_largest_clients();
             }
             bytes = rest;
         }

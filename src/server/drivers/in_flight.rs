@@ -74,9 +74,13 @@ impl InFlightRequests {
         true
     }
 
-    /// Removes a request. Returns `None` if it is not in flight.
+    /// Removes a request. If it is not in flight, this logs an error and returns `None`: its
+    /// client has had a reply, so a second one can be dropped without harm.
     pub(in crate::server) fn end(&mut self, request: u64) -> Option<InFlight> {
-        let entry = self.requests.remove(&request)?;
+        let Some(entry) = self.requests.remove(&request) else {
+            log::error!("request {request} of a client got a second reply, which is dropped");
+            return None;
+        };
         if entry.is_wait() {
             self.waits -= 1;
             self.wait_bytes -= entry.bytes;
@@ -153,5 +157,18 @@ mod tests {
         assert!(in_flight.is_full(with(false)) && !in_flight.is_full(with(true)));
         in_flight.begin(1_000, entry(MAX_CLIENT_BYTES));
         assert!(in_flight.is_full(with(true)), "their bytes stay in memory");
+    }
+
+    #[test]
+    fn a_connection_may_have_16_384_waits_or_16_mib_of_them() {
+        for (count, bytes) in [(16_384, 100), (16, 1 << 20)] {
+            let permit = Permit::try_acquire(&Arc::default(), 1).expect("a permit");
+            let mut in_flight = InFlightRequests::new(permit);
+            let wait = InFlight { bytes, kind: MetricLabel::Watch, at: Duration::ZERO };
+            for request in 1..=count + 1 {
+                in_flight.begin(request, wait);
+                assert_eq!(in_flight.has_too_many_waits(), request > count);
+            }
+        }
     }
 }

@@ -7,6 +7,8 @@
 //! - `redis` runs Redis commands, and `gather` answers questions to all shards.
 //! - `redis_discovery` tells Redis clients which nodes to use, and `redis_channels` carries their
 //!   messages to subscribers.
+//! - `shared_messages` counts the messages that subscribers share, and `turn` limits how long one
+//!   client is served at a time.
 //! - `revocation` closes connections whose credentials are no longer valid.
 
 pub(super) mod clients;
@@ -24,6 +26,8 @@ mod redis_channels;
 mod redis_client;
 mod redis_discovery;
 pub(super) mod revocation;
+mod shared_messages;
 pub(super) mod slab;
 pub(super) mod sockets;
+mod turn;
 mod waits;

@@ -2,6 +2,8 @@
 //!
 //! A command's requests are routed like those of any client. They are queued until the shard has
 //! finished its step, because an answer may cause the next request, and steps must not nest.
+//! Each client's queue is served for one turn at a time, and the limit on memory is checked after
+//! every step.
 //!
 //! Invariant: each request is answered once. Not here: the commands (`resp`).
 
@@ -14,9 +16,8 @@ use super::frames::MAX_READS_PER_ROUND;
 use super::in_flight::InFlight;
 use super::redis_channels::broker;
 use super::redis_client::ReadAhead;
-use crate::resp::{
-    Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Settings, is_script,
-};
+use super::turn::Turn;
+use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Request, Settings};
 use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::auth::access::Access;
@@ -31,18 +32,10 @@ use crate::wire::{FailureReason, Response};
 
 /// The number of pipelined commands whose index entries are prefetched together.
 const PREFETCH_COMMANDS: usize = 16;
-/// The most small scripts of one client that start before the other clients get their turn.
-const MAX_SCRIPTS_PER_TURN: usize = 32;
+/// The capacity for requests that an idle client keeps allocated.
+const IDLE_QUEUE_CAPACITY: usize = 4;
 /// The longest command of a client that has not logged in yet.
 const MAX_UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
-
-/// How many small scripts a command counts as. A long source takes long to compile.
-fn script_weight(arguments: &Arguments) -> usize {
-    if !is_script(arguments) {
-        return 0;
-    }
-    1 + arguments.iter().take(3).map(|it| it.len()).sum::<usize>() / 1024
-}
 
 /// The node's statistics, as Redis clients see them.
 fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
@@ -112,8 +105,9 @@ impl<D: Disk> Driver<D> {
     /// `until_empty`, until a read finds nothing. In both cases the number of reads is limited.
     pub(in crate::server) fn read_commands(&mut self, at: usize, until_empty: bool) {
         let mut more = true;
-        for turn in 0.. {
-            if self.run_commands(at) {
+        let mut turn = Turn::default();
+        for reads in 0.. {
+            if self.run_commands(at, &mut turn) {
                 self.sockets.schedule_read(at);
                 break;
             }
@@ -121,7 +115,7 @@ impl<D: Disk> Driver<D> {
                 break;
             }
             // An overloaded node must first finish what it has accepted.
-            if turn == if self.sockets.overloaded { 1 } else { MAX_READS_PER_ROUND } {
+            if reads == if self.sockets.overloaded { 1 } else { MAX_READS_PER_ROUND } {
                 self.sockets.schedule_read(at);
                 break;
             }
@@ -181,10 +175,10 @@ impl<D: Disk> Driver<D> {
 
     /// Runs the complete commands in the input, as many as may be in flight. Returns whether it
     /// stopped because the client has used up its turn.
-    fn run_commands(&mut self, at: usize) -> bool {
+    fn run_commands(&mut self, at: usize, turn: &mut Turn) -> bool {
         // The first command is not prefetched: it may be the only one, or make the others wait.
-        let (mut prepared, mut scripts) = (1, 0);
-        while scripts < MAX_SCRIPTS_PER_TURN {
+        let mut prepared = 1;
+        loop {
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
             if !connection.accepts_commands(pressure) {
@@ -197,8 +191,10 @@ impl<D: Disk> Driver<D> {
             };
             let Some((redis, out)) = connection.as_redis() else { return false };
             if let Some((arguments, _)) = redis.deferred.take() {
-                scripts += script_weight(&arguments);
                 self.run_command(at, arguments);
+                if self.continue_commands(at, turn) {
+                    return true;
+                }
                 continue;
             }
             if prepared == 0 {
@@ -213,8 +209,10 @@ impl<D: Disk> Driver<D> {
                     redis.deferred = Some((arguments, len));
                 }
                 Ok(Parsed::Command(arguments, _)) => {
-                    scripts += script_weight(&arguments);
                     self.run_command(at, arguments);
+                    if self.continue_commands(at, turn) {
+                        return true;
+                    }
                 }
                 Ok(Parsed::Needs(needs)) if needs > most => {
                     let words =
@@ -233,12 +231,10 @@ impl<D: Disk> Driver<D> {
                 }
             }
         }
-        true
     }
 
     fn run_command(&mut self, at: usize, arguments: Arguments) {
         self.change_login(at, &arguments);
-        let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
         if NodeStats::are_asked_for(&arguments) {
@@ -247,65 +243,106 @@ impl<D: Disk> Driver<D> {
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
+        self.context.counters.client_frames.add_single_writer(1);
+        self.after_session_step(at, requests);
+    }
+
+    /// Queues the requests that a step of a session has made, and schedules its other effects.
+    fn after_session_step(&mut self, at: usize, requests: Vec<Request>) {
+        let id = self.sockets.connections.id(at);
+        let connection = self.sockets.connections.get_mut(at);
+        let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
+        redis.queued.extend(requests);
+        if redis.has_work() && !std::mem::replace(&mut redis.is_scheduled, true) {
+            self.scheduled_redis_clients.push_back(id);
+        }
         if redis.session.uses_channels() {
             self.serve_channels(at);
         }
-        self.context.counters.client_frames.add_single_writer(1);
-        self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
         self.replied(at);
-        self.dispatch_redis_requests();
+        self.report_drained();
     }
 
-    /// Dispatches the queued requests of commands, including those that result from immediate
-    /// answers.
-    pub(in crate::server) fn dispatch_redis_requests(&mut self) {
-        while let Some((connection, (request, mut message))) = self.redis_requests.pop_front() {
-            let Some(at) = self.sockets.connections.index_of(connection) else { continue };
-            let Some(it) = self.sockets.connections.get_mut(at) else { continue };
-            it.access.limit_wait(&mut message, self.now.wall_ms);
-            let spec = message.spec();
-            let allowed = it.access.check(&spec, self.now.wall_ms);
-            let Some((redis, _)) = it.as_redis() else { continue };
-            let entry = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
-            assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
-            if redis.input.ended {
-                message.limit_wait(0);
+    /// Gives a turn to each client whose commands can go on.
+    pub(in crate::server) fn continue_redis_clients(&mut self) {
+        for _ in 0..self.scheduled_redis_clients.len() {
+            let Some(id) = self.scheduled_redis_clients.pop_front() else { return };
+            let Some(at) = self.sockets.connections.index_of(id) else { continue };
+            self.continue_commands(at, &mut Turn::default());
+            let connection = self.sockets.connections.get_mut(at);
+            let Some((redis, _)) = connection.and_then(Connection::as_redis) else { continue };
+            redis.is_scheduled = redis.has_work();
+            if redis.is_scheduled {
+                self.scheduled_redis_clients.push_back(id);
+            } else if !redis.session.has_commands() {
+                redis.queued.shrink_to(IDLE_QUEUE_CAPACITY);
             }
-            let origin = Origin { driver: self.context.number, connection, request };
-            if self.stopping {
-                self.fail(origin, FailureReason::Stopping);
-                continue;
+        }
+    }
+
+    /// Dispatches a client's queued requests, including those that result from immediate answers,
+    /// and resumes its commands that have yielded. Returns whether the turn is over.
+    fn continue_commands(&mut self, at: usize, turn: &mut Turn) -> bool {
+        loop {
+            self.evict_largest_clients();
+            if turn.is_over() {
+                return true;
             }
-            if let Err(denied) = allowed {
-                self.fail(origin, FailureReason::Forbidden(denied));
-                continue;
+            let connection = self.sockets.connections.get_mut(at);
+            let Some((redis, out)) = connection.and_then(Connection::as_redis) else {
+                return false;
+            };
+            if let Some(request) = redis.queued.pop_front() {
+                self.dispatch_redis_request(at, request);
+            } else if redis.session.has_yielded() {
+                let mut requests = Vec::new();
+                redis.session.resume(self.now.wall_ms, &mut requests, out);
+                self.after_session_step(at, requests);
+            } else {
+                return false;
             }
-            match validate(request, message) {
-                Ok(destination) => self.dispatch(origin, destination),
-                Err(error) => {
-                    self.fail(origin, error.into());
-                }
+        }
+    }
+
+    fn dispatch_redis_request(&mut self, at: usize, numbered: Request) {
+        let (request, mut message) = numbered;
+        let connection = self.sockets.connections.id(at);
+        let Some(it) = self.sockets.connections.get_mut(at) else { return };
+        it.access.limit_wait(&mut message, self.now.wall_ms);
+        let spec = message.spec();
+        let allowed = it.access.check(&spec, self.now.wall_ms);
+        let Some((redis, _)) = it.as_redis() else { return };
+        let entry = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
+        assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
+        if redis.input.ended {
+            message.limit_wait(0);
+        }
+        let origin = Origin { driver: self.context.number, connection, request };
+        if self.stopping {
+            return self.fail(origin, FailureReason::Stopping);
+        }
+        if let Err(denied) = allowed {
+            return self.fail(origin, FailureReason::Forbidden(denied));
+        }
+        match validate(request, message) {
+            Ok(destination) => self.dispatch(origin, destination),
+            Err(error) => {
+                self.fail(origin, error.into());
             }
         }
     }
 
     /// Handles the answer to a request. It may complete a reply, or cause the next request.
     pub(in crate::server) fn redis_answer(&mut self, at: usize, request: u64, answer: Response) {
-        let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
-        let entry = redis.in_flight.end(request).expect("a request has one answer");
+        let Some(entry) = redis.in_flight.end(request) else { return };
         let took = self.now.elapsed.saturating_sub(entry.at);
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
         timings.record(entry.kind, answer.spec().outcome, took);
         let mut requests = Vec::new();
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
-        if redis.session.uses_channels() {
-            self.serve_channels(at);
-        }
-        self.redis_requests.extend(requests.into_iter().map(|request| (id, request)));
-        self.replied(at);
-        self.report_drained();
+        self.after_session_step(at, requests);
     }
 
     /// Schedules the writing of replies, and resumes reading if the connection has room again.

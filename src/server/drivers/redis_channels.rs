@@ -21,6 +21,10 @@ use crate::wire::{Denial, Frame, Payload, Publish, RequiredRole, Scope};
 
 /// A subscriber is disconnected when a message finds this many bytes unsent.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
+/// A message is shared among its subscribers if their copies would take this many bytes together.
+const SHARED_TOTAL_BYTES_MIN: usize = 256 << 10;
+/// A shorter message is always copied, because a shared one needs its own write to each socket.
+const SHARED_MESSAGE_BYTES_MIN: usize = 4 << 10;
 
 #[derive(Debug)]
 struct ClientBroker {
@@ -130,9 +134,15 @@ impl<D: Disk> Driver<D> {
     /// Passes a message to the subscribers of this driver.
     fn deliver_message(&mut self, publish: &Publish) {
         let now_ms = self.now.wall_ms;
-        for Match { connection, pattern, is_allowed } in
-            self.subscribers().matching(publish, now_ms)
-        {
+        let matches = self.subscribers().matching(publish, now_ms);
+        let bytes = publish.message.len();
+        let is_shared = bytes >= SHARED_MESSAGE_BYTES_MIN
+            && bytes.saturating_mul(matches.len()) >= SHARED_TOTAL_BYTES_MIN;
+        let shared = is_shared.then(|| Publish {
+            message: self.sockets.shared_messages.share(publish.message.clone()),
+            ..publish.clone()
+        });
+        for Match { connection, pattern, is_allowed } in matches {
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
             let Some(connection) = self.sockets.connections.get_mut(at) else { continue };
             let unsent = connection.unsent();
@@ -146,9 +156,14 @@ impl<D: Disk> Driver<D> {
             } else if is_allowed && unsent >= UNREAD_BYTES_MAX {
                 self.close_slow_subscriber(at, unsent);
             } else if is_allowed {
-                redis.session.push_message(publish, pattern.as_ref(), out);
+                match &shared {
+                    Some(shared) => {
+                        redis.session.push_shared_message(shared, pattern.as_ref(), out)
+                    }
+                    None => redis.session.push_message(publish, pattern.as_ref(), out),
+                }
                 self.replied(at);
-                // Each subscriber gets a copy, so the limit cannot wait for the end of the round.
+                // Copies add up quickly, so the limit cannot wait for the end of the round.
                 self.evict_largest_clients();
             }
         }

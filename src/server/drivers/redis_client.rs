@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::in_flight::{InFlightRequests, Pressure};
-use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Session};
+use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Request, Session};
 
 /// The node reads ahead once a client has read no reply for this long. A client that reads while it
 /// sends gets backpressure instead, so its pipeline may have any length.
@@ -32,6 +32,10 @@ pub(in crate::server) struct RedisClient {
     pub(in crate::server) session: Session,
     /// The requests in flight that those commands have caused.
     pub(in crate::server) in_flight: InFlightRequests,
+    /// The requests that wait for the client's next turn.
+    pub(in crate::server) queued: VecDeque<Request>,
+    /// Whether the client is on the driver's list of those with work to continue.
+    pub(in crate::server) is_scheduled: bool,
     /// The bytes that the client has sent and that are not parsed yet.
     pub(in crate::server) input: Input,
     /// A command that must run alone and waits for the earlier ones, with its length in bytes.
@@ -67,11 +71,18 @@ impl RedisClient {
             session,
             in_flight,
             input,
+            queued: VecDeque::new(),
+            is_scheduled: false,
             deferred: None,
             counted: 0,
             is_under_memory_pressure: false,
             read_ahead_after: None,
         }
+    }
+
+    /// Whether a command can go on without waiting for an answer.
+    pub(in crate::server) fn has_work(&self) -> bool {
+        !self.queued.is_empty() || self.session.has_yielded()
     }
 
     /// Whether the client's next command must wait for earlier ones.
@@ -196,8 +207,9 @@ impl Input {
         let (have, len) = (self.bytes.len(), self.bytes.len() + part.len());
         if len > self.bytes.capacity() {
             // The buffer at most doubles, because an announced length alone must not make the node
-            // allocate megabytes.
-            let room = (needs + SLACK_BYTES).min(have * 2).max(len);
+            // allocate megabytes. It grows by at least a quarter, or copying a command of many
+            // short arguments would take quadratic time.
+            let room = (needs + SLACK_BYTES).clamp(have + have / 4, have * 2).max(len);
             self.bytes.reserve_exact(room - have);
         }
         self.bytes.extend_from_slice(&part);

@@ -16,6 +16,7 @@ use mio::{Interest, Poll, Token};
 
 use super::connection::Connection;
 use super::in_flight::Pressure;
+use super::shared_messages::SharedMessages;
 use super::slab::Slab;
 use crate::server::metrics::counters::Counters;
 
@@ -44,6 +45,8 @@ pub(in crate::server) struct Sockets {
     postponed: VecDeque<(Duration, u64)>,
     /// The memory that the clients' buffers take, in bytes.
     buffer_memory: usize,
+    /// The messages that those buffers share, which are not in `buffer_memory`.
+    pub(super) shared_messages: SharedMessages,
     /// The memory that the clients' buffers may take, in bytes.
     limit: usize,
     /// The estimated size of the replies to the Redis reads in flight.
@@ -69,6 +72,7 @@ impl Sockets {
             unauthenticated: VecDeque::new(),
             postponed: VecDeque::new(),
             buffer_memory: 0,
+            shared_messages: SharedMessages::default(),
             limit,
             expected: 0,
             overloaded: false,
@@ -132,15 +136,20 @@ impl Sockets {
         self.unauthenticated.push_back((now + LOGIN_TIMEOUT, self.connections.id(at)));
     }
 
+    /// The bytes that count toward the limit.
+    fn memory(&self) -> usize {
+        self.buffer_memory + self.shared_messages.bytes()
+    }
+
     /// The client whose buffers are largest, if all clients together exceed the limit. Logs a
     /// warning.
     pub(in crate::server) fn largest_client(&self) -> Option<usize> {
-        if self.buffer_memory <= self.limit {
+        if self.memory() <= self.limit {
             return None;
         }
-        let most =
-            self.connections.iter().max_by_key(|(_, connection)| connection.accounted_memory);
-        let (at, connection) = most?;
+        let held = |it: &Connection| it.accounted_memory + it.shared_bytes();
+        let holders = self.connections.iter().filter(|(_, it)| held(it) > 0);
+        let (at, connection) = holders.max_by_key(|(_, it)| held(it))?;
         let peer = connection.socket.peer_addr();
         let peer = peer.map_or_else(|_| "an unknown address".to_owned(), |peer| peer.to_string());
         log::warn!(
@@ -148,9 +157,9 @@ impl Sockets {
              the client with the most, {} bytes, at {peer}, is disconnected; it should read its \
              answers sooner or send shorter pipelines, or else raise `request-bytes` in the \
              configuration of the node",
-            self.buffer_memory,
+            self.memory(),
             self.limit,
-            connection.accounted_memory
+            held(connection)
         );
         Some(at)
     }
@@ -280,11 +289,12 @@ impl Sockets {
         self.expected -= std::mem::replace(&mut redis.counted, redis.session.expected());
         self.expected += redis.counted;
         // A buffer may take four times the bytes that wait in it.
-        redis.is_under_memory_pressure = self.buffer_memory + self.expected > self.limit / 4;
+        let memory = self.buffer_memory + self.shared_messages.bytes();
+        redis.is_under_memory_pressure = memory + self.expected > self.limit / 4;
     }
 
     /// The resources that the driver is short of.
     pub(in crate::server) fn pressure(&self) -> Pressure {
-        Pressure { low_memory: self.buffer_memory > self.limit / 2, overloaded: self.overloaded }
+        Pressure { low_memory: self.memory() > self.limit / 2, overloaded: self.overloaded }
     }
 }

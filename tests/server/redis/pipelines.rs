@@ -11,7 +11,7 @@ use crate::{Cluster, TIMEOUT, eventually};
 const MIB: usize = 1 << 20;
 
 /// Starts the first node again with changed settings.
-fn restart_with(cluster: &mut Cluster, change: impl Fn(&mut NodeConfig)) {
+pub fn restart_with(cluster: &mut Cluster, change: impl Fn(&mut NodeConfig)) {
     cluster.nodes[0].take().unwrap().stop();
     let mut config = cluster.config(0);
     change(&mut config);

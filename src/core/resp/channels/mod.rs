@@ -42,7 +42,9 @@ impl Channels {
     /// Drops the messages of a transaction that was refused as a whole.
     #[inline]
     pub(super) fn end_command(&mut self, reply: &Reply) {
-        if !self.published.is_empty() && !matches!(reply, Reply::Number(_) | Reply::Array(_)) {
+        if !self.published.is_empty()
+            && !matches!(reply, Reply::Number(_) | Reply::Array(_) | Reply::Encoded(..))
+        {
             self.published = Vec::new();
         }
     }

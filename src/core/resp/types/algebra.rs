@@ -17,6 +17,8 @@ use crate::wire::{Command, CommandResult};
 
 /// The number of members that are read at a time.
 const PAGE: u32 = 1_000;
+/// The memory of a pending member besides its bytes.
+const PENDING_OVERHEAD: usize = size_of::<(u64, Bytes)>();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -83,7 +85,9 @@ impl Combination {
         while self.pending.first().is_some_and(|(hash, _)| is_settled(*hash))
             && let Some((_, member)) = self.pending.pop_first()
         {
+            settings.held -= PENDING_OVERHEAD + member.len() + self.list.size();
             self.list.push(member, Content::EMPTY);
+            settings.held += self.list.size();
         }
         let Some((cursor, source)) = next else {
             return Ok(Step::Done(self.list.finish()));
@@ -113,7 +117,12 @@ impl Combination {
                 self.filter(at + 1, members, settings)
             });
         }
-        self.pending.extend(members.into_iter().map(|member| (member_hash(&member), member)));
+        for member in members {
+            let bytes = PENDING_OVERHEAD + member.len();
+            if self.pending.insert((member_hash(&member), member)) {
+                settings.held += bytes;
+            }
+        }
         self.read_page(settings)
     }
 }

@@ -17,7 +17,7 @@ use super::run::Run;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult, and_then};
+use crate::resp::step::{STEP_BYTES, Settings, Step, StepResult, and_then};
 use crate::wire::Command;
 
 /// How a batch finds out about its commands. The table of commands provides it.
@@ -76,9 +76,13 @@ impl Batch {
         }
     }
 
-    /// Goes on until a request has to be sent, or all commands have their replies.
+    /// Goes on until a request has to be sent, the step is full, or all replies are there.
     pub fn advance(mut self, settings: &mut Settings) -> StepResult {
+        let yield_at = settings.held + STEP_BYTES;
         while self.failure.is_none() {
+            if settings.held >= yield_at {
+                return Ok(Step::Yield(Box::new(|(), settings| self.advance(settings))));
+            }
             if let Some(Part { calls, places }) = self.parts.pop_front() {
                 let run = if self.is_transaction { Run::of_transaction } else { Run::of };
                 return run(calls).then(settings, move |run, settings| {
@@ -93,11 +97,16 @@ impl Batch {
             }
             let Some(arguments) = self.waiting.pop_front() else { break };
             let writes = (self.handlers.writes)(&arguments);
+            let held_before = settings.held;
             match (self.handlers.begin)(settings, &arguments) {
                 // This is not left to `and_then`, whose recursion would grow with the batch.
-                Ok(Step::Done(reply)) | Err(reply) => self.replies.push(reply),
+                Ok(Step::Done(reply)) | Err(reply) => {
+                    settings.held += reply.size();
+                    self.replies.push(reply);
+                }
                 step => {
                     return and_then(step, settings, move |reply, settings| {
+                        settings.held = held_before + reply.size();
                         self.end_command(reply, writes);
                         self.advance(settings)
                     });
@@ -156,8 +165,13 @@ impl Batch {
         }
     }
 
-    fn end_part(&mut self, run: Run, places: &[(usize, usize)], settings: &Settings) {
-        let done = run.done.into_iter().map(|call| call.into_reply(settings));
+    fn end_part(&mut self, run: Run, places: &[(usize, usize)], settings: &mut Settings) {
+        let done = run.done.into_iter().map(|call| {
+            settings.held = settings.held.saturating_sub(call.held);
+            let reply = call.into_reply(settings);
+            settings.held += reply.size();
+            reply
+        });
         let failed = run.failure.iter().flat_map(|(error, calls)| vec![error.clone(); *calls]);
         for (reply, (command, place)) in done.chain(failed).zip(places) {
             if let Ok(planned) = &mut self.planned[*command] {
@@ -192,6 +206,10 @@ impl Batch {
         }
         self.collect_replies();
         self.replies.extend(self.waiting.iter().map(|_| not_run()));
+        // A single reply is passed on as it is, so that a long one is encoded in steps.
+        if !self.is_transaction && self.replies.len() == 1 {
+            return Ok(Step::Done(self.replies.swap_remove(0)));
+        }
         let join = if self.is_transaction { Reply::Array } else { Reply::Several };
         Ok(Step::Done(join(self.replies)))
     }

@@ -1,5 +1,9 @@
 //! A command for the cluster, together with the way in which its result becomes a reply.
 
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
 use super::list::{Layout, List};
 use crate::key::Key;
 use crate::resp::reply::Reply;
@@ -40,6 +44,10 @@ pub(super) struct Call {
     /// The result so far, except for the members that `output` has taken.
     result: Option<CommandResult>,
     output: Output,
+    /// The members that are still to be looked up after `command`.
+    pub held_back: VecDeque<Bytes>,
+    /// The bytes that `result` and `output` hold.
+    pub held: usize,
 }
 
 type Format = Box<dyn FnOnce(CommandResult, &Settings) -> Reply + Send>;
@@ -80,8 +88,7 @@ impl Plan {
         layout: Layout,
     ) -> PlanResult {
         let output = Output::List(List::new(layout, settings.version));
-        let calls =
-            vec![Call { key: settings.key(key)?, command, is_serial: false, result: None, output }];
+        let calls = vec![Call::with_output(settings.key(key)?, command, output)];
         Ok(Plan { calls, combine: Combine::Same })
     }
 }
@@ -117,13 +124,12 @@ impl Call {
         command: Command,
         format: impl FnOnce(CommandResult, &Settings) -> Reply + Send + 'static,
     ) -> Self {
-        Call {
-            key,
-            command,
-            is_serial: false,
-            result: None,
-            output: Output::Whole(Box::new(format)),
-        }
+        Call::with_output(key, command, Output::Whole(Box::new(format)))
+    }
+
+    fn with_output(key: Key, command: Command, output: Output) -> Self {
+        let held_back = VecDeque::new();
+        Call { key, command, is_serial: false, result: None, output, held_back, held: 0 }
     }
 
     pub fn standard(key: Key, command: Command) -> Self {
@@ -132,11 +138,14 @@ impl Call {
 
     /// Takes the result, or a part of it. Returns whether it is complete.
     pub fn take(&mut self, mut result: CommandResult) -> bool {
-        let rest = self.command.rest(&result);
+        let rest = self.command.next_part(&result, &mut self.held_back);
         if let (Output::List(list), CommandResult::Members { members, .. }) =
             (&mut self.output, &mut result)
         {
             members.drain(..).for_each(|(name, content)| list.push(name, content));
+            self.held = list.size();
+        } else {
+            self.held += result.data_size();
         }
         match (&mut self.result, result) {
             (Some(CommandResult::Contents(all)), CommandResult::Contents(more)) => all.extend(more),

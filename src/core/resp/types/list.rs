@@ -38,6 +38,11 @@ impl List {
         List { layout, version, members: 0, bytes: Chunks::default() }
     }
 
+    /// The bytes of the encoded members.
+    pub fn size(&self) -> usize {
+        self.bytes.size()
+    }
+
     pub fn push(&mut self, name: Bytes, content: Content) {
         self.bytes.split_if_full();
         let (out, version) = (self.bytes.last(), self.version);

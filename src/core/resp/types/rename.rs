@@ -52,6 +52,7 @@ impl Rename {
             }
             let mut rest = Vec::new();
             for page in results {
+                settings.held += page.data_size();
                 rest.extend(self.add(page)?);
             }
             if rest.is_empty() {

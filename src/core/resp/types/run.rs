@@ -27,11 +27,21 @@ pub(super) struct Run {
     pub wrote: bool,
     /// Whether all that the calls write must be replicated as one write.
     is_transaction: bool,
+    /// The number of calls at the end that only read.
+    final_reads: usize,
+    /// The number of results in the latest answer, once there is one.
+    last_answered: Option<usize>,
 }
 
 impl Run {
     pub fn of(calls: Vec<Call>) -> Self {
-        Run { done: Vec::with_capacity(calls.len()), pending: calls.into(), ..Run::default() }
+        let final_reads = calls.iter().rev().take_while(|call| !call.command.writes()).count();
+        Run {
+            done: Vec::with_capacity(calls.len()),
+            pending: calls.into(),
+            final_reads,
+            ..Run::default()
+        }
     }
 
     /// The calls of a transaction. They are refused if several write and they need several
@@ -60,10 +70,11 @@ impl Run {
             return then(self, settings);
         };
         let mut bytes = first.command.size();
-        let others = self.pending.iter().skip(1).take_while(|call| {
-            bytes += call.command.size();
-            bytes <= COMMANDS_BYTES_MAX
-        });
+        let others =
+            self.pending.iter().take(self.calls_per_request()).skip(1).take_while(|call| {
+                bytes += call.command.size();
+                bytes <= COMMANDS_BYTES_MAX
+            });
         let commands =
             Vec::from_iter([first].into_iter().chain(others).map(|it| it.command.clone()));
         let sent = commands.len();
@@ -78,7 +89,8 @@ impl Run {
                 self.wrote |= answer.spec().wrote;
                 match results(answer) {
                     Ok(answer) => {
-                        answer.results.into_iter().take(sent).for_each(|it| self.take(it))
+                        self.last_answered = Some(answer.results.len());
+                        answer.results.into_iter().take(sent).for_each(|it| self.take(it, settings))
                     }
                     Err(error) => self.failure = Some((error, sent)),
                 }
@@ -87,13 +99,31 @@ impl Run {
         ))
     }
 
-    fn take(&mut self, result: CommandResult) {
+    /// The most calls in the next request.
+    fn calls_per_request(&self) -> usize {
+        // No later command may run before the first has looked up all its members.
+        if self.pending.front().is_some_and(|call| !call.held_back.is_empty()) {
+            return 1;
+        }
+        match self.last_answered {
+            // Sending all remaining reads again for each full answer would take quadratic time.
+            // Writes must stay together.
+            Some(answered) if self.pending.len() <= self.final_reads => 2 * answered,
+            _ => usize::MAX,
+        }
+    }
+
+    fn take(&mut self, result: CommandResult, settings: &mut Settings) {
         let command = self.pending.front().map(|call| &call.command);
         if matches!((command, &result), (Some(Command::Require { .. }), CommandResult::Unmet(_))) {
             self.failure = Some((Reply::NullArray, self.pending.len()));
             return;
         }
-        if self.pending.front_mut().is_some_and(|call| call.take(result)) {
+        let Some(call) = self.pending.front_mut() else { return };
+        let held_before = call.held;
+        let is_complete = call.take(result);
+        settings.held += call.held.saturating_sub(held_before);
+        if is_complete {
             self.done.extend(self.pending.pop_front());
         }
     }
@@ -177,6 +207,7 @@ pub fn start(plan: Plan, settings: &mut Settings) -> StepResult {
 }
 
 /// Runs commands for one key, and passes their results to `then`. Any error becomes the reply.
+/// The caller adds what it keeps of the results to [`Settings::held`].
 pub(super) fn fetch(
     settings: &mut Settings,
     key: &Key,
@@ -184,8 +215,12 @@ pub(super) fn fetch(
     then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
 ) -> StepResult {
     let calls = commands.into_iter().map(|command| Call::standard(key.clone(), command));
-    Run::of(calls.collect()).then(settings, |mut run, settings| match run.failure {
+    let held_before = settings.held;
+    Run::of(calls.collect()).then(settings, move |mut run, settings| match run.failure {
         Some((error, _)) => Err(error),
-        None => then(run.done.iter_mut().map(Call::result).collect::<Result<_, _>>()?, settings),
+        None => {
+            settings.held = held_before;
+            then(run.done.iter_mut().map(Call::result).collect::<Result<_, _>>()?, settings)
+        }
     })
 }

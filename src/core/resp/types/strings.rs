@@ -91,7 +91,8 @@ pub fn slice(bytes: &Bytes, start: i64, end: i64) -> Bytes {
     if first > last || start < 0 && end < 0 && start > end {
         return Bytes::new();
     }
-    bytes.slice(first as usize..=last as usize)
+    // A slice would keep the whole value in memory until the end of a transaction.
+    Bytes::copy_from_slice(&bytes[first as usize..=last as usize])
 }
 
 fn each_key(

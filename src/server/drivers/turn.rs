@@ -1,0 +1,38 @@
+//! Limits how long a driver serves one connection, or its inbox, before it serves the others.
+//!
+//! A single node, or a replica at level `one`, answers a read at once. So nothing else would
+//! interrupt a long series of reads.
+
+use std::time::{Duration, Instant};
+
+/// Long enough for hundreds of small requests, which then still share one append and one write.
+const TURN: Duration = Duration::from_millis(2);
+
+/// The time for one source of work. It begins at the first check, so that a turn always makes
+/// progress, and the fast path need not read the clock.
+#[derive(Debug, Default)]
+pub(super) struct Turn {
+    began: Option<Instant>,
+    was_over: bool,
+    /// The time that this turn gets in addition to [`TURN`].
+    extra: Duration,
+}
+
+impl Turn {
+    /// A turn that is longer by this time.
+    pub(super) fn extended_by(extra: Duration) -> Self {
+        Turn { extra, ..Turn::default() }
+    }
+
+    /// Whether the remaining work must wait for the next round.
+    pub(super) fn is_over(&mut self) -> bool {
+        let now = Instant::now();
+        self.was_over = now.duration_since(*self.began.get_or_insert(now)) >= TURN + self.extra;
+        self.was_over
+    }
+
+    /// The result of the last check.
+    pub(super) fn was_over(&self) -> bool {
+        self.was_over
+    }
+}

@@ -1,0 +1,139 @@
+//! The limits of the manual: work at a limit is done, and work just above it is refused.
+
+use std::ops::Range;
+
+use super::{Redis, Reply};
+use crate::{Cluster, eventually};
+
+/// The most members of a transaction or a serial operation.
+const MEMBERS_MAX: usize = 16_384;
+
+/// Arguments, each after a space, in which `#` is replaced by each of the numbers.
+pub fn numbered(form: &str, numbers: Range<usize>) -> String {
+    numbers.map(|it| format!(" {}", form.replace('#', &it.to_string()))).collect()
+}
+
+fn node() -> (Cluster, Redis) {
+    let cluster = Cluster::start(&[1]);
+    let redis = Redis::to(cluster.addrs[0]);
+    (cluster, redis)
+}
+
+fn error_in(reply: &Reply) -> Option<&str> {
+    match reply {
+        Reply::Error(why) => Some(why),
+        Reply::Array(items) => items.iter().find_map(error_in),
+        _ => None,
+    }
+}
+
+/// Runs `work` just above `limit`, and then at it.
+#[track_caller]
+fn assert_limit(limit: usize, mut work: impl FnMut(usize) -> Reply) {
+    let above = work(limit + 1);
+    let error = error_in(&above);
+    assert!(error.is_some_and(|why| why.starts_with("ERR")), "above {limit}: {error:?}");
+    assert_eq!(error_in(&work(limit)), None, "at {limit}");
+}
+
+fn transaction(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Reply {
+    redis.ask("MULTI");
+    redis.pipeline(commands);
+    redis.ask("EXEC")
+}
+
+#[test]
+fn names_may_be_as_long_as_stated() {
+    let (cluster, _) = node();
+    for (form, limit) in [
+        ("SET # v", 4_096),
+        ("HSET h # v", 4_096),
+        ("ZADD z 1 #", 4_096),
+        ("RD.BUCKET #", 64),
+        ("CLIENT SETNAME #", 128),
+        ("SUBSCRIBE #", 1_024),
+        ("PSUBSCRIBE #", 256),
+    ] {
+        let mut redis = Redis::to(cluster.addrs[0]);
+        assert_limit(limit, |len| redis.ask(&form.replace('#', &"n".repeat(len))));
+    }
+}
+
+#[test]
+fn a_connection_may_have_as_many_subscriptions_as_stated() {
+    let (cluster, _) = node();
+    for (command, limit) in [("SUBSCRIBE", 65_536), ("PSUBSCRIBE", 256)] {
+        let mut redis = Redis::to(cluster.addrs[0]);
+        assert_limit(limit, |count| redis.ask(&format!("{command}{}", numbered("c#", 0..count))));
+    }
+}
+
+#[test]
+fn a_key_may_have_128_siblings_and_a_ttl_of_one_millisecond() {
+    let (_cluster, mut redis) = node();
+    let replies = redis.pipeline(&["RD.SET k v BLIND"; 129]);
+    assert_eq!(replies.iter().position(|it| error_in(it).is_some()), Some(128));
+    assert_eq!(redis.ask("SET short v PX 1").text(), "OK");
+    assert!(redis.ask("SET short v PX 0").text().starts_with("ERR"));
+}
+
+#[test]
+fn a_transaction_counts_the_members_that_it_really_writes_or_removes() {
+    let (_cluster, mut redis) = node();
+    assert_limit(MEMBERS_MAX, |count| {
+        let add = format!("ZADD z{}", numbered("# m#", 0..count - 10));
+        transaction(&mut redis, &[&add, "ZREMRANGEBYSCORE z -inf 9", "EXPIRE z 1000"])
+    });
+    assert_eq!(redis.ask("ZCARD z"), Reply::Number(MEMBERS_MAX as i64 - 20));
+
+    let capped = |it| [format!("ZADD z 99999 n{it}"), "ZREMRANGEBYRANK z 0 -16001".to_owned()];
+    let reply = transaction(&mut redis, &Vec::from_iter((0..200).flat_map(capped)));
+    assert_eq!(reply.items()[..4], [1, 365, 1, 1].map(Reply::Number));
+    assert_eq!(redis.ask("ZCOUNT z -inf +inf"), Reply::Number(16_000));
+    assert_eq!(redis.ask("ZRANGE z 0 0").items(), [Reply::bulk("m574")]);
+
+    let too_many = ["DEL z", &format!("ZADD z{}", numbered("# x#", 0..385))];
+    assert!(transaction(&mut redis, &too_many).text().starts_with("ERR a transaction"));
+    assert_eq!(redis.ask("ZRANGE z 0 0").items(), [Reply::bulk("m574")]);
+}
+
+#[test]
+fn serial_operations_may_visit_and_return_as_many_members_as_stated() {
+    let (_cluster, mut redis) = node();
+    redis.ask(&format!("SADD s{}", numbered("m#", 0..4_097)));
+    assert_limit(4_096, |count| redis.ask(&format!("SPOP s {count}")));
+    assert_limit(MEMBERS_MAX, |count| {
+        redis.ask("WATCH s");
+        transaction(&mut redis, &[format!("SMISMEMBER s{}", numbered("m#", 0..count))])
+    });
+    redis.ask(&format!("ZADD z{}", numbered("# m#", 0..4_200)));
+    assert_limit(4_096, |count| {
+        transaction(&mut redis, &["ZPOPMIN z 10", &format!("ZRANGE z 1 {count}")])
+    });
+}
+
+#[test]
+fn ordering_a_sorted_set_does_not_count_toward_the_limit_of_a_serial_operation() {
+    let (_cluster, mut redis) = node();
+    redis.ask(&format!("ZADD z{}", numbered("# m#", 0..MEMBERS_MAX)));
+    let add = format!("ZADD z{}", numbered("1 n#", 0..4_200));
+    assert_eq!(error_in(&transaction(&mut redis, &[&add, "ZPOPMIN z"])), None);
+
+    // These changes are few enough for the order to be kept, and the lookup leaves 100 steps.
+    eventually("the order is built", || match redis.ask("ZRANK z m1") {
+        Reply::Number(0) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    redis.ask(&format!("ZADD z{}", numbered("2 o#", 0..1_000)));
+    let lookup = format!("ZMSCORE z{}", " none".repeat(MEMBERS_MAX - 100));
+    let reply = transaction(&mut redis, &[&lookup, "ZPOPMIN z"]);
+    assert_eq!(reply.items()[1].items(), ["m1", "1"].map(Reply::bulk));
+}
+
+#[test]
+fn a_pool_may_open_more_connections_than_there_can_be_handshakes() {
+    let (cluster, _) = node();
+    let mut pool = Vec::from_iter((0..600).map(|_| Redis::to(cluster.addrs[0])));
+    pool.iter_mut().for_each(|redis| redis.send(&[b"PING"]));
+    pool.iter_mut().for_each(|redis| assert_eq!(redis.reply().text(), "PONG"));
+}
