@@ -189,8 +189,8 @@ impl RequestError {
         specific.unwrap_or_else(|| self.general_remedy().into())
     }
 
-    /// How to be served by fewer replicas, if the request was refused for lack of them: by a bucket
-    /// policy, or with `.available()`.
+    /// How to be served by fewer replicas, if the request was refused for lack of them and
+    /// `.available()` would help.
     pub fn availability_advice(&self) -> Option<String> {
         let Self::Refused(reason) = self else { return None };
         reason.availability_advice("BUCKET", "call `.available()` on this request")

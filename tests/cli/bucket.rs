@@ -71,7 +71,7 @@ fn commands_go_on_with_the_reachable_replicas_and_say_so() {
     assert_eq!(bob.stop(), 0);
 
     let error = run("get k -b shop").with(5).err;
-    assert!(error.contains("`ringdove bucket set shop --available"), "{error}");
+    assert!(!error.contains("bucket set"), "{error}");
     assert!(error.contains("add --available"), "{error}");
     for line in ["put k v", "get k", "expire k 1h", "siblings show k", "delete k"] {
         for more in ["--available", "-b carts"] {
@@ -86,7 +86,7 @@ fn commands_go_on_with_the_reachable_replicas_and_say_so() {
     let note = ann.fed(&["put", "--lines", "-", "--available"], b"a\t1\nb\t2\n").with(0).err;
     assert!(note.contains("2 requests fell short"), "{note}");
     let note = ann.fed(&["get", "--lines", "-"], b"a\n").with(1).err;
-    assert!(note.contains("bucket set default --available"), "{note}");
+    assert!(note.contains("add --available"), "{note}");
 }
 
 #[test]

@@ -57,11 +57,11 @@ fn clients_move_on_from_a_node_that_is_cut_off() {
 
     // No node has all replicas, so the refusal stands. Each front names its own way out, once.
     let (code, text) = run(&["get", "cart", "-r", "all"]);
-    assert_eq!((code, text.matches("bucket set").count()), (5, 1), "{text}");
+    assert_eq!((code, text.matches("--available").count()), (5, 1), "{text}");
     assert!(!text.contains(".available()"), "{text}");
     let error = get(&connect(), "cart", Level::All).unwrap_err();
     let text = error.to_string();
-    assert_eq!(text.matches("`ringdove bucket set BUCKET --available`").count(), 1, "{text}");
+    assert_eq!(text.matches("available").count(), 1, "{text}");
     assert!(text.ends_with("call `.available()` on this request"), "{text}");
     assert_eq!(RequestError::from(error).to_string(), text);
 }

@@ -181,7 +181,7 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     for line in ["SET r v", "GET r", "MGET r s", "EXPIRE r 9"] {
         let error = redis.ask(line).text();
         assert!(error.starts_with("NOREPLICAS"), "{error}");
-        assert!(error.contains("`ringdove bucket set carts --available`"), "{error}");
+        assert!(!error.contains("bucket set"), "a minority cannot set a policy: {error}");
         assert!(error.contains("RD.LEVEL AVAILABLE yes"), "{error}");
     }
     for line in ["RD.SET r v AVAILABLE", "RD.GET r LEVEL all AVAILABLE", "RD.DEL r AVAILABLE"] {
@@ -193,7 +193,7 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     assert_eq!([redis.ask("SET r w").text(), redis.ask("GET r").text()], ["OK", "w"]);
 
     let hint = cluster.http(0, "PUT /v1/kv/carts/h", "v").json()["error"]["hint"].to_string();
-    assert!(hint.contains("bucket set carts --available") && hint.contains("?available"), "{hint}");
+    assert!(!hint.contains("bucket set") && hint.contains("?available"), "{hint}");
     let written = cluster.http(0, "PUT /v1/kv/carts/h?available", "v");
     assert_eq!(written.json()["short"], true, "{written:?}");
     for line in ["GET /v1/kv/carts/h?available", "DELETE /v1/kv/carts/h?available"] {
@@ -216,14 +216,12 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
 }
 
 #[test]
-fn a_read_that_cannot_know_is_advised_to_be_available_only_if_it_is_not() {
+fn a_read_that_cannot_know_is_not_advised_to_be_available() {
     let cluster = Cluster::start(&[1, 1, 1, 1]);
     cluster.set_policy("carts", |it| it.available = true);
     cluster.links.split(&[&cluster.addrs[..1], &cluster.addrs[1..]]);
     cluster.wait_for_up(0, 1);
-    for (bucket, flag, is_advised) in
-        [("carts", false, false), ("shop", true, false), ("shop", false, true)]
-    {
+    for (bucket, flag) in [("carts", false), ("shop", true), ("shop", false)] {
         let fails = |name: &String| {
             cluster.http(0, &format!("GET /v1/kv/{bucket}/{name}?available"), "").status == 503
         };
@@ -239,8 +237,7 @@ fn a_read_that_cannot_know_is_advised_to_be_available_only_if_it_is_not() {
         let command = command.args(flag.then_some("--available")).output().unwrap();
         for text in [single.text(), batch.text(), String::from_utf8(command.stderr).unwrap()] {
             assert!(text.contains("reaches no replica"), "{text}");
-            assert_eq!(text.contains("bucket set"), is_advised, "{text}");
-            assert_eq!(text.contains("bucket set shop --available"), is_advised, "{text}");
+            assert!(!text.contains("available"), "{text}");
         }
     }
 }

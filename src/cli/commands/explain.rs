@@ -42,6 +42,8 @@ pub(crate) async fn explain(
             return Ok(Exit::Ok);
         }
         Ok(None) if member.is_some() => return Err(no_members()),
+        // That read is available already, and the command has no flag for it.
+        Err(error) if member.is_some() && error.retryable() => return Err(error.into()),
         Err(error) if member.is_some() => return Err(key_error(&key, error)),
         // The copies of plain values can be shown even if no replica can run a command.
         Err(error) if !is_unsupported(&error) => output.note(&format!(

@@ -156,7 +156,7 @@ fn a_node_without_a_quorum_refuses_pipelines_and_transactions_and_writes_nothing
     cluster.cut_off_first();
     for reply in redis.pipeline(&["INCR a", "INCR a", "INCR a", "HGET b c"]) {
         assert_begins(&reply, "NOREPLICAS");
-        assert!(reply.text().contains("ringdove bucket set default --available"), "{reply:?}");
+        assert!(reply.text().contains("RD.LEVEL AVAILABLE yes"), "{reply:?}");
     }
     let replies = redis.pipeline(&["MULTI", "INCR a", "SADD b c", "EXEC"]);
     assert_begins(&replies[3], "NOREPLICAS");
