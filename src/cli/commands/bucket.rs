@@ -7,7 +7,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::client::RequestError;
-use crate::ring::{BucketPattern, BucketPolicy};
+use crate::ring::{BucketPattern, BucketPolicy, Policies};
 
 /// Runs a subcommand of `bucket`.
 pub(crate) async fn bucket(
@@ -57,12 +57,9 @@ async fn change(
         None => client.unset_policy(pattern).await,
     };
     let outcome = outcome.map_err(failed)?;
-    if output.format == Format::Json {
-        output.print(render::json_line(&outcome));
-        return Ok(Exit::Ok);
-    }
     let (ok, epoch) = (output.paint.good("ok"), outcome.epoch);
     output.print(match (policy, outcome.changed) {
+        _ if output.format == Format::Json => render::json_line(&outcome),
         (Some(_), true) => format!("{ok} the policy of {pattern} is set (epoch {epoch})\n"),
         (Some(_), false) => format!("{ok} {pattern} has this policy already\n"),
         (None, true) => format!("{ok} the policy of {pattern} is removed (epoch {epoch})\n"),
@@ -75,7 +72,47 @@ async fn change(
         let command = output.advice.complete(&render::policy_command(pattern, old));
         output.note(&format!("to restore the previous policy: {command}"));
     }
+    if let Some(policy) = policy
+        && let Some(merged) = with_inherited(&before, pattern, policy)
+    {
+        let command = output.advice.complete(&render::policy_command(pattern, &merged));
+        output.note(&format!(
+            "{pattern} no longer inherits the options of a prefix, because policies are not \
+             merged; to keep them: {command}"
+        ));
+    }
     Ok(Exit::Ok)
+}
+
+/// A pattern's first policy together with what the pattern has inherited from a prefix until now.
+/// `None` if the policy takes nothing away.
+fn with_inherited(
+    before: &[(BucketPattern, BucketPolicy)],
+    pattern: &BucketPattern,
+    policy: BucketPolicy,
+) -> Option<BucketPolicy> {
+    let mut policies = Policies::default();
+    for (other, old) in before {
+        if other == pattern {
+            return None;
+        }
+        policies.set(other, Some(*old));
+    }
+    // With its `*`, a prefix matches shorter prefixes but no name.
+    let inherited = policies.of(pattern.as_str())?;
+    let default = BucketPolicy::default();
+    let mut merged = policy;
+    if policy.read_level == default.read_level {
+        merged.read_level = inherited.read_level;
+    }
+    if policy.write_level == default.write_level {
+        merged.write_level = inherited.write_level;
+    }
+    merged.strict |= inherited.strict;
+    merged.local |= inherited.local;
+    merged.available |= inherited.available;
+    merged.ttl_ms = policy.ttl_ms.or(inherited.ttl_ms);
+    (merged != policy).then_some(merged)
 }
 
 /// The error for a change without a result. Unlike other ring changes, it is safe to repeat.

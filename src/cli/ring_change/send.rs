@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::lost_copies;
 use super::overruled::{Outcome, overruled};
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::Client;
@@ -21,6 +22,8 @@ use crate::wire::{
 
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a node is asked for a ring that is decided, but has not reached it yet.
+const RING_POLLS_MAX: u32 = 8;
 
 pub(crate) async fn change(
     common: &Common,
@@ -40,10 +43,20 @@ pub(crate) async fn change(
         Some(_) => members(&client).await.unwrap_or_default(),
         None => Vec::new(),
     };
+    let lost = match &set.copies {
+        Some(after) => client.placement().await?.and_then(|it| lost_copies::of_factor(&it, after)),
+        None => None,
+    };
     let changed = client.apply_on(&basis, set.clone()).await?;
     match previous.filter(|_| changed.changed && output.format == Format::Table) {
         Some(copies) => output.advise(&render::aborted_copies_text(&copies, &changed)),
         None => print(first.as_ref(), &changed, output),
+    }
+    if changed.changed {
+        if let Some(note) = lost {
+            output.note(&output.advice.complete(&note));
+        }
+        note_missing_members(&client, &set, changed.epoch, output).await;
     }
     match wait {
         Some(wait) => {
@@ -61,6 +74,28 @@ pub(crate) async fn change(
         }
         None => Ok(Exit::Ok),
     }
+}
+
+/// Says where members and copies no longer fit each other, after a change that can cause this.
+async fn note_missing_members(client: &Client, set: &ChangeSet, epoch: u32, output: &mut Output) {
+    use ProposedChange::{Leave, Replace, Zone};
+    let moves =
+        set.changes.iter().any(|it| matches!(it, Leave { .. } | Replace { .. } | Zone { .. }));
+    if !moves && set.copies.is_none() {
+        return;
+    }
+    for _ in 0..RING_POLLS_MAX {
+        match client.placement().await {
+            Ok(Some(placement)) if placement.epoch < epoch => rt::sleep(POLL_INTERVAL).await,
+            Ok(Some(placement)) => {
+                let Some(members) = members(client).await else { break };
+                let notes = lost_copies::of_members(&placement, &members);
+                return notes.iter().for_each(|note| output.note(note));
+            }
+            Ok(None) | Err(_) => break,
+        }
+    }
+    output.note("this node cannot tell whether enough members are left for all copies");
 }
 
 pub(crate) async fn ask(client: &Client, question: Question) -> Result<ChangeOutcome, CliError> {
