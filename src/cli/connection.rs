@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::credentials::credentials;
 use super::error::CliError;
 use super::exit::Exit;
+use super::output::Output;
 use super::type_names::{actual_type, name_type};
 use crate::client::{self, ClientError, ClientOptions, RequestError};
 use crate::key::Key;
 use crate::ring::Policies;
+use crate::rt;
 use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
 use crate::wire::{Answer, CommandError, Consistency, FailureCode, Question};
@@ -22,10 +24,35 @@ pub(crate) type Client = client::Client<RequestError>;
 
 /// The longest wait for one endpoint to accept this client.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between two attempts to reach a cluster that does not run yet.
+const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Connects to the first endpoint that answers.
 pub(crate) async fn connect(common: &Common) -> Result<Client, CliError> {
     connect_with(common, credentials(common)?).await
+}
+
+/// Connects like [`connect`], but keeps trying for up to `limit` while no node can be reached.
+pub(crate) async fn connect_within(
+    common: &Common,
+    limit: Duration,
+    output: &mut Output,
+) -> Result<Client, CliError> {
+    let began = Instant::now();
+    // A file with credentials may be a pipe, which can be read only once.
+    let credentials = credentials(common)?;
+    let mut is_reported = false;
+    loop {
+        match connect_with(common, credentials.clone()).await {
+            Err(error) if error.exit == Exit::Unreachable && began.elapsed() < limit => {
+                if !std::mem::replace(&mut is_reported, true) {
+                    output.note(&format!("{}; the command keeps trying", error.what));
+                }
+                rt::sleep(CONNECT_PAUSE.min(limit.saturating_sub(began.elapsed()))).await;
+            }
+            ended => return ended,
+        }
+    }
 }
 
 /// Connects like [`connect`], but with these credentials instead of those of the command line.

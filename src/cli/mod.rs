@@ -10,6 +10,8 @@
 //! [`crate::client`].
 
 mod advice;
+#[cfg(target_os = "linux")]
+mod allocator;
 mod args;
 mod backup_errors;
 mod bulk;
@@ -33,6 +35,7 @@ mod settings;
 #[cfg(target_os = "linux")]
 mod supervisor;
 mod terminal;
+mod termination;
 #[cfg(test)]
 mod tests;
 mod type_names;
@@ -58,11 +61,24 @@ pub fn main() -> ExitCode {
     if let Some(exit) = supervisor::run_if_internal() {
         return exit.into();
     }
+    #[cfg(target_os = "linux")]
+    allocator::fit_memory_limits();
+    #[cfg(target_os = "linux")]
+    let huge_pages = allocator::HugePages::disable();
     let cli = match args::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return usage(&error).into(),
     };
     logging::init(&cli.command);
+    // These run programs of the user: a command, or an editor.
+    #[cfg(target_os = "linux")]
+    if matches!(cli.command, Command::Lease(_) | Command::Siblings(_)) {
+        huge_pages.restore();
+    }
+    // A node stops gracefully, so it has its own handlers.
+    if !matches!(cli.command, Command::Start(_) | Command::Demo(_)) {
+        termination::exit_on_signals();
+    }
     let mut output = Output::standard(cli.common.output);
     output.advice = Advice::of(&cli.common);
     let ended = commands::run(&cli.common, &cli.command, &mut output);

@@ -23,7 +23,7 @@ const STUBBORN: &str = r#"
     for _ in $(seq 6000); do sleep 0.1 & wait $!; done"#;
 
 /// `lease run job FLAGS -- sh -c SCRIPT`, outside of the terminal's foreground process group.
-fn lease_run(endpoint: &str, flags: &str, script: &str) -> Command {
+pub(super) fn lease_run(endpoint: &str, flags: &str, script: &str) -> Command {
     let mut command = ringdove(&["lease", "run", "job", "--endpoint", endpoint]);
     command.args(flags.split_whitespace()).args(["--", "sh", "-c", script]).process_group(0);
     command
@@ -65,7 +65,7 @@ fn runs(process: &Pid) -> bool {
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(super) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let until = Instant::now() + PATIENCE;
     while !is_so() {
         assert!(Instant::now() < until, "never: {what}");
@@ -112,6 +112,7 @@ fn what_the_command_leaves_behind_is_stopped() {
     let script = "trap '' TERM; setsid sleep 600 & echo $!";
     let told = Running::start(lease_run(&peer.addr, "--grace 100ms", script)).end().with(0);
     assert!(!Path::new("/proc").join(told.out.trim()).exists(), "{}", told.out);
+    assert!(told.err.contains("stopped 1 process that the command had left"), "{}", told.err);
     peer.typed("lease inspect job").with(3);
 }
 

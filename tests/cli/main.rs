@@ -33,6 +33,8 @@ mod stable;
 mod tools;
 mod ttls;
 mod typed;
+#[cfg(target_os = "linux")]
+mod unix;
 mod upgrades;
 mod watch;
 

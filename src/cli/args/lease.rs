@@ -119,7 +119,7 @@ pub(crate) struct AcquireArgs {
     /// [default: HOST:PID]
     #[arg(long, value_name = "NAME", value_parser = holder_name)]
     pub holder: Option<String>,
-    /// Wait this long for a lease that is held, or whose replicas are unreachable
+    /// Wait this long for a lease that is held, or for nodes that are unreachable
     #[arg(long, value_name = "TIME|forever", value_parser = wait_time)]
     pub wait: Option<Duration>,
 }
@@ -132,8 +132,8 @@ Examples:
 
 The command finds the fencing number in RINGDOVE_FENCE. It keeps the terminal and the standard
 streams, and gets the signals HUP, INT, QUIT, TERM, USR1 and USR2 that are sent to ringdove. When it
-ends, processes that it has left behind are stopped, the lease is released, and ringdove exits with
-the command's exit code.
+ends, processes that it has left behind get 5s (or --grace) to finish, and are then stopped. Then
+the lease is released, and ringdove exits with the command's exit code.
 
 If the lease cannot be renewed, the command and all its descendants get SIGTERM, and then SIGKILL
 when 90 % of the TTL has passed. Then ringdove exits with 10. A watchdog process does this also if

@@ -14,6 +14,7 @@ use super::request::{Line, LineResult, WorkerEvent};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::termination;
 use crate::rt;
 
 /// Handles Ctrl-C: after the first, the lines in flight may finish; the second ends the process.
@@ -23,6 +24,7 @@ pub(super) async fn watch_interrupts(
     interrupted: Sender<()>,
 ) {
     let Ok(mut signals) = rt::StopSignals::listen() else { return };
+    termination::leave_signals_to_command();
     if signals.next().await.is_err() {
         return;
     }

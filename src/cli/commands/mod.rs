@@ -50,7 +50,7 @@ pub(super) fn run(
         #[cfg(feature = "http")]
         Command::Console(args) => rt::block_on(console::console(common, args, output)),
         Command::Lease(args) => rt::block_on(lease::lease(common, args, output)),
-        Command::Watch(args) => rt::block_on(watch::watch(common, args, output)),
+        Command::Watch(args) => rt::block_on(watch::watch_while_read(common, args, output)),
         asking => rt::block_on(dispatch(common, asking, output)),
     }
 }

@@ -19,19 +19,37 @@ use rustix::process::Signal;
 pub(super) enum Order {
     /// Sets the time at which the command is killed.
     Deadline(Duration),
+    /// Sets how long descendants may outlive the command.
+    Linger(Duration),
     /// Starts the command. It gets SIGTERM this long before it is killed.
     Start { grace: Duration },
     /// Sends a signal to the command.
     Forward(Signal),
+    /// Reports a signal to the holder's whole process group, which the command may have left.
+    Shared(Signal),
     /// Kills the command and its descendants at once.
     Kill,
+}
+
+/// How a process has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Ending {
+    /// The exit code, as a shell would show it.
+    pub code: u8,
+    /// Whether a signal has ended it.
+    pub by_signal: bool,
+}
+
+impl Ending {
+    /// The end by SIGINT.
+    pub(crate) const INTERRUPTED: Ending = Ending { code: 130, by_signal: true };
 }
 
 /// How a command has ended: the watchdog's only message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Report {
-    /// It ended in time, with this exit code as a shell would show it.
-    Exited(u8),
+    /// It ended in time, and left `stopped` processes behind that did not end by themselves.
+    Exited { ending: Ending, stopped: u64 },
     /// It was stopped because of its deadline, or on the holder's order.
     Stopped,
     /// It was not started, because its deadline was too near.
@@ -52,17 +70,20 @@ impl Order {
             Order::Start { grace } => write(channel, 1, millis(grace)),
             Order::Forward(signal) => write(channel, 2, signal.as_raw().unsigned_abs().into()),
             Order::Kill => write(channel, 3, 0),
+            Order::Shared(signal) => write(channel, 4, signal.as_raw().unsigned_abs().into()),
+            Order::Linger(time) => write(channel, 5, millis(time)),
         }
     }
 
     pub(super) fn receive(channel: &UnixStream) -> io::Result<Self> {
+        let signal = |number: u64| number.try_into().ok().and_then(Signal::from_named_raw);
         let order = match read(channel)? {
             (0, at) => Some(Order::Deadline(Duration::from_millis(at))),
             (1, grace) => Some(Order::Start { grace: Duration::from_millis(grace) }),
-            (2, signal) => {
-                signal.try_into().ok().and_then(Signal::from_named_raw).map(Order::Forward)
-            }
+            (2, number) => signal(number).map(Order::Forward),
             (3, _) => Some(Order::Kill),
+            (4, number) => signal(number).map(Order::Shared),
+            (5, time) => Some(Order::Linger(Duration::from_millis(time))),
             _ => None,
         };
         order.ok_or_else(|| io::ErrorKind::InvalidData.into())
@@ -72,7 +93,10 @@ impl Order {
 impl Report {
     pub(super) fn send(self, channel: &UnixStream) -> io::Result<()> {
         match self {
-            Report::Exited(code) => write(channel, 0, code.into()),
+            Report::Exited { ending, stopped } => {
+                let ending = u16::from_le_bytes([ending.code, ending.by_signal.into()]);
+                write(channel, 0, (stopped << u16::BITS) | u64::from(ending))
+            }
             Report::Stopped => write(channel, 1, 0),
             Report::TooLate => write(channel, 2, 0),
             Report::Failed(error) => write(channel, 3, error.unsigned_abs().into()),
@@ -83,7 +107,11 @@ impl Report {
 
     pub(super) fn receive(channel: &UnixStream) -> io::Result<Self> {
         let report = match read(channel)? {
-            (0, code) => code.try_into().ok().map(Report::Exited),
+            (0, number) => {
+                let [code, by_signal, ..] = number.to_le_bytes();
+                let ending = Ending { code, by_signal: by_signal != 0 };
+                Some(Report::Exited { ending, stopped: number >> u16::BITS })
+            }
             (1, _) => Some(Report::Stopped),
             (2, _) => Some(Report::TooLate),
             (3, error) => error.try_into().ok().map(Report::Failed),
@@ -141,13 +169,15 @@ mod tests {
     fn every_message_arrives_as_it_was_sent() {
         let (near, far) = UnixStream::pair().unwrap();
         let time = Duration::from_millis(86_400_001);
-        let forward = Order::Forward(Signal::USR1);
-        for order in [Order::Deadline(time), Order::Start { grace: time }, forward, Order::Kill] {
+        let times = [Order::Deadline(time), Order::Linger(time), Order::Start { grace: time }];
+        let signals = [Order::Forward(Signal::USR1), Order::Shared(Signal::INT), Order::Kill];
+        for order in times.into_iter().chain(signals) {
             order.send(&near).unwrap();
             assert_eq!(Order::receive(&far).unwrap(), order);
         }
         let plain = [Report::Stopped, Report::TooLate, Report::Abandoned];
-        let numbered = [Report::Exited(255), Report::Failed(11), Report::Survived(3)];
+        let exited = Report::Exited { ending: Ending::INTERRUPTED, stopped: 300 };
+        let numbered = [exited, Report::Failed(11), Report::Survived(3)];
         for report in plain.into_iter().chain(numbered) {
             report.send(&far).unwrap();
             assert_eq!(Report::receive(&near).unwrap(), report);

@@ -10,6 +10,7 @@ use std::process::Command;
 
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 
+use crate::cli::allocator;
 use crate::cli::args::Format;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -35,7 +36,7 @@ pub(super) fn main(arguments: Vec<OsString>) -> Exit {
     // If the holder and the watchdog are killed together, only the kernel can stop the command.
     let error = match set_parent_process_death_signal(Some(Signal::KILL)) {
         Ok(()) if getppid().is_some_and(|it| *watchdog == *it.as_raw_pid().to_string()) => {
-            Command::new(program).args(arguments).exec()
+            allocator::without_settings(Command::new(program).args(arguments)).exec()
         }
         Ok(()) => io::Error::other("its watchdog has ended"),
         Err(error) => error.into(),

@@ -1,12 +1,13 @@
 //! Runs a command that must not outlive a deadline, for `lease run`.
 //!
-//! Three processes take part:
+//! Four processes take part:
 //!
 //! | process | job |
 //! |---|---|
 //! | the holder, which is `lease run` | renews the lease, and tells the watchdog each deadline |
 //! | the watchdog, its child | stops the command and all its descendants in time |
 //! | the command, the watchdog's child | begins as the launcher, which becomes the user's program |
+//! | the witness, the holder's child | shows which signals have reached the whole process group |
 //!
 //! The watchdog is a process of its own, so that the deadline also holds when the holder is killed
 //! or suspended. The command stays in the holder's process group, so terminals and job control
@@ -22,6 +23,7 @@ mod processes;
 mod schedule;
 mod signals;
 mod watchdog;
+mod witness;
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -36,16 +38,21 @@ use rustix::process::Signal;
 use self::channel::Order;
 use self::processes::Descendants;
 use self::schedule::{KILL_INTERVAL, KILL_TIMEOUT};
+use self::witness::Witness;
 use super::args::Format;
 use super::exit::Exit;
 use crate::rt;
 
-pub(crate) use channel::Report;
+pub(crate) use channel::{Ending, Report};
 pub(crate) use clock::{Deadlines, Moment, now};
-pub(crate) use signals::{Signals, came_from_terminal};
+pub(crate) use signals::Signals;
 
-/// Runs this process as a watchdog or a launcher, if it was started as one. These are no commands
-/// for users, so clap does not know them.
+/// How long a signal waits before it is passed on. `timeout` and service managers signal the holder
+/// first, and the other processes a moment later.
+const FORWARD_DELAY: Duration = Duration::from_millis(50);
+
+/// Runs this process as a watchdog, a launcher or a witness, if it was started as one. These are no
+/// commands for users, so clap does not know them.
 pub(crate) fn run_if_internal() -> Option<Exit> {
     let mut arguments = std::env::args_os().skip(1);
     let role = arguments.next()?;
@@ -53,6 +60,8 @@ pub(crate) fn run_if_internal() -> Option<Exit> {
         Some(watchdog::main(arguments.collect()))
     } else if role == launcher::ROLE {
         Some(launcher::main(arguments.collect()))
+    } else if role == witness::ROLE {
+        Some(witness::main())
     } else {
         None
     }
@@ -68,6 +77,8 @@ pub(crate) struct Job<'a> {
     pub deadline: Duration,
     /// The time between SIGTERM and SIGKILL.
     pub grace: Duration,
+    /// How long descendants may outlive the command before they get SIGTERM.
+    pub linger: Duration,
     /// The format of the error if the program cannot be started.
     pub format: Format,
 }
@@ -89,6 +100,7 @@ pub(crate) fn start(job: &Job<'_>) -> io::Result<(Watchdog, Orders)> {
     // The channel takes the place of the watchdog's standard input, which is sent through it.
     channel::send_descriptor(&near, io::stdin().as_fd())?;
     Order::Deadline(job.deadline).send(&near)?;
+    Order::Linger(job.linger).send(&near)?;
     Order::Start { grace: job.grace }.send(&near)?;
     let orders = Orders(near.try_clone()?);
     let process = Command::new(processes::THIS_PROGRAM)
@@ -107,9 +119,26 @@ impl Orders {
         self.send(Order::Deadline(deadline));
     }
 
-    /// Passes a signal on to the command.
-    pub(crate) fn forward(&self, signal: Signal) {
-        self.send(Order::Forward(signal));
+    /// Passes on the signals that this process gets, so that each reaches the command once. It
+    /// never returns.
+    pub(crate) async fn forward(&self, mut signals: Signals) -> Report {
+        let start_witness = || {
+            let failed = |error: &_| log::warn!("a signal may reach the command twice: {error}");
+            Witness::start().inspect_err(failed).ok()
+        };
+        let mut witness = start_witness();
+        loop {
+            let mut caught = vec![signals.next().await];
+            rt::sleep(FORWARD_DELAY).await;
+            caught.extend(signals.arrived().await);
+            caught.dedup();
+            // A pending signal cannot be cleared from outside, so each witness is asked only once.
+            let asked = std::mem::replace(&mut witness, start_witness());
+            for signal in caught {
+                let is_shared = asked.as_ref().is_some_and(|it| it.has_received(signal));
+                self.send(if is_shared { Order::Shared(signal) } else { Order::Forward(signal) });
+            }
+        }
     }
 
     /// Kills the command and its descendants at once.

@@ -11,6 +11,8 @@ use rustix::process::{
     Pid, RawPid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait,
 };
 
+use super::channel::Ending;
+
 /// The binary of this process, even if an upgrade has replaced its file.
 pub(super) const THIS_PROGRAM: &str = "/proc/self/exe";
 
@@ -48,14 +50,15 @@ impl Descendants {
     }
 }
 
-/// Reaps the children that have ended, and passes each to `ended` with its exit code as a shell
-/// would show it. Returns whether any child is left.
-pub(super) fn reap(mut ended: impl FnMut(Pid, u8)) -> bool {
+/// Reaps the children that have ended, and passes each to `ended`. Returns whether any child is
+/// left.
+pub(super) fn reap(mut ended: impl FnMut(Pid, Ending)) -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some((child, status))) => {
                 let code = status.exit_status().or(status.terminating_signal().map(|it| 128 + it));
-                ended(child, code.and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX));
+                let code = code.and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX);
+                ended(child, Ending { code, by_signal: status.signaled() });
             }
             Err(Errno::CHILD) => return false,
             Ok(None) | Err(_) => return true,

@@ -1,12 +1,12 @@
 //! The signals that a holder passes on to its command.
 
-use std::fs::{self, File};
 use std::io;
 
 use async_signal::Signal as Caught;
 use futures_lite::{StreamExt, future};
-use rustix::process::{Signal, getpgrp};
-use rustix::termios::tcgetpgrp;
+use rustix::process::Signal;
+
+use crate::cli::termination;
 
 const FORWARDED: [Caught; 6] =
     [Caught::Hup, Caught::Int, Caught::Quit, Caught::Term, Caught::Usr1, Caught::Usr2];
@@ -19,12 +19,10 @@ impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
         // A signal that is ignored, as under `nohup`, must stay so: the command would not inherit
         // that from a process which catches it.
-        let status = fs::read("/proc/self/status")?;
-        let status = String::from_utf8_lossy(&status);
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        let ignored = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-        let caught = FORWARDED.iter().filter(|signal| ignored & (1 << (**signal as i32 - 1)) == 0);
-        async_signal::Signals::new(caught).map(Signals)
+        let caught = FORWARDED.iter().filter(|signal| !termination::is_ignored(**signal as i32));
+        let signals = async_signal::Signals::new(caught)?;
+        termination::leave_signals_to_command();
+        Ok(Signals(signals))
     }
 
     /// Also listens for the end of children.
@@ -41,12 +39,13 @@ impl Signals {
             Some(Err(_)) | None => future::pending().await,
         }
     }
-}
 
-/// Whether a signal is one that the terminal sends to its foreground process group, and this
-/// process is in that group. The command then has the signal already, and many programs take a
-/// second Ctrl-C as the order to skip their cleanup.
-pub(crate) fn came_from_terminal(signal: Signal) -> bool {
-    [Signal::INT, Signal::QUIT].contains(&signal)
-        && File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
+    /// Takes the signals that have arrived, without waiting.
+    pub(super) async fn arrived(&mut self) -> Vec<Signal> {
+        let mut arrived = Vec::new();
+        while let Some(signal) = future::poll_once(self.next()).await {
+            arrived.push(signal);
+        }
+        arrived
+    }
 }

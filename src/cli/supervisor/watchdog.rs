@@ -14,16 +14,18 @@ use std::time::Duration;
 
 use async_channel::Receiver;
 use futures_lite::future;
+use nix::unistd::{self, getpgid, getpgrp};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, setsid};
 
-use super::channel::{Order, Report, receive_descriptor};
+use super::channel::{Ending, Order, Report, receive_descriptor};
 use super::clock::now;
 use super::launcher;
 use super::processes::{Descendants, THIS_PROGRAM, reap};
 use super::schedule::{KILL_INTERVAL, Schedule, Step};
 use super::signals::Signals;
 use crate::cli::exit::Exit;
+use crate::cli::termination::STOP_SIGNALS;
 use crate::rt;
 
 /// The first argument of a watchdog. It passes the others on to the launcher.
@@ -31,6 +33,8 @@ pub(super) const ROLE: &str = "--internal-lease-watchdog";
 
 /// The longest sleep. Timers stand still while the machine is suspended, and the lease does not.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
+/// A Ctrl-C that is seen this soon after the command's end is the one that the command has handled.
+const SAME_INTERRUPT: Duration = Duration::from_millis(500);
 
 /// Supervises one command. Standard input is the channel to the holder.
 pub(super) fn main(arguments: Vec<OsString>) -> Exit {
@@ -45,9 +49,21 @@ pub(super) fn main(arguments: Vec<OsString>) -> Exit {
     report.send(&channel).map_or(Exit::Error, |()| Exit::Ok)
 }
 
+/// The end of a command that was not stopped.
+struct Exited {
+    ending: Ending,
+    at: Duration,
+}
+
 struct Supervision {
     /// The command's own process, until it is reaped and its number may be reused.
     command: Option<Pid>,
+    exited: Option<Exited>,
+    /// Whether a stop signal was passed on to the command, and so has missed its descendants.
+    has_forwarded_stop: bool,
+    /// The holder's process group.
+    group: unistd::Pid,
+    linger: Duration,
     descendants: Descendants,
     schedule: Schedule,
     signals: Signals,
@@ -62,8 +78,9 @@ impl Supervision {
         let signals = Signals::listen()?.with_children()?;
         let descendants = Descendants::adopt()?;
         let stdin = receive_descriptor(channel)?;
-        let first = (Order::receive(channel)?, Order::receive(channel)?);
-        let (Order::Deadline(deadline), Order::Start { grace }) = first else {
+        let first = [Order::receive(channel)?, Order::receive(channel)?, Order::receive(channel)?];
+        let [Order::Deadline(deadline), Order::Linger(linger), Order::Start { grace }] = first
+        else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let orders = Some(read_orders(channel.try_clone()?)?);
@@ -77,40 +94,92 @@ impl Supervision {
             .args(arguments)
             .stdin(stdin)
             .spawn()?;
+        let group = getpgrp();
         // From here on, Ctrl-Z and signals to the holder's process group miss the watchdog.
         setsid().expect("the holder's child leads no process group");
         let command = Some(Pid::from_child(&command));
-        Ok(Some(Supervision { command, descendants, schedule, signals, orders }))
+        Ok(Some(Supervision {
+            command,
+            exited: None,
+            has_forwarded_stop: false,
+            group,
+            linger,
+            descendants,
+            schedule,
+            signals,
+            orders,
+        }))
     }
 
     async fn run(mut self) -> Report {
-        let mut report = Report::Stopped;
+        // These may have reached the process group before the command was in it.
+        for signal in self.signals.arrived().await {
+            self.forward(signal);
+        }
+        let mut stopped = 0;
         loop {
-            let has_children = reap(|child, code| {
-                if self.command.take_if(|command| *command == child).is_some() {
-                    if self.schedule.allows_running(now()) {
-                        report = Report::Exited(code);
-                    }
-                    // What the command leaves running would outlive the lease.
-                    self.schedule.end();
-                }
-            });
-            if !has_children {
-                return report;
+            if !reap(|child, ending| self.on_ended(child, ending)) {
+                let exited = self.exited.map(|it| Report::Exited { ending: it.ending, stopped });
+                return exited.unwrap_or(Report::Stopped);
+            }
+            // Descendants may still be writing the command's output, but must not hold the lease
+            // for ever.
+            if self.exited.as_ref().is_some_and(|exited| now() >= exited.at + self.linger) {
+                self.schedule.end();
             }
             match self.schedule.step(now()) {
                 Step::Wait(time) => self.wait(time.min(SLEEP_MAX)).await,
                 Step::Terminate => {
-                    self.descendants.signal(Signal::TERM);
+                    stopped = self.descendants.signal(Signal::TERM);
                     // A suspended process handles SIGTERM only when it runs again.
                     self.descendants.signal(Signal::CONT);
                 }
                 Step::Kill => {
-                    self.descendants.signal(Signal::KILL);
+                    stopped = stopped.max(self.descendants.signal(Signal::KILL));
                     self.wait(KILL_INTERVAL).await;
                 }
                 Step::GiveUp => return Report::Survived(self.descendants.signal(Signal::KILL)),
             }
+        }
+    }
+
+    fn on_ended(&mut self, child: Pid, ending: Ending) {
+        if self.command.take_if(|command| *command == child).is_some() {
+            let at = now();
+            self.exited = self.schedule.allows_running(at).then_some(Exited { ending, at });
+            if self.exited.is_none() || self.has_forwarded_stop && ending.by_signal {
+                self.schedule.end();
+            }
+        } else if ending == Ending::INTERRUPTED {
+            self.on_interrupt();
+        }
+    }
+
+    /// Lets Ctrl-C end the wait for the descendants, and the script that runs `lease run`.
+    fn on_interrupt(&mut self) {
+        if let Some(exited) = self.exited.as_mut().filter(|it| now() >= it.at + SAME_INTERRUPT) {
+            exited.ending = Ending::INTERRUPTED;
+            self.schedule.end();
+        }
+    }
+
+    fn on_shared(&mut self, signal: Signal) {
+        let group_of = |command: Pid| getpgid(Some(unistd::Pid::from_raw(command.as_raw_pid())));
+        if self.command.is_some_and(|command| group_of(command) != Ok(self.group)) {
+            self.forward(signal);
+        } else if signal == Signal::INT {
+            self.on_interrupt();
+        }
+    }
+
+    fn forward(&mut self, signal: Signal) {
+        let is_stop = STOP_SIGNALS.contains(&signal.as_raw());
+        if let Some(command) = self.command {
+            self.has_forwarded_stop |= is_stop;
+            // This fails only for a command that has become another user.
+            let _ = kill_process(command, signal);
+        } else if is_stop {
+            self.schedule.end();
         }
     }
 
@@ -128,14 +197,10 @@ impl Supervision {
         };
         match rt::timeout(at_most, future::or(order, signal)).await.ok().flatten() {
             Some(Ok(Order::Deadline(deadline))) => self.schedule.set_deadline(deadline),
-            Some(Ok(Order::Forward(signal))) => {
-                if let Some(command) = self.command {
-                    // This fails only for a command that has become another user.
-                    let _ = kill_process(command, signal);
-                }
-            }
+            Some(Ok(Order::Forward(signal))) => self.forward(signal),
+            Some(Ok(Order::Shared(signal))) => self.on_shared(signal),
             Some(Ok(Order::Kill)) => self.schedule.kill(now()),
-            Some(Ok(Order::Start { .. })) | None => {}
+            Some(Ok(Order::Linger(_) | Order::Start { .. })) | None => {}
             Some(Err(_)) => {
                 self.orders = None;
                 self.schedule.end();

@@ -1,9 +1,12 @@
 //! What `lease run` shares with the other commands on a lease: the acquisition, and its errors.
 
+use std::time::Instant;
+
 use crate::cli::args::{AcquireArgs, Common, LeaseName};
-use crate::cli::connection::{Client, named_key};
+use crate::cli::connection::{connect_within, named_key};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
+use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
 use crate::cli::serial::serial_error;
 use crate::client::{AcquireRequest, RequestError};
@@ -15,15 +18,20 @@ pub(super) fn lease_key(name: &LeaseName) -> Result<Key, CliError> {
     named_key(&name.bucket, name.encoding, name.name.as_encoded_bytes())
 }
 
-/// The request that acquires a lease as the command line says.
-pub(super) fn acquisition(
-    client: &Client,
+/// Connects, and returns the request that acquires a lease as the command line says. `--wait`
+/// covers both.
+pub(super) async fn acquisition(
     key: &Key,
     common: &Common,
     args: &AcquireArgs,
-) -> AcquireRequest<RequestError> {
+    output: &mut Output,
+) -> Result<AcquireRequest<RequestError>, CliError> {
+    let began = Instant::now();
+    let wait = args.wait.unwrap_or_default();
+    let client = connect_within(common, wait, output).await?;
     let holder = args.holder.clone().unwrap_or_else(|| default_holder(common));
-    client.lease(key).acquire(args.ttl.ttl).holder(holder).wait(args.wait.unwrap_or_default())
+    let request = client.lease(key).acquire(args.ttl.ttl).holder(holder);
+    Ok(request.wait(wait.saturating_sub(began.elapsed())))
 }
 
 /// `HOST:PID`. On a system without `/proc`, the client's name stands for the host.

@@ -14,12 +14,12 @@ use futures_lite::future;
 
 use super::requests::{acquisition, acquisition_error, held_error, lease_key};
 use crate::cli::args::{Common, RunArgs};
-use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::key_command;
-use crate::cli::supervisor::{self, Deadlines, Job, Moment, Orders, Report, Signals};
+use crate::cli::supervisor::{self, Deadlines, Ending, Job, Moment, Orders, Report, Signals};
+use crate::cli::termination;
 use crate::cli::words::count;
 use crate::client::{Acquisition, LeaseGuard, LeaseLoss, RequestError};
 use crate::key::Key;
@@ -29,6 +29,8 @@ use crate::rt;
 const FENCE_VARIABLE: &str = "RINGDOVE_FENCE";
 /// The default grace period is the TTL divided by this.
 const GRACE_DIVISOR: u32 = 5;
+/// How long descendants may outlive the command, unless `--grace` is given.
+const LINGER: Duration = Duration::from_secs(5);
 /// The guard does not announce its renewals, so it is asked this many times in each TTL.
 const POLLS_PER_TTL: u32 = 50;
 
@@ -49,7 +51,7 @@ pub(super) async fn run(
             "use a shorter --grace, or a longer --ttl",
         ));
     }
-    let request = acquisition(&connect(common).await?, &key, common, &args.acquire);
+    let request = acquisition(&key, common, &args.acquire, output).await.map_err(not_run)?;
     let deadlines = Deadlines::new(ttl, Moment::now());
     let guard = match request.hold().await {
         Ok(Acquisition::Acquired(guard)) => guard,
@@ -76,14 +78,15 @@ struct Holding<'a> {
 impl Holding<'_> {
     /// Runs the command until it and its descendants have ended.
     async fn supervise(mut self, common: &Common, args: &RunArgs) -> io::Result<Report> {
-        let Some(deadline) = self.first_deadline().await else { return Ok(Report::TooLate) };
         let signals = Signals::listen()?;
+        let Some(deadline) = self.first_deadline().await else { return Ok(Report::TooLate) };
         let fence = self.guard.fence().to_string();
         let (watchdog, orders) = supervisor::start(&Job {
             command: &args.command,
             variables: &[(FENCE_VARIABLE, OsStr::new(&fence))],
             deadline,
             grace: self.grace,
+            linger: args.grace.unwrap_or(LINGER),
             format: common.output,
         })?;
         let guard = self.guard;
@@ -93,7 +96,7 @@ impl Holding<'_> {
             orders.kill();
             future::pending().await
         };
-        let give_orders = future::or(self.extend(&orders), forward(signals, &orders));
+        let give_orders = future::or(self.extend(&orders), orders.forward(signals));
         Ok(future::or(watchdog.report(), future::or(kill_on_loss, give_orders)).await)
     }
 
@@ -128,16 +131,6 @@ impl Holding<'_> {
     }
 }
 
-/// Passes signals on to the command. It never returns.
-async fn forward(mut signals: Signals, orders: &Orders) -> Report {
-    loop {
-        let signal = signals.next().await;
-        if !supervisor::came_from_terminal(signal) {
-            orders.forward(signal);
-        }
-    }
-}
-
 /// Releases the lease if that is safe, and turns the command's end into this command's outcome.
 async fn conclude(
     key: &Key,
@@ -150,7 +143,14 @@ async fn conclude(
         CliError::io("the command cannot be supervised", error, "the command did not run")
     };
     let mut failure = match report {
-        Ok(Report::Exited(code)) => {
+        Ok(Report::Exited { ending, stopped }) => {
+            if stopped > 0 {
+                output.note(&format!(
+                    "stopped {} that the command had left running; to let such work finish, end \
+                     the command with `wait`, or use a longer --grace",
+                    count(stopped, "process", "processes")
+                ));
+            }
             match guard.release().await {
                 Ok(true) => {}
                 Ok(false) => output.note(&format!(
@@ -161,7 +161,10 @@ async fn conclude(
                     error.problem()
                 )),
             }
-            return Ok(Exit::Command(code));
+            if ending == Ending::INTERRUPTED {
+                termination::end_by_interrupt();
+            }
+            return Ok(Exit::Command(ending.code));
         }
         Ok(Report::Survived(left)) => {
             // Dropping the guard would release the lease.

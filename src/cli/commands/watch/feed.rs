@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 use super::cursor_file::CursorFile;
 use super::progress::Progress;
 use crate::cli::args::{Common, Format, WatchArgs};
-use crate::cli::connection::{Client, connect, key_bytes};
+use crate::cli::connection::{Client, key_bytes};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -29,10 +29,10 @@ pub(super) async fn watch_prefix(
         Some((file, saved)) => (Some(file), saved),
         None => (None, args.cursor.clone()),
     };
-    let client = connect(common).await?;
     // Lines without a bucket would not tell keys of two buckets apart.
     let is_json = args.all_buckets || output.format == Format::Json;
     let progress = Progress::new(args);
+    let client = progress.connect(common, output).await?;
     let mut follower =
         Follower { client, args, prefix, is_json, file, cursor, missing: Vec::new(), progress };
     let followed = follower.follow(output).await;

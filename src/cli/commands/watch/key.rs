@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 
 use super::progress::Progress;
 use crate::cli::args::{Common, Format, WatchArgs};
-use crate::cli::connection::{Client, connect, key_error, named_key};
+use crate::cli::connection::{Client, key_error, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -22,8 +22,8 @@ pub(super) async fn watch_key(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let key = named_key(&args.bucket, args.encoding, key.as_encoded_bytes())?;
-    let client = connect(common).await?;
     let mut progress = Progress::new(args);
+    let client = progress.connect(common, output).await?;
     let followed = follow(&client, &key, args, &mut progress, output).await;
     followed.map_err(|error| key_error(&key, error))?;
     progress.end(output)

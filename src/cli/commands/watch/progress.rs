@@ -5,7 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cli::args::WatchArgs;
+use crate::cli::args::{Common, WatchArgs};
+use crate::cli::connection::{Client, connect_within};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -40,6 +41,15 @@ impl Progress {
         let (wanted, duration) = (args.count, args.duration);
         let (began, service) = (Instant::now(), Service::NoAnswerYet);
         Progress { wanted, printed: 0, began, duration, service }
+    }
+
+    /// Connects, and waits for the cluster for as long as the watch may run.
+    pub(super) async fn connect(
+        &self,
+        common: &Common,
+        output: &mut Output,
+    ) -> Result<Client, CliError> {
+        connect_within(common, self.time_left().unwrap_or(Duration::MAX), output).await
     }
 
     /// Counts events that were printed.

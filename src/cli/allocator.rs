@@ -1,0 +1,69 @@
+//! Configures mimalloc, the command's allocator, on Linux.
+//!
+//! Invariant: the command of `lease run` inherits none of these settings.
+
+use std::env;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use nix::sys::prctl::{get_thp_disable, set_thp_disable};
+use rustix::process::{Resource, getrlimit};
+
+/// The variables with which mimalloc reserves little at a time, and makes only the used part
+/// writable.
+const SMALL_ARENAS: [(&str, &str); 2] =
+    [("MIMALLOC_ARENA_RESERVE", "65536KiB"), ("MIMALLOC_ARENA_EAGER_COMMIT", "0")];
+
+/// Under `ulimit -d` or `ulimit -v`, runs this program again with small arenas.
+///
+/// mimalloc reserves 1 GiB at a time, which counts against both limits and can leave no room for
+/// the stacks of threads. The Rust runtime allocates before `main`, so only the environment of a
+/// new program can change the first reservation.
+pub(crate) fn fit_memory_limits() {
+    let is_limited =
+        [Resource::Data, Resource::As].iter().any(|it| getrlimit(*it).current.is_some());
+    if !is_limited || SMALL_ARENAS.iter().any(|(name, _)| env::var_os(name).is_some()) {
+        return;
+    }
+    let mut arguments = env::args_os();
+    if let (Ok(program), Some(name)) = (env::current_exe(), arguments.next()) {
+        let error = Command::new(program).arg0(name).args(arguments).envs(SMALL_ARENAS).exec();
+        eprintln!("note: the allocator could not be fitted to the memory limit: {error}");
+    }
+}
+
+/// Removes the variables of [`fit_memory_limits`] from the environment of a user's program.
+pub(crate) fn without_settings(command: &mut Command) -> &mut Command {
+    if SMALL_ARENAS.iter().all(|(name, value)| env::var_os(name).is_some_and(|it| it == *value)) {
+        for (name, _) in SMALL_ARENAS {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
+/// The setting for transparent huge pages with which this process was started.
+pub(crate) struct HugePages {
+    is_changed: bool,
+}
+
+impl HugePages {
+    /// Turns huge pages off, because an idle node would take several times the memory with them.
+    /// mimalloc's own option for this acts before `main`, and so loses the inherited setting.
+    pub(crate) fn disable() -> Self {
+        if env::var_os("MIMALLOC_ALLOW_THP").is_some() {
+            return HugePages { is_changed: false };
+        }
+        mimalloc::option_set_enabled(mimalloc::sys::mi_option_allow_thp, false);
+        HugePages { is_changed: get_thp_disable() == Ok(false) && set_thp_disable(true).is_ok() }
+    }
+
+    /// Returns to the inherited setting, which child processes then inherit in turn.
+    pub(crate) fn restore(self) {
+        if self.is_changed
+            && let Err(error) = set_thp_disable(false)
+        {
+            log::warn!("transparent huge pages stay disabled: {error}");
+        }
+    }
+}
