@@ -25,6 +25,7 @@ mod exit;
 mod expiry;
 mod input;
 mod key_pages;
+mod leases;
 mod logging;
 mod output;
 mod reads;

@@ -42,6 +42,8 @@ pub use data::describe::describe_note;
 pub use data::options::NodeOptions;
 pub use data::revoked::revoked_tokens;
 pub use data::standalone::ran_alone;
+#[cfg(feature = "cli")]
+pub(crate) use data::standalone::synced_batches;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "fuzzing")]
 pub(crate) use metrics::cgroup::memory_limit as cgroup_memory_limit;

@@ -23,6 +23,7 @@ mod lease_run;
 mod leases;
 mod lines;
 mod logs;
+mod omissions;
 mod played;
 mod process;
 mod resolve;

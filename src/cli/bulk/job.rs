@@ -26,7 +26,8 @@ use crate::cli::args::{Common, LinesArgs};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::input::{self, Entry, Objection, Preflight, Record, Records, Wanted};
+use crate::cli::input::{self, Entry, Objection, Omissions, Preflight, Record, Records, Wanted};
+use crate::cli::leases;
 use crate::cli::output::Output;
 use crate::cli::words::count;
 use crate::key::{DEFAULT_BUCKET, Key};
@@ -137,6 +138,7 @@ impl Job<'_> {
             (values.failed.get(), values.expired.get());
         summary.expired_siblings = ttls.expired_siblings.get();
         ttls.notes().iter().for_each(|note| output.note(note));
+        leases::note_skipped(values.leases.get(), output);
         shortfalls.notes().for_each(|note| output.note(&output.advice.complete(&note)));
         // Lines end in any order, but problems are reported in the order of the file.
         summary.problems.sort_by_key(|problem| problem.line);
@@ -159,7 +161,15 @@ impl Job<'_> {
             return Ok(());
         }
         match reader.join() {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(omissions)) => {
+                if self.wanted() != Wanted::Keys {
+                    omissions.ignored().iter().for_each(|note| output.note(note));
+                }
+                if self.wanted() == Wanted::Values {
+                    omissions.incomplete().iter().for_each(|note| output.note(note));
+                }
+                Ok(())
+            }
             Ok(Err(error)) => {
                 let state = match summary.lines {
                     0 => NOTHING_SENT,
@@ -230,11 +240,16 @@ fn read(
     lines: &Sender<Line>,
     locks: Option<&KeyLocks>,
     stop: &AtomicBool,
-) -> io::Result<()> {
+) -> io::Result<Omissions> {
+    let mut omissions = Omissions::default();
     let budget = InFlightBudget::default();
     let mut position = 0;
     while !stop.load(Ordering::Relaxed) {
         let Some(Record { line: number, entry }) = records.next()? else { break };
+        // Skipped lines count, too: an earlier run has sent them.
+        if let Ok(entry) = &entry {
+            omissions.add(number, entry);
+        }
         if number < from {
             continue;
         }
@@ -246,5 +261,5 @@ fn read(
         }
         position += 1;
     }
-    Ok(())
+    Ok(omissions)
 }

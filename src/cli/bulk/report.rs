@@ -48,7 +48,7 @@ pub(super) struct Summary {
     /// Keys that have all values of their line already.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchanged: Option<u64>,
-    /// Keys that were left alone because they have other values.
+    /// Keys that were left alone because they have other values, or their line is a lease.
     #[serde(skip_serializing_if = "is_zero")]
     skipped: u64,
     /// Lines that were not written because all their values had expired.

@@ -62,7 +62,7 @@ pub(super) enum LineOutcome {
     Written,
     /// The key has all values of the line already.
     Unchanged,
-    /// The key has other values, and was left alone.
+    /// The key has other values, or the line is a lease, so the key was left alone.
     Skipped,
     /// The line names a key without a value.
     NoValue,
@@ -110,6 +110,8 @@ pub(super) struct ImportCounts {
     pub failed: Counter,
     /// Values that were left out because they had expired.
     pub expired: Counter,
+    /// Values that were left out because they are leases. `put --lines` counts these, too.
+    pub leases: Counter,
 }
 
 /// How one line is imported.
@@ -169,12 +171,19 @@ impl Worker {
         self.stop.load(Ordering::Relaxed)
     }
 
-    async fn line(&self, entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
+    async fn line(&self, mut entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
         let bucket = self.bucket.as_deref().or(entry.bucket.as_deref());
         let key = match Key::new(bucket.unwrap_or(crate::key::DEFAULT_BUCKET), &entry.key) {
             Ok(key) => key,
             Err(why) => return LineOutcome::Failed(why.to_string()),
         };
+        if matches!(self.request, BulkAction::Import { .. } | BulkAction::Put { .. }) {
+            let leases = entry.remove_leases();
+            self.values.leases.add(leases);
+            if leases > 0 && entry.values.is_empty() {
+                return LineOutcome::Skipped;
+            }
+        }
         let outcome = match self.request {
             BulkAction::Get { chosen } => {
                 self.send(&key, self.client.get(&key).consistency(chosen).into_request(), done)

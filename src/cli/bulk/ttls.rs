@@ -43,7 +43,7 @@ impl Ttls {
         let differing = values(&self.differing).map(|values| {
             format!(
                 "the cluster already had {values} with another expiry than the file gives, and that expiry stays; \
-                 `put --lines` writes the file's values and expiries over those of the cluster"
+                 `expire` and `persist` change it"
             )
         });
         replaced.into_iter().chain(differing).collect()

@@ -22,7 +22,7 @@ impl Worker {
         if line.value.members.is_empty() {
             return LineOutcome::NoValue;
         }
-        let is_tracked = skip_existing && line.is_part;
+        let is_tracked = skip_existing && line.parts.is_some();
         let collection = (key.clone(), line.value.data_type);
         let progress = self.begun.collections().get(&collection).copied().filter(|_| is_tracked);
         let mut progress = progress.unwrap_or_default();

@@ -4,6 +4,7 @@
 //! (`records`, `json`).
 
 use crate::cli::expiry::Expiry;
+use crate::cli::leases::is_lease;
 use crate::storage::TypedValue;
 use crate::text::NotText;
 use crate::wire::KeyTypes;
@@ -38,20 +39,39 @@ pub(crate) struct Entry {
     pub types: KeyTypes,
     /// The counter or the members that the record holds. The sum of a counter is in `values`, too.
     pub typed: Option<TypedLine>,
+    /// The columns or fields that have content but are not read, such as `the field "price"`.
+    pub ignored: Vec<String>,
 }
 
 /// A counter, or members of a collection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TypedLine {
     pub value: TypedValue,
-    /// Whether other lines have more members of the collection.
-    pub is_part: bool,
+    /// The number of lines of the collection, if it has several.
+    pub parts: Option<usize>,
 }
 
 impl Entry {
     /// When the value with this index expires.
     pub(crate) fn expiry(&self, index: usize) -> Option<Expiry> {
         self.expiries.get(index).copied().flatten()
+    }
+
+    /// Removes the values that are leases, and returns their number.
+    pub(crate) fn remove_leases(&mut self) -> usize {
+        let before = self.values.len();
+        for index in (0..before).rev() {
+            if is_lease(&self.values[index], self.expiry(index).is_some()) {
+                self.values.remove(index);
+                if index < self.writers.len() {
+                    self.writers.remove(index);
+                }
+                if index < self.expiries.len() {
+                    self.expiries.remove(index);
+                }
+            }
+        }
+        before - self.values.len()
     }
 
     /// The size of the key and the values, in bytes.

@@ -6,15 +6,16 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::csv::first_line;
-use super::entry::{Entry, Parsed, RecordError, TypedLine};
+use super::entry::{Entry, Parsed, RecordError, TypedLine, Wanted};
 use super::json_bytes::{base64, bytes};
+use super::json_fields::{self, ignored_field};
 use super::members::members;
 use super::times::expiry;
 use crate::cli::expiry::Expiry;
 use crate::cli::type_names::family;
 use crate::storage::TypedValue;
 use crate::text::NotText;
-use crate::types::{Content, DataType};
+use crate::types::{Content, DataType, Decimal};
 use crate::wire::KeyTypes;
 
 #[derive(Deserialize)]
@@ -78,7 +79,7 @@ pub(super) fn is_value(bytes: &[u8]) -> bool {
 }
 
 /// Parses a line.
-pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
+pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
     let Ok(text) = std::str::from_utf8(line) else {
         return Err(RecordError::NotText(NotText::of_invalid_utf8(line, number)));
     };
@@ -92,7 +93,8 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
             "it begins a JSON array; each line needs one object, as `jq -c '.[]'` prints them";
         return Err(RecordError::WrongFormat(why.to_owned()));
     }
-    let said: Line<'_> = serde_json::from_str(text).map_err(|error| {
+    let mut ignored = Vec::new();
+    let said: Line<'_> = json_fields::parse(text, &mut ignored).map_err(|error| {
         if error.is_eof() {
             let why = "the file is truncated, or has an object on several lines";
             return RecordError::WrongFormat(format!(
@@ -136,7 +138,17 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
     let named = field(said.data_type);
     let data_type = DataType::ALL.into_iter().find(|data_type| family(*data_type) == named);
     let contents = match (data_type, values.as_slice(), said.members) {
-        (Some(DataType::String), [sum], _) => {
+        _ if wanted != Wanted::Values => None,
+        (Some(DataType::String), [sum], None) => {
+            let Some(number) = Decimal::parse(sum) else {
+                let why =
+                    "its `data_type` is counter, but its value is not a number like 1200 or -0.5";
+                return Err(RecordError::Field(why.to_owned()));
+            };
+            // Merged increments can exceed the range in which a counter can be created.
+            if number.checked_add(0.into()).is_none() {
+                ignored.push("the `data_type` of a counter beyond 64 bits".to_owned());
+            }
             let sum = (Default::default(), Content::Bytes(sum.clone().into()));
             Some((DataType::String, vec![sum], expiries[0]))
         }
@@ -146,18 +158,40 @@ pub(super) fn entry(line: &[u8], number: u64) -> Parsed {
         }
         (Some(data_type), [], Some(list)) => {
             let expiry = expiry(&field(said.expires_at), &field(said.ttl))?;
-            Some((data_type, members(data_type, list)?, expiry))
+            Some((data_type, members(data_type, list, &mut ignored)?, expiry))
         }
-        _ => None,
+        (Some(_), [], None) => None,
+        (Some(data_type), ..) => return Err(wrong_shape(data_type)),
+        (None, ..) => {
+            ignored.extend(said.data_type.map(|_| ignored_field("data_type")));
+            ignored.extend(said.members.map(|_| ignored_field("members")));
+            None
+        }
     };
+    // Other programs may have rewritten the number as a float or a string.
+    let parts = said.parts.map(|it| field(Some(it)).parse().map_or(0, |parts: f64| parts as usize));
+    if contents.is_none() && wanted == Wanted::Values {
+        ignored.extend(parts.map(|_| ignored_field("parts")));
+    }
     let typed = contents.map(|(data_type, members, expiry)| TypedLine {
         value: TypedValue { data_type, members, expires_at: expiry.map(Expiry::deadline) },
-        is_part: said.parts.is_some(),
+        parts,
     });
     let names = said.data_types.and_then(|it| serde_json::from_str::<Vec<&str>>(it.get()).ok());
     let types = names.into_iter().flatten().filter_map(KeyTypes::named).collect();
     let (bucket, siblings) = (said.bucket, said.siblings);
-    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings, types, typed }))
+    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings, types, typed, ignored }))
+}
+
+/// The error for a line whose contents do not have the form of its `data_type`.
+fn wrong_shape(data_type: DataType) -> RecordError {
+    let needed = match data_type {
+        DataType::String => "one `value`, and no `members`",
+        DataType::Hash => r#"`members` like [{"member":"tea","value":"2"}], and no `value`"#,
+        DataType::Set => r#"`members` like [{"member":"tea"}], and no `value`"#,
+        DataType::SortedSet => r#"`members` like [{"member":"tea","score":2}], and no `value`"#,
+    };
+    RecordError::Field(format!("its `data_type` is {}, which needs {needed}", family(data_type)))
 }
 
 /// The text of a field; empty if the field is missing or null.
@@ -171,7 +205,7 @@ mod tests {
 
     fn read(line: &str) -> Result<(String, Vec<String>), String> {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        match entry(line.as_bytes(), 1) {
+        match entry(line.as_bytes(), 1, Wanted::Values) {
             Ok(Some(entry)) => Ok((text(entry.key), entry.values.into_iter().map(text).collect())),
             Ok(None) => Ok((String::new(), Vec::new())),
             Err(invalid) => Err(invalid.what()),
@@ -197,10 +231,11 @@ mod tests {
     #[test]
     fn values_bring_the_time_when_they_expire() {
         let line = r#"{"key":"a","values":[{"value":"1","expires_at":"1970-01-01T00:00:02Z"},{"value":"2"}]}"#;
-        let Ok(Some(entry)) = entry(line.as_bytes(), 1) else { panic!("a record") };
+        let Ok(Some(entry)) = entry(line.as_bytes(), 1, Wanted::Values) else { panic!("a record") };
         assert_eq!(entry.expiries, [Some(Expiry::At(2_000)), None]);
-        let expiries =
-            |line: &str| super::entry(line.as_bytes(), 1).map(|it| it.map(|it| it.expiries));
+        let expiries = |line: &str| {
+            super::entry(line.as_bytes(), 1, Wanted::Values).map(|it| it.map(|it| it.expiries))
+        };
         let in_a_minute = Some(Expiry::After(std::time::Duration::from_secs(60)));
         assert_eq!(expiries(r#"{"key":"a","value":1,"ttl":"1m"}"#), Ok(Some(vec![in_a_minute])));
         assert_eq!(expiries(r#"{"key":"a","value":1,"ttl":null}"#), Ok(Some(vec![None])));
@@ -211,7 +246,8 @@ mod tests {
     #[test]
     fn only_a_known_data_type_makes_a_line_typed() {
         let typed = |line: &str| {
-            let typed = entry(line.as_bytes(), 1).map(|it| it.and_then(|it| it.typed));
+            let typed =
+                entry(line.as_bytes(), 1, Wanted::Values).map(|it| it.and_then(|it| it.typed));
             typed.map(|it| it.map(|it| (it.value.data_type, it.value.members.len()))).ok()
         };
         let counter = r#"{"key":"a","data_type":"counter","value":"5"}"#;

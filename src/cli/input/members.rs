@@ -5,6 +5,7 @@ use serde_json::value::RawValue;
 
 use super::entry::RecordError;
 use super::json_bytes::{base64, bytes};
+use super::json_fields;
 use crate::types::{Content, DataType, Score};
 use crate::wire::Member;
 
@@ -19,9 +20,13 @@ struct MemberJson<'a> {
     score: Option<&'a RawValue>,
 }
 
-/// Parses the field `members`.
-pub(super) fn members(data_type: DataType, list: &RawValue) -> Result<Vec<Member>, RecordError> {
-    let list: Vec<MemberJson<'_>> = serde_json::from_str(list.get())
+/// Parses the field `members`, and adds the fields that it does not know to `ignored`.
+pub(super) fn members(
+    data_type: DataType,
+    list: &RawValue,
+    ignored: &mut Vec<String>,
+) -> Result<Vec<Member>, RecordError> {
+    let list: Vec<MemberJson<'_>> = json_fields::parse(list.get(), ignored)
         .map_err(|_| invalid("`members` is not a list of objects with a `member` each"))?;
     list.into_iter().map(|one| member(data_type, one)).collect()
 }

@@ -7,7 +7,9 @@ mod csv;
 mod entry;
 mod json;
 mod json_bytes;
+mod json_fields;
 mod members;
+mod omissions;
 mod preflight;
 mod records;
 mod table;
@@ -18,6 +20,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 pub(crate) use entry::{Entry, RecordError, TypedLine, Wanted};
+pub(crate) use omissions::Omissions;
 pub(crate) use preflight::{Objection, Preflight, preflight};
 pub(crate) use records::{Record, Records, has_bare_cr_line_ends};
 

@@ -96,17 +96,18 @@ pub(crate) fn preflight<R: BufRead>(
         format!("line {line}: the quotes around its value are kept; --format tsv takes them off")
     }));
     findings.notes.extend(doubt);
-    for (count, note) in [
+    for (applies, note) in [
         (
-            with_tab,
+            with_tab == good,
             "every value has a tab in it, because all after the first tab is the value; --format tsv reads columns",
         ),
         (
-            with_space,
-            "every value begins with a space, which is kept; the file may have spaces after its separators",
+            // Quoted cells have no such space.
+            with_space * 2 > good,
+            "in most rows the value begins with a space, which is kept; the file may have spaces after its separators",
         ),
     ] {
-        findings.notes.extend((good > 1 && count == good).then(|| note.to_owned()));
+        findings.notes.extend((good > 1 && applies).then(|| note.to_owned()));
     }
     // A few invalid records fail one by one later. If none is valid, the format is probably wrong.
     if let (0, Some((line, why, objection))) = (good, first_bad) {
@@ -184,7 +185,7 @@ mod tests {
         for (format, text, note) in [
             (None, &b"Report\t\nkey\tvalue\na\t1\n"[..], "--from-line 3"),
             (None, b"a\t1\tx\nb\t2\t\n", "every value has a tab"),
-            (Some(LinesFormat::Csv), b"a, 1\nb, 2\n", "begins with a space"),
+            (Some(LinesFormat::Csv), b"a, 1\nb, 2\nc,\"3\"\n", "begins with a space"),
         ] {
             assert!(look(format, text).notes.concat().contains(note), "{note}");
         }

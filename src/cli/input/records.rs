@@ -141,7 +141,7 @@ impl<R: BufRead> Records<R> {
                 return Ok(Some(match row {
                     Ok(row) if row.iter().all(|cell| cell.trim_ascii().is_empty()) => Ok(None),
                     Ok(header) if self.skip => self.header(Columns::named(&header, wanted)),
-                    Ok(row) => of_cells(row, self.columns, number, wanted),
+                    Ok(row) => of_cells(row, self.columns.as_ref(), number, wanted),
                     Err(why) => Err(RecordError::WrongFormat(why.to_owned())),
                 }));
             }
@@ -159,7 +159,7 @@ impl<R: BufRead> Records<R> {
             _ if bytes.len() > most => {
                 Err(RecordError::Record("it is longer than a key and a value can be".to_owned()))
             }
-            (None, _) => json::entry(&bytes, number),
+            (None, _) => json::entry(&bytes, number, wanted),
             (Some(checked), Wanted::Keys) => of_key(bytes, number, checked),
             (Some(checked), Wanted::KeysAlone) => of_key_alone(bytes, number, checked),
             (Some(checked), Wanted::Values) => of_line(&bytes, number, checked),

@@ -23,7 +23,7 @@ use crate::cli::words;
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::storage::TypedValue;
-use crate::types::{Content, DataType, Score};
+use crate::types::{Content, DataType, Decimal, Score};
 use crate::wire::{KeyTypes, Member};
 
 /// The most members of a part, and the most bytes of one with several members.
@@ -38,13 +38,14 @@ pub(crate) struct KeyJson<'a> {
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
-    data_type: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_type: Option<&'static str>,
 }
 
 impl<'a> KeyJson<'a> {
     pub(crate) fn new(key: &'a Key, data_type: DataType) -> Self {
         let (text, key_base64) = text_or_base64(key.key());
-        KeyJson { bucket: key.bucket(), key: text, key_base64, data_type: family(data_type) }
+        KeyJson { bucket: key.bucket(), key: text, key_base64, data_type: Some(family(data_type)) }
     }
 }
 
@@ -113,9 +114,20 @@ pub(crate) fn key_lines<'a>(
     let types: KeyTypes = types.chain(plain.map(|_| KeyTypes::PLAIN)).collect();
     let typed = typed.iter().flat_map(move |value| {
         let count = Some(parts(&value.members).count()).filter(|count| *count > 1);
-        parts(&value.members).map(move |part| with_types(line(key, value, part, count), types))
+        parts(&value.members).map(move |part| {
+            let mut name = KeyJson::new(key, value.data_type);
+            name.data_type.take_if(|_| is_text(value));
+            with_types(line(name, value, part, count), types)
+        })
     });
     typed.chain(plain.into_iter().map(move |got| with_types(get_form(key, got), types)))
+}
+
+/// Whether a counter shows a text that was written concurrently with its increments. No import can
+/// make a counter of that, so it is exported as a plain value.
+fn is_text(value: &TypedValue) -> bool {
+    let is_number = |(_, sum): &Member| Decimal::parse(&sum.clone().into_bytes()).is_some();
+    value.is_counter() && !value.members.iter().all(is_number)
 }
 
 fn with_types(line: impl Serialize, types: KeyTypes) -> String {
@@ -133,11 +145,11 @@ fn with_types(line: impl Serialize, types: KeyTypes) -> String {
 
 /// A counter or a collection as one document.
 pub(crate) fn whole_line(key: &Key, value: &TypedValue) -> String {
-    json_line(&line(key, value, &value.members, None))
+    json_line(&line(KeyJson::new(key, value.data_type), value, &value.members, None))
 }
 
 fn line<'a>(
-    key: &'a Key,
+    key: KeyJson<'a>,
     value: &TypedValue,
     members: &[Member],
     parts: Option<usize>,
@@ -159,7 +171,7 @@ fn line<'a>(
     let mut all = members.iter().map(|(name, it)| MemberJson::new(data_type, Some(name), Some(it)));
     let (counter, members) =
         if value.is_counter() { (all.next(), None) } else { (None, Some(all.collect())) };
-    let (key, expires_at) = (KeyJson::new(key, data_type), value.expires_at.map(words::time));
+    let expires_at = value.expires_at.map(words::time);
     Line { key, counter, members, expires_at, parts }
 }
 

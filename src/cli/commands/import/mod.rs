@@ -26,6 +26,7 @@ use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::{self, Expiry};
+use crate::cli::leases::{self, is_lease};
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::typed::import::{Import, Outcome};
@@ -33,9 +34,9 @@ use crate::cli::words::{count, grouped};
 use crate::client::RequestError;
 use crate::key::Key;
 use crate::rt;
-use crate::server::{is_backup, ran_alone};
+use crate::server::{is_backup, ran_alone, synced_batches};
 use crate::storage::{
-    MetaFiles, Options, ReadResult, RealDisk, Store, StoreError, TypedValue, typed_values,
+    Batch, MetaFiles, Options, ReadResult, RealDisk, Store, StoreError, TypedValue, typed_values,
 };
 use crate::wire::{Basis, Consistency, Request};
 
@@ -65,6 +66,9 @@ struct Summary {
     failed: u64,
     /// Values that were left out because they had expired.
     expired: u64,
+    /// Values that were left out because they are leases.
+    #[serde(skip)]
+    leases: u64,
     /// The reasons for the first failures.
     problems: Vec<String>,
 }
@@ -100,9 +104,11 @@ pub(crate) async fn import(
         summary.imported += part.imported;
         summary.failed += part.failed;
         summary.expired += part.expired;
+        summary.leases += part.leases;
         summary.problems.extend(part.problems);
     }
     reader.await?;
+    leases::note_skipped(summary.leases, output);
     summary.problems.truncate(NAMED_MAX);
     for problem in &summary.problems {
         output.say(&format!("{problem}\n"));
@@ -127,7 +133,7 @@ pub(crate) async fn import(
         Exit::Error,
         format!("{} not imported", count(summary.failed, "value was", "values were")),
         "the old directory is unchanged",
-        "run the same command again: values that were imported are not doubled",
+        "remove the causes above, and run the same command again: values that were imported are not doubled",
     ))
 }
 
@@ -148,15 +154,27 @@ fn read(directory: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliEr
             "start that node with --restored instead: so it rejoins, and deleted values stay deleted",
         ));
     }
-    for dir in (0..).map(shard).take_while(|dir| dir.is_dir()) {
-        read_shard(&dir, values)?;
+    let synced = synced_batches(&notes).map_err(|why| refused(directory, &why))?;
+    for (dir, synced) in (0..).map(shard).zip(synced) {
+        // What is there is still imported, and the gap counts as a failure.
+        if !dir.is_dir() || read_shard(&dir, values)? < synced {
+            let why = format!(
+                "{}: this log or its end is missing, with any number of values",
+                dir.display()
+            );
+            if values.send_blocking(vec![Err(why)]).is_err() {
+                break;
+            }
+        }
     }
     Ok(())
 }
 
-fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliError> {
+/// Reads all values of one log, and returns its last batch.
+fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<Batch, CliError> {
     let disk = RealDisk::open(dir).map_err(|why| refused(dir, &why))?;
     let (mut store, _) = Store::open(disk, Options::default()).map_err(|why| refused(dir, &why))?;
+    let end = store.end().batch;
     let slots: Vec<_> = store.occupied().collect();
     for slot in slots {
         let of_key = |((_, key), entry): (_, crate::causality::Entry<_>)| {
@@ -194,14 +212,14 @@ fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliEr
             let mut all = typed_keys.remove(&key).unwrap_or_default();
             all.extend(shown.chain(unreadable.into_iter().map(Err)));
             if values.send_blocking(all).is_err() {
-                return Ok(());
+                return Ok(end);
             }
         }
         if typed_keys.into_values().any(|all| values.send_blocking(all).is_err()) {
-            return Ok(());
+            return Ok(end);
         }
     }
-    Ok(())
+    Ok(end)
 }
 
 fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
@@ -229,6 +247,11 @@ async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consi
                         .await
                         .map_err(|why| format!("{key}: {why}"))
                 }
+                Ok((_, Stored::Plain(value)))
+                    if is_lease(&value.bytes, value.meta.ttl_ms.is_some()) =>
+                {
+                    Ok(Imported::Lease)
+                }
                 Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)
                     .await
                     .map_err(|error| format!("{key}: {}", error.problem())),
@@ -237,6 +260,7 @@ async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consi
             match written {
                 Ok(Imported::Written) => summary.imported += 1,
                 Ok(Imported::Expired) => summary.expired += 1,
+                Ok(Imported::Lease) => summary.leases += 1,
                 Err(why) => {
                     summary.failed += 1;
                     if summary.problems.len() < NAMED_MAX {
@@ -253,6 +277,7 @@ async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consi
 enum Imported {
     Written,
     Expired,
+    Lease,
 }
 
 async fn write_typed(

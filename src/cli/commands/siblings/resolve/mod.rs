@@ -31,7 +31,7 @@ use crate::cli::exit::Exit;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::{file_bytes, not_text};
 use crate::cli::output::Output;
-use crate::cli::reads::{not_found, note_omitted, note_short};
+use crate::cli::reads::{is_counter, not_found, note_omitted, note_short};
 use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
 use crate::cli::words::{self, count};
 use crate::cli::writes::{check_value, value_of, write};
@@ -72,6 +72,14 @@ pub(super) async fn resolve(
     if written.is_none() && !got.is_conflict() {
         output.note(&format!("{key} has one value already; nothing was written"));
         return Ok(Exit::Ok);
+    }
+    if is_counter(&got) {
+        return Err(CliError::new(
+            Exit::Refused,
+            format!("{key} is a counter, which has no conflict to resolve"),
+            "nothing was written",
+            format!("to replace its sum: {}", render::put_command(&key, "VALUE")),
+        ));
     }
     note_omitted(&got, output);
     let mut draft = None;
