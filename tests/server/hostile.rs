@@ -239,6 +239,7 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
     let mut raw = Raw::connect(cluster.addrs[0]);
     let requests = 100;
     // The requests wait for other nodes, so all are in flight before the first is answered.
+    cluster.links.set_delay(cluster.addrs[1], Some(std::time::Duration::from_secs(2)));
     let frames: Vec<_> =
         (1..=requests).map(|request| get_frame_at(request, "k", Level::All)).collect();
     raw.stream.write_all(&frames.concat()).unwrap();
@@ -246,6 +247,7 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
         let metrics = cluster.nodes[0].as_ref().unwrap().metrics();
         if metrics.client_frames > requests { Ok(()) } else { Err(format!("{metrics:?}")) }
     });
+    cluster.links.set_delay(cluster.addrs[1], None);
     // The other nodes answer in order: when this is answered, so are all before it.
     let last = client.get(&key("k")).level(Level::All).timeout(TIMEOUT);
     rt::block_on(last.send()).unwrap();

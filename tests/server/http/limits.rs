@@ -76,3 +76,29 @@ fn a_stopping_node_finishes_its_requests_and_closes() {
     cluster.nodes[0].take().unwrap().kill();
     assert!(idle.is_closed());
 }
+
+#[test]
+fn a_request_at_each_limit_is_served_and_one_just_above_it_is_not() {
+    let cluster = Cluster::start(&[1]);
+    let status = |line: &str, headers: &[(&str, &str)], body: &[u8]| {
+        let mut http = Http::to(cluster.addrs[0]);
+        http.begin(line, headers, body);
+        http.answer(true).status
+    };
+    let with_key = |len| status(&format!("PUT /v1/kv/b/{}", "%FF".repeat(len)), &[], b"v");
+    assert_eq!([4_096, 4_097].map(with_key), [200, 400]);
+    // The client adds the header `host`.
+    let with_headers = |count: usize| status("GET /health/live", &vec![("x", "y"); count - 1], b"");
+    assert_eq!([100, 101].map(with_headers), [200, 431]);
+    let with_head = |len| status("GET /health/live", &[("x", &"y".repeat(len))], b"");
+    assert_eq!([63 << 10, 65 << 10].map(with_head), [200, 431]);
+    let with_value = |len| status("PUT /v1/kv/b/k", &[], &vec![b'v'; len]);
+    assert_eq!([8 << 20, (8 << 20) + 1].map(with_value), [200, 413]);
+    let add = |count: usize, name_bytes: usize| {
+        let members = vec![serde_json::json!({"name": "m".repeat(name_bytes)}); count];
+        let body = serde_json::json!({"op": "put", "members": members}).to_string();
+        status("POST /v1/set/b/s", &[("content-type", "application/json")], body.as_bytes())
+    };
+    assert_eq!([add(10_000, 1), add(1, 4_096)], [200, 200]);
+    assert!([add(10_001, 1), add(1, 4_097)].iter().all(|it| matches!(it, 400 | 413)));
+}

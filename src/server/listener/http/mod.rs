@@ -97,6 +97,7 @@ pub(in crate::server) async fn serve(
         // A client may half-close after its last request, and still wait for the responses.
         .half_close(true)
         .max_buf_size(HEAD_BYTES)
+        .max_header_size(HEAD_BYTES)
         .serve_connection(FuturesIo::new(stream), service);
     let mut connection = pin!(connection);
     let finishing = async {
