@@ -334,3 +334,27 @@ fn unknown() -> Message {
     let Message::PutReply(reply) = written() else { unreachable!("it is one") };
     Message::PutReply(PutReply { outcome: Outcome::Unknown, needed: 2, ..reply })
 }
+
+#[test]
+fn siblings_under_increments_are_no_conflict() {
+    let mut three = super::stable::Three::start();
+    let write = |line: &str| drop(three.at(0).typed(&format!("{line} -w all")).with(0));
+    for key in ["before", "plain"] {
+        write(&format!("counter add {key} 1"));
+    }
+    write("put before 5 --blind");
+    write("put plain 5");
+    write("put after 5");
+    for key in ["before", "plain", "after"] {
+        write(&format!("put {key} 7 --blind"));
+    }
+    write("counter add after 1");
+    assert_eq!(three.peers[2].take().expect("it runs").stop(), 0);
+    three.restart(2);
+    let peer = three.at(0);
+    let listed = peer.typed("siblings list -o json").with(0).out;
+    assert!(listed.contains("plain") && listed.matches(r#""key":"#).count() == 1, "{listed}");
+    assert_eq!(peer.typed("status -o json").with(0).json()["conflicts"], 1);
+    let refused = peer.typed("siblings resolve after --value 2").with(7);
+    assert!(refused.err.contains("ringdove put after"), "{}", refused.err);
+}

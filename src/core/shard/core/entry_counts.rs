@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::causality::Entry;
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::storage::{Disk, Store};
+use crate::types::DataType;
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// The most residues of one slot that a round looks at. A large collection can have a million.
@@ -22,6 +23,9 @@ const SLOT_RESIDUES_MAX: usize = 2048;
 #[derive(Debug, Default)]
 pub(in crate::shard) struct EntryCounts {
     siblings: BTreeMap<Slot, BTreeMap<Key, u16>>,
+    /// Those keys of `siblings` that have increments. Every read shows one sum for such a key, so
+    /// it has no conflict to resolve.
+    counters: BTreeMap<Slot, BTreeSet<Key>>,
     residues: BTreeMap<Slot, BTreeSet<Key>>,
     /// The slots with too many residues to strip in one step, each with the last key that was
     /// tried.
@@ -35,6 +39,7 @@ impl EntryCounts {
         for slot in store.occupied() {
             for (key, entry) in store.complex_entries(slot) {
                 counts.changed(slot, &key, 0, &entry);
+                counts.note_stored_change(slot, &key, store);
             }
         }
         counts
@@ -71,27 +76,53 @@ impl EntryCounts {
         }
     }
 
+    /// Checks whether a key with siblings is a counter, after it or one of its subkeys was stored.
+    pub(in crate::shard) fn note_stored_change<D: Disk>(
+        &mut self,
+        slot: Slot,
+        stored: &Key,
+        store: &Store<D>,
+    ) {
+        let Some(siblings) = self.siblings.get(&slot).filter(|_| store.has_collections(slot))
+        else {
+            self.counters.remove(&slot);
+            return;
+        };
+        // The marks of a slot belong to no key.
+        let Ok(key) = Key::new(stored.bucket(), stored.key()) else { return };
+        let subkeys = store.collection(Token::of(&key), &key);
+        if siblings.contains_key(&key) && subkeys.is_some_and(|it| it.members(DataType::String) > 0)
+        {
+            self.counters.entry(slot).or_default().insert(key);
+        } else if let Some(counters) = self.counters.get_mut(&slot) {
+            counters.remove(&key);
+        }
+    }
+
     /// Forgets a slot whose data is all gone.
     pub(in crate::shard) fn forget(&mut self, slot: Slot) {
         self.siblings.remove(&slot);
+        self.counters.remove(&slot);
         self.residues.remove(&slot);
     }
 
-    /// How many keys of a slot have siblings.
+    /// How many keys of a slot have a conflict.
     pub(in crate::shard) fn conflicts(&self, slot: Slot) -> u64 {
-        self.siblings.get(&slot).map_or(0, |keys| keys.len() as u64)
+        let counters = self.counters.get(&slot).map_or(0, BTreeSet::len);
+        self.siblings.get(&slot).map_or(0, |keys| keys.len().saturating_sub(counters) as u64)
     }
 
-    /// How many keys have siblings.
+    /// How many keys have a conflict.
     pub(in crate::shard) fn all_conflicts(&self) -> u64 {
-        self.siblings.values().map(|keys| keys.len() as u64).sum()
+        self.siblings.keys().map(|slot| self.conflicts(*slot)).sum()
     }
 
-    /// The keys with siblings, in the order of their slots, each with its number of values.
+    /// The keys with a conflict, in the order of their slots, each with its number of values.
     pub(in crate::shard) fn siblings(&self) -> impl Iterator<Item = (Slot, &Key, u16)> + '_ {
         self.siblings
             .iter()
             .flat_map(|(slot, keys)| keys.iter().map(|(key, count)| (*slot, key, *count)))
+            .filter(|(slot, key, _)| self.counters.get(slot).is_none_or(|it| !it.contains(*key)))
     }
 
     /// The keys with a residue in the slots from `from` on. Whole slots are added until there are

@@ -64,6 +64,7 @@ impl<D: Disk> Core<D> {
             self.orders.note_stored_change(&at.1, &self.store);
             self.staged();
             if !Subkey::is_marks(&at.1) {
+                self.entry_counts.note_stored_change(at.0.slot(), &at.1, &self.store);
                 self.key_changed(at.0, at.1.as_bytes());
             }
         }

@@ -130,6 +130,7 @@ impl<D: Disk> Core<D> {
         // a missing dot deleted.
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };
         self.store.stage_entry(slot, key, dots, deletes, entry);
+        self.entry_counts.note_stored_change(slot, key, &self.store);
         self.orders.note_stored_change(key, &self.store);
         self.staged();
         // Without a new dot or a removed value, the entry was only written again.
