@@ -234,7 +234,10 @@ impl Control {
         let Phase::Founding(founding) = &mut self.core.phase else { return };
         let asking =
             founding.next_deadline(&self.core.me).is_some_and(|due| self.core.me.now >= due);
-        match founding.decide(&self.core.me) {
+        // A faster founder may have sent its ring, which ends the founding once it is saved.
+        let has_ring = self.core.register.ring().is_some();
+        let decision = if has_ring { Decision::Wait } else { founding.decide(&self.core.me) };
+        match decision {
             Decision::Wait => {}
             Decision::Vote(proposal) => {
                 // The vote is announced only once it is on the disk, so that a restart cannot vote

@@ -56,6 +56,7 @@ mod liveness;
 mod machines;
 mod net;
 mod outages;
+mod partial_cuts;
 mod planning;
 #[allow(dead_code, reason = "the simulator uses more of its methods")]
 #[path = "../../../tools/sim/src/random.rs"]

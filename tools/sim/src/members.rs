@@ -2,8 +2,9 @@
 //!
 //! Three machines found a cluster, and all others join with these three as seeds: most within two
 //! seconds, the rest during the faults. Machines are killed, restarted and paused, the network
-//! splits, and datagrams are lost. Then everything is healed. The ring is in manual mode, so that
-//! no partition moves; `world` tests rebalancing.
+//! splits, and datagrams are lost. Then everything is healed. After that, some machines lose their
+//! links to the leader and to a few others, and are killed or wiped. The ring is in manual mode, so
+//! that no partition moves; `world` tests rebalancing.
 //!
 //! The checkers:
 //!
@@ -11,18 +12,19 @@
 //! - `epochs`: no machine ever goes back to an older ring.
 //! - `strangers`: a ring names only machines that have run.
 //! - `members`: all machines join, and after healing they have the same ring and see each other.
+//!   The ring has no other members.
 //! - `false down`: for half a minute after that, no machine is considered down.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ringdove::control::{Ask, Event};
+use ringdove::control::{Ask, Control, Event};
 use ringdove::ring::{ClusterId, Epoch, View};
 use ringdove::wire::ProposedChange;
 
 use crate::Violation;
-use crate::machines::{Ids, Machines, Node, Observer};
+use crate::machines::{Ids, Machines, Node, Observer, new_state};
 use crate::random::SimRng;
 
 /// How many machines found the cluster.
@@ -35,6 +37,8 @@ const FAULT_PERIOD: Duration = Duration::from_secs(40);
 const QUIET: Duration = Duration::from_secs(15);
 /// The mean time between two faults.
 const FAULT_INTERVAL: Duration = Duration::from_secs(2);
+/// How many machines are killed or wiped after a partial cut.
+const PARTIAL_CUTS: u64 = 3;
 
 /// What happened in a history.
 #[derive(Debug, Clone, Copy, Default)]
@@ -78,6 +82,8 @@ struct Checks {
     rings: BTreeMap<(ClusterId, Epoch), u64>,
     /// The last epoch of each machine.
     epochs: BTreeMap<usize, Epoch>,
+    /// Whether all machines have agreed, and no fault has happened since.
+    is_quiet: bool,
     bad: Vec<Violation>,
     seen: Seen,
 }
@@ -111,9 +117,8 @@ impl Observer for Checks {
                 self.bad.push(Violation::new("strangers", what));
             }
         }
-        let all_see = self.seen.agreed > Duration::ZERO;
         let down = ring.members.iter().find(|member| !view.is_up(member.number));
-        if let Some(member) = down.filter(|_| all_see) {
+        if let Some(member) = down.filter(|_| self.is_quiet) {
             let what = format!("n{} considers {} down", at + 1, member.name);
             self.bad.push(Violation::new("false down", what));
         }
@@ -155,10 +160,40 @@ impl Fleet {
             return;
         }
         self.observer.seen.agreed = self.now - healed;
+        self.observer.is_quiet = true;
         self.run_for(QUIET);
         let sent = self.sent.0;
         self.run_for(QUIET);
         self.observer.seen.idle = (self.sent.0 - sent) / count as u64 / QUIET.as_secs();
+        self.observer.is_quiet = false;
+        // The founders hold the partitions, which cannot move without shards.
+        let rounds = if count > FOUNDERS { PARTIAL_CUTS } else { 0 };
+        for _ in 0..rounds {
+            let victim = FOUNDERS + self.rng.index(count - FOUNDERS);
+            self.cut_and_kill(victim);
+            self.heal();
+            if !self.agree("the machines after a partial cut", AGREE) {
+                return;
+            }
+        }
+    }
+
+    /// Cuts some links of a machine, kills it a while later, and often wipes its disk.
+    fn cut_and_kill(&mut self, victim: usize) {
+        let leader = self.nodes[victim].machine.as_ref().and_then(Control::leader);
+        for other in (0..self.nodes.len()).filter(|other| *other != victim) {
+            let leads = self.nodes[other].view.as_ref().map(|view| view.me) == leader;
+            if leads || self.rng.chance(0.1) {
+                let links = [(other, victim), (victim, other)];
+                self.cut.extend(self.rng.pick(&[&links[..1], &links[1..], &links]));
+            }
+        }
+        let length = self.rng.micros(2_000_000, 30_000_000);
+        self.run_for(length);
+        self.kill(victim);
+        if self.rng.chance(0.7) {
+            self.nodes[victim].disk = new_state(&mut self.rng);
+        }
     }
 
     /// Runs until all running machines have one ring and see each other. Returns whether they do in
@@ -192,6 +227,8 @@ impl Fleet {
             // The checker `fork` ensures that equal epochs mean equal rings.
             if view.ring.epoch != first.ring.epoch {
                 Some(format!("n{} has epoch {}", at + 1, view.ring.epoch))
+            } else if view.ring.members.len() != count {
+                Some(format!("the ring has {} members, not {count}", view.ring.members.len()))
             } else {
                 (up != count).then(|| format!("n{} sees {up} of {count}", at + 1))
             }
@@ -243,6 +280,7 @@ impl Fleet {
     /// Ends all faults, and starts every machine.
     fn heal(&mut self) {
         self.conditions.loss = 0.0;
+        self.cut.clear();
         for at in 0..self.nodes.len() {
             (self.nodes[at].paused, self.nodes[at].part) = (Duration::ZERO, 0);
             if !self.runs(at) {

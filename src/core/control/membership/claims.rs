@@ -126,6 +126,9 @@ impl Membership {
                 self.detector.inquiries.remove(&of);
                 if let Some(known) = self.others.get_mut(&of) {
                     known.doubted = false;
+                    // No member reaches it now. The leader would otherwise wait for ever for its
+                    // reports to arrive through the others.
+                    known.unreachable = false;
                 }
             }
         }
