@@ -104,12 +104,31 @@ impl<E: From<RequestError>> Client<E> {
                 Ok(response) if lacks_replicas(response) && self.pool.len() > 1 => {
                     drop(sent);
                     // Boxed, because this is rare and its future is large.
-                    let retried = self.retry_at_others(&connection, &mut frame, &policy, deadline);
+                    let retried = self.retry_at_others(
+                        &connection,
+                        &mut frame,
+                        &policy,
+                        deadline,
+                        lacks_replicas,
+                    );
                     return policy.outcome(Box::pin(retried).await.unwrap_or(ended));
                 }
                 _ => return policy.outcome(ended),
             }
         }
+    }
+
+    /// Sends a read to the endpoints other than the one in use, and stays with the first whose
+    /// answer is not `is_lacking`. Returns that answer.
+    pub(super) async fn read_elsewhere(
+        &self,
+        request: Request,
+        is_lacking: impl Fn(&Response) -> bool,
+    ) -> Option<Response> {
+        let (mut frame, policy) = self.prepare(request).ok()?;
+        let deadline = Instant::now() + policy.timeout;
+        let in_use = within(deadline, pin!(self.pool.connection())).await.ok()?.ok()?;
+        self.retry_at_others(&in_use, &mut frame, &policy, deadline, is_lacking).await?.ok()
     }
 
     /// Sends a request that a node has refused for lack of replicas to one other node after the
@@ -121,6 +140,7 @@ impl<E: From<RequestError>> Client<E> {
         frame: &mut Frame<Request>,
         policy: &RetryPolicy,
         deadline: Instant,
+        is_lacking: impl Fn(&Response) -> bool,
     ) -> Option<Result<Response, NoReply>> {
         let has_effect = policy.side_effect != SideEffect::None;
         let reply = deadline + policy.wait.unwrap_or_default();
@@ -142,7 +162,7 @@ impl<E: From<RequestError>> Client<E> {
             };
             let ended = sent.await;
             match &ended {
-                Ok(response) if lacks_replicas(response) => continue,
+                Ok(response) if is_lacking(response) => continue,
                 Ok(Response::Failure(reason)) if is_node_local(reason.code()) => continue,
                 Err(_) if !has_effect => continue,
                 Ok(Response::PutReply(reply)) if reply.outcome == Outcome::Unknown => {}

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_lite::Stream;
 
@@ -13,6 +13,11 @@ use crate::wire::{
     CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, ClusterAnswer, ClusterRequest, FeedCursor,
     Request, Response, WAIT_MS_MAX,
 };
+
+/// From this many missing members on, a write may have reached a quorum that the node does not see.
+const MISSING_TO_MOVE: usize = 2;
+/// How long a feed stays at its node after no other endpoint has reached more members.
+const MOVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 impl<E: From<RequestError>> Client<E> {
     /// Builds a stream of the keys that change in a bucket.
@@ -93,7 +98,7 @@ impl<E: From<RequestError>> FeedRequest<'_, E> {
     /// The stream. Nothing is sent until it is polled.
     pub fn stream(self) -> Feed<E> {
         let waiter = Waiter::new(self.client, self.timeout);
-        Feed(Items::new(Follower { waiter, query: self.query, is_idle: false }))
+        Feed(Items::new(Follower { waiter, query: self.query, is_idle: false, stayed_at: None }))
     }
 }
 
@@ -141,7 +146,8 @@ impl FeedEvent {
 /// A [`Stream`] of the keys that change. Each change is reported at least once and in no order, or
 /// else there is a [`FeedEvent::Reset`].
 ///
-/// Failures and connections are handled as by a [`KeyWatch`](super::KeyWatch).
+/// Failures and connections are handled as by a [`KeyWatch`](super::KeyWatch). If its node gets no
+/// answer from several members, the feed moves to an endpoint that reaches more of them.
 #[derive(Debug)]
 #[must_use = "a stream does nothing unless it is polled"]
 pub struct Feed<E = ClientError>(Items<FeedEvent, E>);
@@ -168,6 +174,32 @@ struct Follower {
     query: ChangeQuery,
     /// Whether the last page had no changes, and none were ready.
     is_idle: bool,
+    /// When the other endpoints were last asked in vain.
+    stayed_at: Option<Instant>,
+}
+
+impl Follower {
+    /// A replacement for a page that lacks this many members, from an endpoint that reaches more.
+    /// The feed then goes on there.
+    async fn page_elsewhere(&mut self, missing: usize) -> Option<ChangePage> {
+        let rests = self.stayed_at.is_some_and(|at| at.elapsed() < MOVE_RETRY_INTERVAL);
+        if missing < MISSING_TO_MOVE || rests {
+            return None;
+        }
+        let request = Request::Cluster(ClusterRequest::Changes(self.query.clone().with_wait_ms(0)));
+        let is_lacking =
+            |answer: &Response| page_in(answer).is_none_or(|page| page.missing.len() >= missing);
+        let answer = self.waiter.client.read_elsewhere(request, is_lacking).await;
+        self.stayed_at = answer.is_none().then(Instant::now);
+        page_in(&answer?).cloned()
+    }
+}
+
+fn page_in(answer: &Response) -> Option<&ChangePage> {
+    match answer {
+        Response::ClusterAnswer(ClusterAnswer::Changes(page)) => Some(page),
+        _ => None,
+    }
 }
 
 impl Source for Follower {
@@ -185,6 +217,7 @@ impl Source for Follower {
                 return Err(RequestError::Protocol(why));
             }
         };
+        let page = self.page_elsewhere(page.missing.len()).await.unwrap_or(page);
         let ChangePage { changes: keys, cursor, is_reset, has_more, missing, .. } = page;
         let is_first = self.query.cursor.replace(cursor.clone()).is_none();
         self.is_idle = !is_first && keys.is_empty() && !has_more;

@@ -1,6 +1,6 @@
 //! Whether a node reaches enough members to serve requests under a bucket policy.
 //!
-//! This is a forecast from the node's [`View`] for load balancers. No request depends on it.
+//! This is a forecast from the node's [`View`] for directing clients. No request depends on it.
 
 use super::{BucketPolicy, Level, MemberNumber, View};
 
@@ -14,6 +14,24 @@ pub struct Unserved {
 }
 
 impl View {
+    /// Whether this node reaches fewer members, including itself, than it does not reach.
+    pub fn is_in_minority(&self) -> bool {
+        let up = self.ring.members.iter().filter(|member| self.is_up(member.number));
+        2 * up.count() < self.ring.members.len()
+    }
+
+    /// Whether this node is in a minority that cannot serve a bucket, so that its clients should
+    /// try another node. In an even split the other side is no better off.
+    pub fn is_cut_off(&self, bucket: &str) -> bool {
+        if !self.is_in_minority() {
+            return false;
+        }
+        let policy = self.ring.policies.of(bucket).copied().unwrap_or_default();
+        let Unserved { reads, writes } = self.unserved(&policy);
+        // An available bucket is meant to be used on both sides, with the replicas that each has.
+        writes > 0 || reads > 0 && !policy.available
+    }
+
     /// The partitions that this node cannot serve under a policy.
     pub fn unserved(&self, policy: &BucketPolicy) -> Unserved {
         // An available request goes to another zone if it must.

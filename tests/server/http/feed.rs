@@ -208,3 +208,15 @@ fn a_wrong_request_for_the_feed_gets_its_status_before_any_event() {
     assert_eq!(ask(addr, "HEAD /v1/changes/b", &[EVENTS], b"").status, 200);
     await_waiting(addr, 0);
 }
+
+#[test]
+fn a_stream_ends_at_a_node_that_is_cut_off_and_goes_on_at_another() {
+    let cluster = serial_cluster(&[1, 1, 1]);
+    let mut events = Events::open(cluster.addrs[0], "/v1/changes/b", &[]);
+    assert_eq!(events.next().name, "ready");
+    cluster.cut_off_first();
+    let meanwhile = write(cluster.addrs[1], "meanwhile", 5);
+    assert!((0..8).any(|_| events.http.chunk().is_empty()), "the stream goes on");
+    let last_id = [("last-event-id", events.last_id.as_str())];
+    Events::open(cluster.addrs[1], "/v1/changes/b", &last_id).keys_until(&meanwhile);
+}

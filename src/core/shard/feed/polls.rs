@@ -28,6 +28,9 @@ use crate::wire::{
 const ANSWER_BYTES_MIN: usize = 4 << 10;
 /// A part with changes waits for late shards for the timeout of questions divided by this.
 const STRAGGLER_WAIT_DIVISOR: u32 = 4;
+/// The longest wait at a node in a minority. Only a page tells the consumer that most members are
+/// missing, and that another node may have the changes that it waits for.
+const MINORITY_WAIT_MS_MAX: u32 = 2_000;
 
 /// A part whose answers are being collected.
 #[derive(Debug)]
@@ -92,7 +95,8 @@ impl Polls {
             return Err(FailureReason::TooManyWatchers { limit });
         }
         let waits = positions.as_ref().is_some_and(|it| !may_close_gap(&view, it));
-        let wait_ms = if waits { query.wait_ms.min(WAIT_MS_MAX) } else { 0 };
+        let longest = if view.is_in_minority() { MINORITY_WAIT_MS_MAX } else { WAIT_MS_MAX };
+        let wait_ms = if waits { query.wait_ms.min(longest) } else { 0 };
         let (own, shards) = (core.config.shard, core.config.shards);
         // All journals share one budget, so that a page's memory does not grow with the cluster.
         let journals = view.peers.values().map(|it| usize::from(it.shards)).sum::<usize>();

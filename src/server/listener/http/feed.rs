@@ -21,6 +21,7 @@ use crate::http::feed::{self, EVENT_STREAM, Events};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::{negotiation, respond};
+use crate::key::DEFAULT_BUCKET;
 use crate::rt;
 use crate::wire::{self, ChangePage, ChangeQuery, ClusterAnswer, ClusterRequest, Request};
 
@@ -28,6 +29,8 @@ use crate::wire::{self, ChangePage, ChangeQuery, ClusterAnswer, ClusterRequest, 
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// The pause before a stream asks again after a retryable error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a stream lasts at least at a node that is cut off. Its client may have no other node.
+const CUT_OFF_STREAM_TIME: Duration = Duration::from_secs(10);
 /// The most changes that a stream holds at once.
 const STREAM_PAGE_CHANGES: u32 = 256;
 
@@ -91,6 +94,7 @@ async fn open_stream(
         waiter: Waiter::admit(context)?,
         query: query.with_limit(1),
         events: Events::default(),
+        opened_at: Instant::now(),
         written_at: Instant::now(),
         pause: Duration::ZERO,
     };
@@ -101,7 +105,7 @@ async fn open_stream(
     let rest = stream::unfold(Some(source), |source| async move {
         let mut source = source?;
         match source.next().await {
-            Ok(text) => Some((text, Some(source))),
+            Ok(text) => Some((text?, Some(source))),
             Err(Interruption::Client) => None,
             Err(Interruption::Refused(why)) => Some((source.events.of_problem(&why).into(), None)),
         }
@@ -123,15 +127,24 @@ struct EventStream {
     /// The query for the next page.
     query: ChangeQuery,
     events: Events,
+    opened_at: Instant,
     written_at: Instant,
     /// How long to wait before the next query.
     pause: Duration,
 }
 
 impl EventStream {
-    /// The next text for the client.
-    async fn next(&mut self) -> Result<Bytes, Interruption> {
-        loop {
+    /// Whether the stream should end, so that its client reconnects. Only then can a load balancer
+    /// lead it to a node that sees the changes of the majority.
+    fn should_move(&self) -> bool {
+        let bucket = self.query.bucket.as_deref().unwrap_or(DEFAULT_BUCKET);
+        self.opened_at.elapsed() >= CUT_OFF_STREAM_TIME
+            && self.waiter.context.view().is_some_and(|it| !it.is_member() || it.is_cut_off(bucket))
+    }
+
+    /// The next text for the client; `None` at the end of the stream.
+    async fn next(&mut self) -> Result<Option<Bytes>, Interruption> {
+        while !self.should_move() {
             let (pause, began) = (std::mem::take(&mut self.pause), Instant::now());
             let asking = async {
                 if !pause.is_zero() {
@@ -163,8 +176,9 @@ impl EventStream {
                 Err(problem) => return Err(Interruption::Refused(problem)),
             };
             self.written_at = Instant::now();
-            return Ok(text);
+            return Ok(Some(text));
         }
+        Ok(None)
     }
 
     /// The events for a page. The cursor moves past the page only if there is memory for them.
