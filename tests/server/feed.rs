@@ -129,3 +129,70 @@ fn the_cursor_of_another_cluster_ends_the_stream() {
     assert!(error.to_string().contains("not from the feed of this cluster"), "{error}");
     assert!(block_on(feed.next()).is_none());
 }
+
+#[test]
+fn graceful_restarts_lose_no_change_even_if_the_consumer_is_away() {
+    for shards in [&[2][..], &[1, 2, 1]] {
+        let mut cluster = Cluster::for_watches(shards);
+        let cursor = now(&cluster.client(0));
+        let wanted = names("k", 4);
+        for (name, node) in wanted.iter().zip((0..shards.len()).cycle()) {
+            write(&cluster.client(node), name, 1);
+            cluster.nodes[node].take().unwrap().stop();
+            cluster.start_node(node);
+            cluster.wait_until_whole();
+        }
+        expect(&mut cluster.client(0).changes("default").after(cursor).stream(), &wanted);
+    }
+}
+
+#[test]
+fn a_saved_journal_that_is_damaged_or_outdated_resets_the_consumer() {
+    for is_damaged in [false, true] {
+        let mut cluster = Cluster::for_watches(&[1]);
+        let cursor = now(&cluster.client(0));
+        cluster.nodes[0].take().unwrap().stop();
+        let path = cluster.config(0).data.join("journal-0");
+        let mut saved = std::fs::read(&path).unwrap();
+        if is_damaged {
+            *saved.last_mut().unwrap() ^= 1;
+        } else {
+            cluster.start_node(0);
+            write(&cluster.client(0), "unread", 1);
+            cluster.nodes[0].take().unwrap().kill();
+        }
+        std::fs::write(&path, saved).unwrap();
+        cluster.start_node(0);
+        let mut feed = cluster.client(0).changes("default").after(cursor).stream();
+        assert!(matches!(next(&mut feed), FeedEvent::Reset { .. }));
+    }
+}
+
+#[test]
+fn a_consumer_leaves_a_minority_unless_it_knows_no_other_node() {
+    let cluster = Cluster::for_watches(&[1; 5]);
+    let cursor = now(&cluster.client(0));
+    let follow = |client: Client| client.changes("default").after(cursor.clone()).stream();
+    let mut running = follow(cluster.client_of_all(0));
+    let wanted = names("k", 2);
+    let write_at_majority = |name: &str| {
+        let client = cluster.client(4);
+        eventually("a put succeeds", || {
+            block_on(client.put(&key(name), "v").level(Level::One).send())
+                .map_err(|error| error.to_string())
+        });
+    };
+    write_at_majority(&wanted[0]);
+    expect(&mut running, &wanted[..1]);
+    cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
+    cluster.wait_for_up(0, 2);
+    cluster.wait_for_up(4, 3);
+    wanted.iter().for_each(|name| write_at_majority(name));
+    expect(&mut running, &wanted);
+    expect(&mut follow(cluster.client_of_all(0)), &wanted);
+    let event = next(&mut follow(cluster.client(0)));
+    assert!(
+        matches!(&event, FeedEvent::Changed { missing, .. } if missing.len() == 3),
+        "{event:?}"
+    );
+}

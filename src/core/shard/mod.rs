@@ -295,6 +295,16 @@ impl<D: Disk> Shard<D> {
         (self.core.store.memory(), self.core.config.key_memory_max)
     }
 
+    /// The feed's journal for the next process, if one is kept. No event may follow.
+    pub fn save_journal(&self) -> Option<Vec<u8>> {
+        Some(self.core.listeners.journal.as_ref()?.saved(self.core.store.end()).encode())
+    }
+
+    /// Continues the journal from [`Shard::save_journal`]. Must be called before the first event.
+    pub fn restore_journal(&mut self, saved: &[u8]) -> Result<(), crate::fields::Malformed> {
+        feed::restore_journal(&mut self.core, saved)
+    }
+
     /// The actor that this shard writes as. `None` before the first view.
     pub fn actor(&self) -> Option<Actor> {
         self.core.actor()

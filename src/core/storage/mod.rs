@@ -34,6 +34,7 @@ mod log;
 mod recovery;
 mod repair;
 mod restore_guard;
+mod saved_journal;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -66,6 +67,7 @@ pub use repair::live::LiveRecord;
 pub use repair::salvage::{SalvageReport, salvage};
 pub use restore_guard::file::{NonceChoice, PreviousRun, RestoreFile, RestoreFileError};
 pub use restore_guard::rollback::{RunEnd, Witness, note_end};
+pub use saved_journal::{JournalEnd, SavedJournal};
 pub use store::compact::{CompactionProgress, UnmovableValue};
 pub use store::fast_path::FoundKey;
 pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};

@@ -22,7 +22,7 @@ pub enum WaitMessage {
 /// How far a consumer has read one journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalPosition {
-    /// The ID of the journal. A shard begins another journal with each process.
+    /// The ID of the journal. It is another one in each process.
     pub journal: u64,
     /// The number of the next change to read. The first change of a journal has the number 1.
     pub next: u64,

@@ -5,12 +5,14 @@
 //! - `backup`, `describe`, `revoked` and `standalone` read a directory without starting a node.
 //! - `syncer` and `segment_worker` are the two disk threads of each shard.
 //! - `growth` forecasts when the disk will be full.
+//! - `journal_file` keeps the feed's journals over a graceful restart.
 
 pub(super) mod backup;
 pub(super) mod config;
 pub(super) mod data_directory;
 pub(super) mod describe;
 pub(super) mod growth;
+pub(super) mod journal_file;
 mod new_directory;
 pub(super) mod node_note;
 pub(super) mod options;

@@ -31,6 +31,7 @@ use super::log_appender::LogAppender;
 use super::sockets::Sockets;
 use super::turn::Turn;
 use crate::resp::{Switches, Topology};
+use crate::server::data::journal_file;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
@@ -81,7 +82,7 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) scheduled_redis_clients: VecDeque<u64>,
     /// Whether the last append of the round has let the shard stage more data.
     must_append_again: bool,
-    /// The nodes that are named to Redis clients; `None` while this node is not a member.
+    /// The nodes that are named to Redis clients; `None` until this node is a member.
     pub(in crate::server) topology: Option<Arc<Topology>>,
     /// The primaries that were announced to Redis clients.
     pub(in crate::server) switches: Switches,
@@ -110,6 +111,7 @@ impl<D: Disk> Driver<D> {
         store.keep_tail(TAIL_BYTES);
         let log = LogAppender::start(context.clone(), store.end())?;
         let mut shard = Shard::new(store, config);
+        journal_file::restore(&context.data, context.number, &mut shard);
         if let Some(scripts) = context.scripts.clone() {
             shard.set_script_engine(scripts);
         }
@@ -156,6 +158,9 @@ impl<D: Disk> Driver<D> {
             }
         };
         self.log.end(end == End::Orderly);
+        if end == End::Orderly {
+            journal_file::save(&self.context.data, self.context.number, &self.shard);
+        }
         Ok(())
     }
 

@@ -1,7 +1,8 @@
-//! The cursors of the feed of changes, and the HTTP requests for it.
+//! The cursors of the feed of changes, the HTTP requests for it, and its saved journals.
 
 use ringdove::fuzzing::feed_query;
 use ringdove::ring::{ClusterId, MemberNumber};
+use ringdove::storage::{Batch, JournalEnd, LogEnd, SavedJournal};
 use ringdove::wire::{
     CHANGES_MAX, FeedCursor, FeedPositions, Gap, JournalPosition, MemberPositions, WAIT_MS_MAX,
 };
@@ -59,4 +60,21 @@ pub(crate) fn requests() -> Vec<Vec<u8>> {
     let cursor = cursor();
     let all = format!("after={cursor}&prefix=a%2Fb&conflicts&limit=10&wait=30s");
     vec![all.into_bytes(), format!("conflicts=false&limit=0\n{cursor}").into_bytes()]
+}
+
+/// The input is a saved journal without its checksum.
+pub(crate) fn check_journal(input: &[u8]) {
+    let file = [input, &crc32c::crc32c(input).to_le_bytes()].concat();
+    if let Ok(saved) = memory::packed(file.len(), || SavedJournal::decode(&file)) {
+        assert_eq!(saved.encode(), file, "a journal has two encodings");
+    }
+}
+
+pub(crate) fn journals() -> Vec<Vec<u8>> {
+    let processes = vec![JournalEnd { journal: u64::MAX / 3, end: 902 }];
+    let keys = vec![&b"\x07defaultcart"[..], b"\x01bk"];
+    let log = LogEnd { batch: Batch(9), link: 7 };
+    let mut file = SavedJournal { log, processes, first: 900, keys }.encode();
+    file.truncate(file.len() - CHECKSUM_BYTES);
+    vec![file]
 }

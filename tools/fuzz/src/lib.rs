@@ -44,7 +44,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 22] = [
+pub const TARGETS: [Target; 23] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -66,6 +66,7 @@ pub const TARGETS: [Target; 22] = [
     Target { name: "typed-requests", check: typed_requests::check, seeds: typed_requests::seeds },
     Target { name: "cursors", check: feed::check_cursor, seeds: feed::cursors },
     Target { name: "feed-requests", check: feed::check_request, seeds: feed::requests },
+    Target { name: "journals", check: feed::check_journal, seeds: feed::journals },
     Target { name: "leases", check: leases::check, seeds: leases::seeds },
 ];
 

@@ -15,10 +15,13 @@ use std::time::Duration;
 use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Ring, Slot, View};
 use crate::shard::config::ShardConfig;
-use crate::storage::{Disk, Store};
+use crate::storage::{Disk, JournalEnd, LogEnd, SavedJournal, Store};
+use crate::wire::JournalPosition;
 
 /// The most records in a chunk, which is the unit in which old ones are dropped.
 const CHUNK_RECORDS_MAX: usize = 1024;
+/// Over how many graceful restarts a position stays valid.
+const PREDECESSORS_MAX: usize = 16;
 
 /// Consecutive records.
 #[derive(Debug, Default)]
@@ -52,6 +55,9 @@ struct Confirmation {
 #[derive(Debug)]
 pub(in crate::shard) struct Journal {
     pub(in crate::shard) id: u64,
+    /// The journal's IDs in earlier processes. Each process takes a new ID, because a copy of a
+    /// data directory can continue the same saved journal with other changes.
+    predecessors: Vec<JournalEnd>,
     /// Whether the journal has begun with the shard's log, so that no change came before it.
     pub(in crate::shard) is_from_birth: bool,
     /// All chunks but the last have `chunk_records` records.
@@ -75,6 +81,7 @@ impl Journal {
     pub(in crate::shard) fn new(id: u64, now: Duration, config: &ShardConfig) -> Self {
         Journal {
             id,
+            predecessors: Vec::new(),
             is_from_birth: false,
             chunks: VecDeque::new(),
             // A full chunk of the longest keys takes about a sixteenth of the journal.
@@ -87,6 +94,37 @@ impl Journal {
             replicated_before: 0,
             confirmation: None,
         }
+    }
+
+    /// What the next process needs to continue this journal.
+    pub(in crate::shard) fn saved(&self, log: LogEnd) -> SavedJournal<'_> {
+        let forgotten = (self.predecessors.len() + 1).saturating_sub(PREDECESSORS_MAX);
+        let own = JournalEnd { journal: self.id, end: self.numbers.end };
+        SavedJournal {
+            log,
+            processes: [&self.predecessors[forgotten..], &[own]].concat(),
+            first: self.numbers.start,
+            keys: self.numbers().map(|number| self.key(number)).collect(),
+        }
+    }
+
+    /// Makes this journal, which must be empty, continue a saved one.
+    pub(in crate::shard) fn restore(&mut self, saved: SavedJournal<'_>, config: &ShardConfig) {
+        self.predecessors = saved.processes;
+        self.numbers = saved.first..saved.first;
+        self.read_to = saved.first;
+        for key in saved.keys {
+            self.push(crate::key::parts(key), config);
+            // Unread records of one key would be merged, which would change the numbers.
+            self.read_to = self.numbers.end;
+        }
+    }
+
+    /// Whether the journal has all changes from a position on.
+    pub(in crate::shard) fn continues(&self, at: JournalPosition) -> bool {
+        let is_earlier = |it: &JournalEnd| it.journal == at.journal && at.next <= it.end;
+        (at.journal == self.id || self.predecessors.iter().any(is_earlier))
+            && (self.numbers.start..=self.numbers.end).contains(&at.next)
     }
 
     /// The numbers of the records that are kept.

@@ -25,14 +25,26 @@ use std::time::Duration;
 use super::core::Core;
 use super::event::Origin;
 use super::replies::{Head, ReplyTo};
+use crate::fields::Malformed;
 use crate::ring::{Epoch, MemberNumber, Token, View};
-use crate::storage::{Batch, Disk};
+use crate::storage::{Batch, Disk, SavedJournal};
 use crate::wire::{ChangeQuery, FailureReason, JournalPage, ReadJournal, Response, WaitMessage};
 
 use polls::Polls;
 use readers::{PollId, Readers};
 
 pub use merge::merge_changes;
+
+/// Continues a saved journal, unless the log has changed since it was saved.
+pub(super) fn restore_journal<D: Disk>(core: &mut Core<D>, bytes: &[u8]) -> Result<(), Malformed> {
+    let saved = SavedJournal::decode(bytes)?;
+    if saved.log != core.store.end() {
+        return Err(Malformed("the log has changed since the journal was saved"));
+    }
+    let config = core.config.clone();
+    readers::journal(core).restore(saved, &config);
+    Ok(())
+}
 
 /// The requests for changes that a shard coordinates, and those that wait for its journal.
 #[derive(Debug, Default)]

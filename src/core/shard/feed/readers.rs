@@ -217,11 +217,7 @@ fn start_of<D: Disk>(core: &mut Core<D>, from: JournalStart) -> JournalPosition 
     let (next, gap) = match from {
         JournalStart::Now => (numbers.end, Gap::None),
         JournalStart::Unknown if journal.is_from_birth && numbers.start == 1 => (1, Gap::None),
-        JournalStart::At(at)
-            if at.journal == id && (numbers.start..=numbers.end).contains(&at.next) =>
-        {
-            (at.next, state_of_gap(core, at.gap))
-        }
+        JournalStart::At(at) if journal.continues(at) => (at.next, state_of_gap(core, at.gap)),
         JournalStart::Unknown | JournalStart::At(_) => {
             // A new gap is reported as open in any case, so that it differs from one before it.
             state_of_gap(core, Gap::Before(numbers.end));
