@@ -36,6 +36,6 @@ pub fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 }
 
 /// For `skip_serializing_if`: leaves a number out of the encoding if it is 0.
-pub(crate) fn is_zero<N: Copy + Into<u64>>(number: &N) -> bool {
+pub(crate) fn is_zero<N: Copy + Into<i128>>(number: &N) -> bool {
     (*number).into() == 0
 }

@@ -9,6 +9,7 @@ mod backup;
 mod bench;
 mod bucket;
 mod changes;
+mod clocks;
 mod conditions;
 mod console;
 mod copies;

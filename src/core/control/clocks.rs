@@ -1,21 +1,17 @@
-//! Detects clock skew between members. It matters because each node judges expiry by its own wall
-//! clock.
+//! Reports clock skew between members.
 //!
 //! The ack of a probe carries its sender's time, which was read between the probe's departure and
 //! the ack's arrival. So the midpoint of the round trip gives the offset, to within half of the
 //! round trip (Cristian 1989).
 //!
-//! Invariant: a slow network never makes equal clocks look different. Offsets are used only for
-//! reports.
+//! Invariant: a slow network never makes equal clocks look different. Not here: the time that a
+//! node uses when its clock is wrong (`membership::cluster_time`).
 
 use std::time::Duration;
 
-use super::membership::Membership;
+use super::membership::{CLOCK_TOLERANCE_MS, Membership};
 use super::problems::{Found, Problem};
 use crate::ring::MemberNumber;
-
-/// Clocks that certainly differ by more than this are a problem.
-const TOLERATED_MS: u64 = 1000;
 
 /// The members that are up and have reported their time, each with its offset in milliseconds if
 /// that exceeds the tolerance.
@@ -23,7 +19,7 @@ fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<
     members.others.iter().filter(|(_, known)| known.up).filter_map(|(number, known)| {
         let clock = known.clock?;
         let certain = clock.ahead_ms.unsigned_abs().saturating_sub(clock.error_ms);
-        Some((*number, (certain > TOLERATED_MS).then_some(clock.ahead_ms)))
+        Some((*number, (certain > CLOCK_TOLERANCE_MS).then_some(clock.ahead_ms)))
     })
 }
 
@@ -31,10 +27,16 @@ fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<
 /// node's clock is reported instead.
 pub(super) fn problems(members: &Membership) -> Vec<Found> {
     let differing = Vec::from_iter(measured(members).filter_map(|(of, ms)| Some((of, ms?))));
+    let corrects = |number: &MemberNumber| match members.others.get(number) {
+        Some(known) => known.corrects_clock,
+        None => members.time.correction_ms() != 0,
+    };
     let problem = |number: MemberNumber, ahead_ms: i64, than: &str| {
         let (name, than) = (members.name_of(number), than.to_owned());
         let by = Duration::from_millis(ahead_ms.unsigned_abs());
-        Problem::ClockDiffers { name, than, by, ahead: ahead_ms > 0 }.of_member(number)
+        let corrected =
+            [number, members.me].into_iter().find(corrects).map(|it| members.name_of(it));
+        Problem::ClockDiffers { name, than, by, ahead: ahead_ms > 0, corrected }.of_member(number)
     };
     let clocks = measured(members).count() + 1;
     for direction in [1, -1] {

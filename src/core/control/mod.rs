@@ -101,7 +101,7 @@ use succession::Succession;
 
 pub use event::{Ask, Effect, Event, Now, Outcome, Route, Secrecy};
 pub use last_copy::OtherReplicas;
-pub use membership::Ignored;
+pub use membership::{CLOCK_TOLERANCE_MS, Ignored};
 pub use notice::{Notice, Severity};
 pub use planning::Draft;
 pub use problems::SECURE;
@@ -268,12 +268,19 @@ impl Control {
         self.core.notices = notices;
     }
 
-    /// Sets the wall clock for the next event, in milliseconds since 1970. It is only compared with
-    /// those of other members.
+    /// Sets the wall clock for the next event, in milliseconds since 1970. It is compared with
+    /// those of other members, and no timer depends on it.
     pub fn set_wall_clock(&mut self, ms: u64) {
         if let Phase::Member(members) = &mut self.core.phase {
             members.local.wall_ms = ms;
         }
+    }
+
+    /// The time on which the members' clocks agree, as the milliseconds since 1970 at the zero of
+    /// the monotonic clock. `None` until this node has compared its clock with others.
+    pub fn time_origin_ms(&self) -> Option<i64> {
+        let Phase::Member(members) = &self.core.phase else { return None };
+        members.time.origin_ms()
     }
 
     /// By how many milliseconds each member's wall clock is ahead of this node's, for the members

@@ -58,6 +58,7 @@ pub fn publish(settings: &mut Settings, arguments: &Arguments) -> StepResult {
              a name that does not begin with + or -",
         ));
     }
+    settings.discovery.check_not_left()?;
     if !settings.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::Types)) {
         return Err(not_switched(settings));
     }
@@ -109,6 +110,7 @@ pub fn subscribe(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let scope =
         if names.iter().any(is_event) { Scope::Cluster } else { Scope::Bucket(&settings.bucket) };
     check(settings, RequiredRole::Read, scope)?;
+    settings.discovery.check_not_left()?;
     let subscriptions = &mut settings.channels.subscriptions;
     let confirm = |name: &Bytes| {
         subscriptions.add(kind, name);

@@ -29,7 +29,8 @@ pub struct RosterEntry {
     pub addr: SocketAddr,
     /// Whether this node reaches the member.
     pub is_up: bool,
-    /// Whether the member's disks take writes.
+    /// Whether the member takes all writes: it has room on its disks and for new keys, and does
+    /// not lack a quorum that this node has.
     pub takes_writes: bool,
     /// Whether the member is known to answer the Redis protocol with its Sentinel and Cluster
     /// commands.

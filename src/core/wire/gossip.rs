@@ -439,7 +439,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    115 + 9 * log.len() + codes
+    132 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -467,6 +467,9 @@ pub struct Heartbeat {
     /// Whether the sender's Redis front is turned off. Earlier releases do not send this.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub redis_off: bool,
+    /// Whether the sender has no memory for new keys. Earlier releases do not send this.
+    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
+    pub keys_full: bool,
     /// The sender's protocols. This field and the next have short names, because nearly every
     /// heartbeat has them.
     #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]
@@ -475,6 +478,13 @@ pub struct Heartbeat {
     /// earlier releases.
     #[serde(rename = "t", default, skip_serializing_if = "is_zero")]
     pub time_ms: u64,
+    /// In an answer, the milliseconds that the sender adds to its wall clock, because that differs
+    /// from the other members'. Earlier releases add nothing.
+    #[serde(rename = "c", default, skip_serializing_if = "is_zero")]
+    pub correction_ms: i64,
+    /// In an answer, whether the sender has yet to compare its clock with others after its start.
+    #[serde(rename = "u", default, skip_serializing_if = "std::ops::Not::not")]
+    pub clock_unchecked: bool,
     /// The sender's most severe notices. Earlier releases do not send them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<NoticeCode>,

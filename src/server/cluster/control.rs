@@ -33,7 +33,6 @@ use crate::server::queues::control_mailbox::{
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::validation::ControlRequest;
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::Clock;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{
@@ -61,7 +60,6 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) datagrams: Datagrams,
     pub(in crate::server) directory: Arc<DataDirectory>,
     pub(in crate::server) context: Arc<NodeContext>,
-    pub(in crate::server) clock: Clock,
     pub(in crate::server) dialler: Dialler,
     /// The TCP connections to the control machines of other nodes.
     pub(in crate::server) control_links: ControlLinks,
@@ -76,6 +74,8 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) growth: LogGrowth,
     /// The roster from which the drivers have their topology.
     pub(in crate::server) roster: Option<Roster>,
+    /// Whether the drivers know that this node has left the cluster.
+    pub(in crate::server) has_left: bool,
 }
 
 /// The clients that wait for the outcome of a ring change, by the request number that the machine
@@ -164,7 +164,7 @@ impl ControlLoop {
                     }
                 }
                 self.forecast_disk_space();
-                self.count_requests();
+                self.pass_on_shard_stats();
                 self.renew_secrets();
                 self.probe_silent_nodes();
                 // Heartbeats carry the durable log positions, so that peers can notice if this
@@ -177,7 +177,7 @@ impl ControlLoop {
                 }
                 // The timer is checked after every input, so a steady stream of inputs cannot delay
                 // it.
-                if self.control.next_deadline() <= self.clock.now().elapsed {
+                if self.control.next_deadline() <= self.context.clock.now().elapsed {
                     self.step(Event::Tick).await;
                 }
                 self.publish_topology();
@@ -188,11 +188,17 @@ impl ControlLoop {
     /// Tells the drivers which nodes to name to Redis clients, if that may have changed.
     fn publish_topology(&mut self) {
         let current = self.control.roster();
-        if current.as_ref().map(|(_, roster)| roster) == self.roster.as_ref() {
+        let has_left = self.control.has_left();
+        if current.as_ref().map(|(_, roster)| roster) == self.roster.as_ref()
+            && has_left == self.has_left
+        {
             return;
         }
         let topology = current.as_ref().and_then(|(ring, roster)| Topology::of(ring, roster));
-        let topology = topology.map(Arc::new);
+        let left =
+            has_left.then(|| Topology::after_leaving(self.control.id(), self.context.addr()));
+        let topology = topology.or(left).map(Arc::new);
+        self.has_left = has_left;
         self.roster = current.map(|(_, roster)| roster);
         for driver in self.context.drivers.iter() {
             driver.complete(Completion::Topology(topology.clone()));
@@ -213,7 +219,7 @@ impl ControlLoop {
 
     /// Periodically tells the machine which unresponsive nodes have another secret.
     fn probe_silent_nodes(&mut self) {
-        let now = self.clock.now().elapsed;
+        let now = self.context.clock.now().elapsed;
         if self.secret_probes.is_due(now) {
             let silent = self.control.silent();
             self.control.set_locked_out(self.secret_probes.attempt(&self.context, now, &silent));
@@ -222,7 +228,7 @@ impl ControlLoop {
 
     /// Periodically tells the machine how long the free space of the disk will last.
     fn forecast_disk_space(&mut self) {
-        let now = self.clock.now().elapsed;
+        let now = self.context.clock.now().elapsed;
         if !self.growth.is_due(now) {
             return;
         }
@@ -237,13 +243,14 @@ impl ControlLoop {
         self.control.set_disk_full_in(free.and_then(|free| self.growth.time_until_full(free)));
     }
 
-    fn count_requests(&mut self) {
-        let frames = self.context.drivers.iter().map(|driver| driver.stats().frames);
-        self.control.set_request_frames(frames.sum());
+    fn pass_on_shard_stats(&mut self) {
+        let stats = || self.context.drivers.iter().map(Mailbox::stats);
+        self.control.set_request_frames(stats().map(|it| it.frames).sum());
+        self.control.set_keys_full(stats().any(|it| it.keys_full));
     }
 
     async fn next(&self, was_datagram: bool) -> Input {
-        let wait = self.control.next_deadline().saturating_sub(self.clock.now().elapsed);
+        let wait = self.control.next_deadline().saturating_sub(self.context.clock.now().elapsed);
         let time = async {
             rt::sleep(wait).await;
             Input::Time
@@ -318,9 +325,12 @@ impl ControlLoop {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let mut effects = Vec::new();
-            let now = self.clock.now();
+            let now = self.context.clock.system();
             self.control.set_wall_clock(now.wall_ms);
             self.control.step(now.elapsed, event, &mut effects);
+            if let Some(origin_ms) = self.control.time_origin_ms() {
+                self.context.clock.set_origin(origin_ms);
+            }
             for effect in effects {
                 self.apply_effect(effect, &mut events).await;
             }

@@ -75,6 +75,7 @@ async fn keep_member(
     route: Route,
     cancelled: async_channel::Receiver<Infallible>,
 ) {
+    context.clock.wait_until_checked().await;
     let mut count = 1;
     let mut lane = LaneDialler::new(context, route, 0);
     loop {

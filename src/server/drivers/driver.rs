@@ -166,11 +166,13 @@ impl<D: Disk> Driver<D> {
 
     fn publish_stats(&self) {
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
+        let (key_memory, key_memory_max) = self.shard.key_memory();
         self.inbox.publish_stats(ShardStats {
             hints,
             copied,
             log,
             frames: self.shard.request_frames(),
+            keys_full: key_memory >= key_memory_max,
         });
     }
 

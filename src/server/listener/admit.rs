@@ -22,7 +22,6 @@ use crate::server::network::greet;
 use crate::server::network::lanes::lane_number;
 use crate::server::queues::inbox::{Completion, NewClient, NewLane, Permit};
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::wall_ms;
 use crate::wire::{Denial, Greeting, Hello, Purpose, Refusal, Refused, Welcome};
 
 /// The error messages for protocols that are turned off.
@@ -197,6 +196,7 @@ async fn greet(
             let Some(member) = from.member else {
                 return Err(io::Error::other("a lane's caller has no member number"));
             };
+            context.clock.wait_until_checked().await;
             rt::end_when_unheard(stream.socket())?;
             let protocol = welcome.protocol;
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
@@ -228,7 +228,7 @@ fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Acc
     };
     context
         .secrets
-        .grant(&pass.0, wall_ms())
+        .grant(&pass.0, context.clock.wall_ms())
         .map_err(|why| Refused::new(Refusal::Other, why.to_string()))
 }
 

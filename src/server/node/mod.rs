@@ -40,8 +40,8 @@ use super::network::task_connections::TaskConnections;
 use super::notices::Notices;
 use super::queues::control_mailbox::control_channel;
 use super::queues::inbox::Completion;
+use super::state::clock::Clock;
 use super::state::context::{Identity, NodeContext, StartupGate};
-use super::state::driver_context::Clock;
 use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
@@ -189,28 +189,21 @@ impl Node {
             } else {
                 Duration::ZERO
             }),
+            clock: Clock::start(),
             clock_offsets: Mutex::default(),
             identity: Mutex::new(Identity { id, ring: None, view: None, addr: advertise }),
         });
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
-        let clock = Clock::start();
         let (failing, failed) = async_channel::unbounded();
-        let drivers = spawn_drivers(
-            &context,
-            (actor_nonce, restore_file),
-            &config,
-            clock,
-            prepared,
-            &failing,
-        )?;
+        let drivers =
+            spawn_drivers(&context, (actor_nonce, restore_file), &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,
             inbox: control_inbox,
             datagrams,
             directory: Arc::clone(&directory),
             context: Arc::clone(&context),
-            clock,
             dialler: Dialler::default(),
             control_links: ControlLinks::new(received),
             positions: positions.clone(),
@@ -219,6 +212,7 @@ impl Node {
             secret_probes: SecretProbes::default(),
             growth: LogGrowth::default(),
             roster: None,
+            has_left: false,
         };
         let watch = ThreadGuard::of("the control thread".to_owned(), failing);
         let control = std::thread::Builder::new().name("control".to_owned()).spawn(move || {

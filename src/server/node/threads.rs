@@ -10,7 +10,7 @@ use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
 use crate::server::metrics::memory;
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::{Clock, DriverContext};
+use crate::server::state::driver_context::DriverContext;
 use crate::shard::ShardConfig;
 use crate::storage::RestoreFile;
 
@@ -45,7 +45,6 @@ pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
     (actor_nonce, restore_file): (u64, Option<RestoreFile>),
     config: &NodeConfig,
-    clock: Clock,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
@@ -66,7 +65,7 @@ pub(super) fn spawn_drivers(
             links: context.links.clone(),
             advertise: context.advertise,
             sync: config.sync,
-            clock,
+            clock: context.clock.clone(),
             counters: one.counters,
             synced_position: one.position,
             restore_file: restore_file.clone(),

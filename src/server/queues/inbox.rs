@@ -171,6 +171,8 @@ pub(in crate::server) struct ShardStats {
     pub(in crate::server) log: LogStats,
     /// The number of read and write frames that the shard has handled.
     pub(in crate::server) frames: u64,
+    /// Whether the shard has no memory for new keys.
+    pub(in crate::server) keys_full: bool,
 }
 
 #[derive(Debug)]

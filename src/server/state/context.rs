@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::clock::Clock;
 use crate::ring::{NodeId, Ring, View};
 use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
@@ -56,6 +57,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) clients: Arc<AtomicUsize>,
     /// Whether the node is stopping, and accepts no more connections.
     pub(in crate::server) closed: AtomicBool,
+    /// The node's clock.
+    pub(in crate::server) clock: Clock,
     /// Clients wait here right after a start.
     pub(in crate::server) startup_gate: StartupGate,
     /// By how many milliseconds each member's clock was ahead of this node's, when the members were

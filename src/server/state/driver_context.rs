@@ -1,11 +1,11 @@
-//! The handles that a driver shares with the rest of its node, and the node's clock.
+//! The handles that a driver shares with the rest of its node.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::time::{Instant, SystemTime};
 
+use super::clock::Clock;
 use crate::resp::Scripts;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
@@ -14,30 +14,7 @@ use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
-use crate::shard::event::Now;
 use crate::storage::RestoreFile;
-
-/// The wall-clock time in milliseconds since 1970. 0 if the clock is set earlier than that.
-pub(in crate::server) fn wall_ms() -> u64 {
-    let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    wall.map_or(0, |wall| wall.as_millis() as u64)
-}
-
-/// The clock of one process: monotonic time since the start, and wall-clock time.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::server) struct Clock {
-    start: Instant,
-}
-
-impl Clock {
-    pub(in crate::server) fn start() -> Self {
-        Clock { start: Instant::now() }
-    }
-
-    pub(in crate::server) fn now(&self) -> Now {
-        Now { elapsed: self.start.elapsed(), wall_ms: wall_ms() }
-    }
-}
 
 /// A driver's handles to the rest of its node.
 #[derive(Debug, Clone)]

@@ -1,9 +1,11 @@
 //! The state that the threads and tasks of one node share.
 //!
 //! - `context` has the node's identity, and the queues to its drivers and its control thread.
-//! - `driver_context` has the handles that one driver needs, and the node's clock.
+//! - `driver_context` has the handles that one driver needs.
+//! - `clock` has the node's time.
 //! - `http_state` has the memory budget and the timings of the HTTP front.
 
+pub(super) mod clock;
 pub(super) mod context;
 pub(super) mod driver_context;
 #[cfg(feature = "http")]

@@ -43,6 +43,7 @@ mod actor_gc;
 mod apart;
 mod change_requests;
 mod changes;
+mod clocks;
 mod copies;
 mod datagrams;
 mod detector;

@@ -72,3 +72,16 @@ fn a_founder_may_be_sent_the_ring_before_it_has_seen_all_votes() {
     }
     assert!(late_founders > 0);
 }
+
+#[test]
+fn clients_are_not_directed_to_a_member_that_reaches_too_few_others() {
+    let mut net = five(1);
+    let avoided = |net: &Net| {
+        let (_, roster) = net.machine(1).roster().expect("a member");
+        Vec::from_iter(roster.members.iter().filter(|it| !it.takes_writes).map(|it| it.addr))
+    };
+    net.cut.extend((2..5).flat_map(|other| [(0, other), (other, 0)]));
+    assert!(net.run_slices(30.0, |net| avoided(net) == [net.nodes[0].addr]));
+    net.cut.clear();
+    assert!(net.run_slices(30.0, |net| avoided(net).is_empty()));
+}

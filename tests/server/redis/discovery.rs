@@ -149,3 +149,43 @@ fn each_node_names_the_live_nodes_of_its_own_zone_first() {
     assert_eq!(primary(*second, "ringdove"), *second);
     assert_eq!(primary(far[1], "ringdove"), far[0], "the other zone keeps its primary");
 }
+
+#[test]
+fn a_node_without_memory_for_keys_is_not_the_primary() {
+    let mut cluster = Cluster::start(&[2, 2, 2]);
+    let order = order(&cluster);
+    let [a, b, c] = order.map(|node| cluster.addrs[node]);
+    cluster.nodes[order[0]].take().unwrap().stop();
+    let config = NodeConfig { key_memory: Some(8_000), ..cluster.config(order[0]) };
+    cluster.nodes[order[0]] = Some(Node::start(config).unwrap());
+    cluster.wait_until_whole();
+    Redis::to(b).pipeline(&Vec::from_iter((0..400).map(|number| format!("SET k{number} v"))));
+    wait_until_named(a, &[b, c, a]);
+    wait_until_named(c, &[b, c]);
+}
+
+#[test]
+fn a_node_that_has_left_keeps_no_clients() {
+    let mut cluster = Cluster::start(&[2, 1, 1, 1]);
+    let addr = cluster.addrs[0];
+    let mut clients = ["PING", "SUBSCRIBE news"].map(|command| {
+        let mut client = Redis::to(addr);
+        client.ask(command);
+        client
+    });
+    let changes = vec![ProposedChange::Leave { member: "n0".to_owned(), lost: false }];
+    block_on(cluster.client(1).ask(Question::Change { basis: String::new(), changes })).unwrap();
+    cluster.wait_for(1, |status| status.members == 3);
+    assert!(clients.iter_mut().all(Redis::is_closed));
+    let refuses_newcomers = || {
+        for command in ["ROLE", "SUBSCRIBE news", "PUBLISH news x", "SENTINEL MASTERS"] {
+            let reply = Redis::to(addr).ask(command);
+            assert!(matches!(&reply, Reply::Error(why) if why.contains("has left")), "{reply:?}");
+        }
+    };
+    refuses_newcomers();
+    cluster.nodes[0].take().unwrap().stop();
+    cluster.start_node(0);
+    cluster.wait_for(0, |status| status.waiting.contains("has left"));
+    refuses_newcomers();
+}

@@ -23,6 +23,7 @@ use rand::seq::SliceRandom;
 use siphasher::sip::SipHasher24;
 
 use super::super::{Effect, Now};
+use super::cluster_time::{Reading, origin_of};
 use super::inquiry::{FIRST_ROUND, Inquiry, RelayedProbe};
 use super::local_member::ProbeTarget;
 use super::remote_member::ClockOffset;
@@ -242,6 +243,7 @@ impl Membership {
 
     /// Runs the timers of the failure detector and of gossip.
     pub fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.time.update(now, self.local.wall_ms, self.others.len());
         self.expire_probes(now, effects);
         self.expire_disputes(now);
         let due =
@@ -416,6 +418,16 @@ impl Membership {
         if timed {
             known.round_trip.sample(took);
             known.clock = ClockOffset::measure(beat.time_ms, self.local.wall_ms, took);
+            known.corrects_clock = beat.correction_ms != 0;
+            // A release that sends no time cannot contradict this node's clock.
+            let ClockOffset { ahead_ms, error_ms } = known.clock.unwrap_or_default();
+            self.time.record(Reading {
+                member: from,
+                at: now,
+                origin_ms: origin_of(self.local.wall_ms, now).saturating_add(ahead_ms),
+                error_ms,
+                correction_ms: (!beat.clock_unchecked).then_some(beat.correction_ms),
+            });
         }
         self.changed |= known.unreachable || known.doubted;
         (known.unreachable, known.doubted) = (false, false);

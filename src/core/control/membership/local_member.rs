@@ -169,7 +169,10 @@ impl Membership {
             plain: self.local.plain,
             redis_off: self.local.redis_off,
             protocols: self.local.protocols,
+            keys_full: self.keys_full_until.is_some(),
             time_ms: 0,
+            correction_ms: 0,
+            clock_unchecked: false,
             notices: self.local.notices.clone(),
             news: Vec::new(),
         }
@@ -191,7 +194,12 @@ impl Membership {
         let Some(beat) = self.beat(to, seq) else { return };
         // Only acks carry the time, because the prober needs a round trip to estimate the clock
         // offset.
-        let beat = Heartbeat { time_ms: self.local.wall_ms, ..beat };
+        let beat = Heartbeat {
+            time_ms: self.local.wall_ms,
+            correction_ms: self.time.correction_ms(),
+            clock_unchecked: self.time.is_unchecked(),
+            ..beat
+        };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 

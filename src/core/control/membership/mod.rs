@@ -13,6 +13,7 @@
 //! | `fingerprints` | hashes of the membership state |
 //! | `reconcile` | anti-entropy of the membership state between two members |
 //! | `sighting` | tells a restored copy whether its predecessor runs |
+//! | `cluster_time` | the time that most members' clocks agree on |
 //! | `view` | what the rest of the node is told |
 //!
 //! Invariants:
@@ -25,6 +26,7 @@
 //! Membership never changes the ring. Its effect on reads and writes is in `shard`.
 
 mod claims;
+mod cluster_time;
 mod detector;
 mod disputes;
 mod fingerprints;
@@ -52,6 +54,8 @@ use crate::ring::{MemberNumber, NodeId, Ring};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{Claim, GossipHeader, News};
 use claims::Source;
+pub use cluster_time::CLOCK_TOLERANCE_MS;
+use cluster_time::ClusterTime;
 use detector::Detector;
 use fingerprints::Fingerprints;
 pub(super) use local_member::LocalMember;
@@ -107,6 +111,9 @@ pub(super) struct Membership {
     to_compare: BTreeSet<MemberNumber>,
     numbers: BTreeMap<NodeId, MemberNumber>,
     pub local: LocalMember,
+    pub time: ClusterTime,
+    /// Until when this node says that it has no memory for new keys.
+    pub keys_full_until: Option<Now>,
     detector: Detector,
     /// Members that count as up in spite of their claims, each until some time.
     disputes: BTreeMap<MemberNumber, Now>,
@@ -154,6 +161,8 @@ impl Membership {
             to_compare: BTreeSet::new(),
             numbers: BTreeMap::new(),
             local: voice,
+            time: ClusterTime::new(now),
+            keys_full_until: None,
             detector: Detector::new(now),
             disputes: BTreeMap::new(),
             rumours: Rumours::default(),
@@ -245,6 +254,8 @@ impl Membership {
         datagram: Datagram,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Ignored> {
+        // An ack carries the clock and its correction, which must be of the same moment.
+        self.time.update(now, self.local.wall_ms, self.others.len());
         let Some(head) = datagram.head().copied() else { return Err(Ignored::Malformed) };
         let from = match self.admit(now, at, &head, effects) {
             Ok(from) => from,

@@ -87,6 +87,10 @@ pub(in crate::control) struct RemoteMember {
     pub notices: Vec<NoticeCode>,
     /// The offset of its wall clock, as its last ack showed it.
     pub clock: Option<ClockOffset>,
+    /// Whether it uses the time of other members instead of its wall clock.
+    pub corrects_clock: bool,
+    /// Whether it says that it has no memory for new keys.
+    pub keys_full: bool,
 }
 
 impl RemoteMember {
@@ -129,6 +133,8 @@ impl RemoteMember {
             protocols: None,
             notices: Vec::new(),
             clock: None,
+            corrects_clock: false,
+            keys_full: false,
         }
     }
 
@@ -224,6 +230,7 @@ impl RemoteMember {
         self.last_heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
         self.redis_off = beat.redis_off;
+        self.keys_full = beat.keys_full;
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {
@@ -301,7 +308,7 @@ impl RemoteMember {
 }
 
 /// How far the wall clock of a member is ahead of this node's.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(in crate::control) struct ClockOffset {
     /// The estimate in milliseconds; negative if the member's clock is behind.
     pub ahead_ms: i64,

@@ -68,6 +68,9 @@ fn beat(head: GossipHeader, seq: u64) -> Heartbeat {
         redis_off: false,
         protocols,
         time_ms: 0,
+        keys_full: false,
+        correction_ms: 0,
+        clock_unchecked: false,
         notices,
         news,
     }

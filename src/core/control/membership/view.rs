@@ -112,6 +112,16 @@ impl Membership {
         if !self.changed || now < self.next_publish {
             return false;
         }
+        // The only replica of a key needs no other member to expire it, and begins with the first
+        // view.
+        if self.published.is_none()
+            && self.time.is_awaited(now)
+            && !self.others.is_empty()
+            && self.ring.partitions.iter().any(|partition| partition.row.len() == 1)
+        {
+            self.next_publish = now + MIN_PUBLISH_INTERVAL;
+            return false;
+        }
         (self.changed, self.next_publish) = (false, now + MIN_PUBLISH_INTERVAL);
         for (number, known) in &mut self.others {
             let is_disputed = self.disputes.contains_key(number) && !known.doubted;

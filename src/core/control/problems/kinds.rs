@@ -73,7 +73,14 @@ pub(in crate::control) enum Problem {
     /// A node does not speak the protocol that the cluster has switched to.
     TooOld { name: String, addr: SocketAddr, protocol: u16 },
     /// The wall clock of a member is ahead of another one, or behind it.
-    ClockDiffers { name: String, than: String, by: Duration, ahead: bool },
+    /// `corrected` names the one of the two that does not use its own clock.
+    ClockDiffers {
+        name: String,
+        than: String,
+        by: Duration,
+        ahead: bool,
+        corrected: Option<String>,
+    },
     /// Another member has notices with these codes. The severity is that of the worst.
     NoticesOfMember { name: String, addr: SocketAddr, codes: Vec<String>, severity: Severity },
     /// This node has another address than in the ring, and has not heard these members since its

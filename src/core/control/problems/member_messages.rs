@@ -19,15 +19,19 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             "That node is refused.",
             format!("Upgrade ringdove on {name}, and start it again."),
         ),
-        Problem::ClockDiffers { name, than, by, ahead } => (
-            format!(
-                "The clock of {name} is {} {} that of {than}.",
-                length(*by),
-                if *ahead { "ahead of" } else { "behind" }
-            ),
-            "Values can expire that much too early or too late, and Redis clients may read the older of two siblings.",
-            "Synchronize the clocks of all members, for example with NTP.".to_owned(),
-        ),
+        Problem::ClockDiffers { name, than, by, ahead, corrected } => {
+            let direction = if *ahead { "ahead of" } else { "behind" };
+            let effect = match corrected {
+                Some(name) => format!("{name} expires nothing by its own clock, and uses the cluster's time."),
+                None => "Values can expire that much too early or too late, and Redis clients may read the older of two siblings."
+                    .to_owned(),
+            };
+            return Some([
+                format!("The clock of {name} is {} {direction} that of {than}.", length(*by)),
+                effect,
+                "Synchronize the clocks of all members, for example with NTP.".to_owned(),
+            ]);
+        }
         Problem::NoticesOfMember { name, addr, codes, .. } => (
             format!("{name} reports: {}.", codes.join(", ")),
             "",

@@ -146,6 +146,7 @@ fn samples() -> Vec<Problem> {
             than: "most members".to_owned(),
             by: Duration::from_secs(3),
             ahead: true,
+            corrected: Some(name.clone()),
         },
         Problem::NoticesOfMember {
             name: name.clone(),

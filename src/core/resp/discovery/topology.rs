@@ -4,8 +4,10 @@
 //! whenever they see the same members as up. Not here: the replies (`failover`).
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use crate::ring::{BucketPolicy, Level, Member, MemberNumber, NodeId, Ring, Roster, RosterEntry};
+use crate::key::DEFAULT_BUCKET;
+use crate::ring::{Liveness, Member, MemberNumber, NodeId, Peer, Ring, Roster, RosterEntry, View};
 
 /// The number of services `ringdove-1`, `ringdove-2` and so on, whose primaries are spread over the
 /// zone. It is fixed, so that no name disappears when the cluster shrinks.
@@ -48,23 +50,46 @@ pub(in crate::resp) struct Service {
 pub struct Topology {
     pub(in crate::resp) me: Endpoint,
     /// The nodes that can take clients: those of this zone first, and the oldest first. This node
-    /// is always among them, but last if it is leaving or read-only.
+    /// is always among them, but last if it is leaving or full.
     pub(in crate::resp) nodes: Vec<Endpoint>,
     /// How many of the first `nodes` are named as the primary and its replicas.
     near: usize,
     /// The services, of which the first is also the primary of Cluster clients.
     pub(in crate::resp) services: Vec<Service>,
-    /// Whether this node reaches no other member, and no bucket policy lets it serve alone.
+    /// Whether this node is in a minority that cannot serve the default bucket, or has left.
     pub(in crate::resp) is_cut_off: bool,
+    has_left: bool,
 }
 
 impl Topology {
+    /// The topology of a node that has left its cluster, and names no node.
+    pub fn after_leaving(id: NodeId, addr: SocketAddr) -> Self {
+        let me = Endpoint { id, addr };
+        Topology {
+            me,
+            nodes: vec![me],
+            near: 1,
+            services: Vec::new(),
+            is_cut_off: true,
+            has_left: true,
+        }
+    }
+
+    /// Whether this node has left its cluster.
+    pub fn has_left(&self) -> bool {
+        self.has_left
+    }
+
     /// The topology for a roster of this ring.
     pub fn of(ring: &Ring, roster: &Roster) -> Option<Self> {
         let listed = roster.members.iter();
         let members: Vec<_> = listed.filter_map(|it| Some((it, ring.member(it.number)?))).collect();
         let own = members.iter().find(|(entry, _)| entry.number == roster.me)?;
         let (me, zone) = (endpoint(own), own.1.zone.as_str());
+        // Nodes often fill up together. They still serve reads and deletes then.
+        let all_are_full = !members.iter().any(|it| is_candidate(it) && it.0.takes_writes);
+        let takes_clients =
+            |it: &(&RosterEntry, &Member)| is_candidate(it) && (it.0.takes_writes || all_are_full);
         let (near, far): (Vec<_>, Vec<_>) = members.iter().partition(|(_, it)| it.zone == zone);
         let mut nodes: Vec<_> = near.iter().filter(|it| takes_clients(it)).map(endpoint).collect();
         // Clients refresh their topology from any node in it, and would drift to another site. But
@@ -85,14 +110,13 @@ impl Topology {
             name: format!("ringdove-{}", place + 1),
             primary: primary(place),
         });
-        let is_alone = members.iter().filter(|(entry, _)| entry.is_up).count() == 1;
         Some(Topology {
             me,
             near: if stays_in_zone { in_zone } else { nodes.len() },
             nodes,
             services: main.into_iter().chain(numbered).collect(),
-            // Of two members, the other one is no better off.
-            is_cut_off: is_alone && members.len() > 2 && !serves_alone(ring),
+            is_cut_off: is_cut_off(ring, roster),
+            has_left: false,
         })
     }
 
@@ -111,8 +135,8 @@ fn endpoint((entry, member): &(&RosterEntry, &Member)) -> Endpoint {
     Endpoint { id: member.id, addr: entry.addr }
 }
 
-fn takes_clients((entry, member): &(&RosterEntry, &Member)) -> bool {
-    entry.is_up && entry.serves_redis && entry.takes_writes && !member.leaving
+fn is_candidate((entry, member): &(&RosterEntry, &Member)) -> bool {
+    entry.is_up && entry.serves_redis && !member.leaving
 }
 
 /// Whether a zone has several replicas of every partition, as a site has and a rack has not.
@@ -121,13 +145,10 @@ fn is_site(ring: &Ring, zone: &str) -> bool {
     ring.partitions.iter().all(|partition| partition.row.iter().filter(is_near).count() > 1)
 }
 
-/// Whether a node that reaches no other member may still answer some reads.
-fn serves_alone(ring: &Ring) -> bool {
-    let needs_one = |policy: &BucketPolicy| {
-        policy.available
-            || policy.local
-            || matches!(policy.read_level, Level::One | Level::Count(1))
-    };
-    ring.policies.list().iter().any(|(_, policy)| needs_one(policy))
-        || ring.partitions.iter().any(|partition| partition.row.len() == 1)
+fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
+    let up = roster.members.iter().filter(|entry| entry.is_up);
+    let peers =
+        up.map(|entry| (entry.number, Peer { liveness: Liveness::Up, shards: 1 })).collect();
+    let view = View { me: roster.me, ring: Arc::new(ring.clone()), rolled_back: false, peers };
+    view.is_cut_off(DEFAULT_BUCKET)
 }

@@ -25,6 +25,7 @@ fn check_token(settings: &Settings) -> Result<(), Reply> {
 /// The nodes to name. After an error from here, client libraries ask the next node that they know.
 fn topology(settings: &Settings) -> Result<&Topology, Reply> {
     check_token(settings)?;
+    settings.discovery.check_not_left()?;
     match settings.discovery.topology.as_deref() {
         None => Err(Reply::Error(
             "LOADING this node is not a member of a cluster, so it can name no primary; ask \
@@ -32,7 +33,7 @@ fn topology(settings: &Settings) -> Result<&Topology, Reply> {
                 .to_owned(),
         )),
         Some(topology) if topology.is_cut_off => Err(Reply::Error(
-            "CLUSTERDOWN this node reaches no other member, so it names no primary; ask another \
+            "CLUSTERDOWN this node reaches too few members, so it names no primary; ask another \
              node, or let it serve alone with `ringdove bucket set default --available`"
                 .to_owned(),
         )),

@@ -69,7 +69,8 @@ pub fn sentinel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 /// `ROLE`. Clients send it to the node that a sentinel has named, and any node may have been named.
-pub fn role(_: &mut Settings, _: &Arguments) -> StepResult {
+pub fn role(settings: &mut Settings, _: &Arguments) -> StepResult {
+    settings.discovery.check_not_left()?;
     let fields = vec![Reply::text("master"), Reply::Number(0), Reply::Array(Vec::new())];
     Ok(Step::Done(Reply::Array(fields)))
 }

@@ -143,7 +143,9 @@ fn a_node_that_cannot_serve_names_no_primary() {
         assert!(ask(&mut session, "CLUSTER INFO").contains("cluster_state:fail "));
     }
     assert!(!seen(&ring("aa", 3), 2, &[1]).is_cut_off);
-    assert!(!seen(&ring("aaa", 1), 2, &[1, 3]).is_cut_off);
+    assert!(!seen(&ring("aaaa", 3), 2, &[1, 3]).is_cut_off, "the other half is no better off");
+    assert!(!seen(&ring("aaaaa", 3), 2, &[1, 3]).is_cut_off);
+    assert!(seen(&ring("aaa", 1), 2, &[1, 3]).is_cut_off);
 
     let mut ring = ring("aaa", 3);
     for available in [false, true] {
@@ -151,6 +153,42 @@ fn a_node_that_cannot_serve_names_no_primary() {
         ring.policies.set(&"default".parse().expect("a name"), Some(policy));
         assert_eq!(seen(&ring, 2, &[1, 3]).is_cut_off, !available);
     }
+}
+
+#[test]
+fn a_minority_names_a_primary_only_if_it_serves_the_default_bucket() {
+    let plain = ring::BucketPolicy::default();
+    let available = ring::BucketPolicy { available: true, ..plain };
+    for (bucket, policy, is_cut_off) in [
+        ("default", plain, true),
+        ("default", ring::BucketPolicy { read_level: ring::Level::One, ..plain }, true),
+        ("default", ring::BucketPolicy { local: true, ..plain }, false),
+        ("default", available, false),
+        ("*", available, false),
+        ("carts", available, true),
+    ] {
+        let mut ring = ring("aabbb", 5);
+        ring.policies.set(&bucket.parse().expect("a pattern"), Some(policy));
+        assert_eq!(seen(&ring, 2, &[3, 4, 5]).is_cut_off, is_cut_off, "{bucket} {policy:?}");
+    }
+}
+
+#[test]
+fn a_minority_sends_its_subscribers_to_the_other_side() {
+    let ring = ring("aaaaa", 3);
+    let mut switches = Switches::default();
+    switches.update(&seen(&ring, 2, &[3, 5]));
+    let events = switches.update(&seen(&ring, 2, &[3, 4, 5]));
+    assert_eq!(events[0], "ringdove 127.0.0.1 7401 127.0.0.1 7404");
+    assert!(events.iter().all(|event| event.ends_with(" 7404")), "{events:?}");
+}
+
+#[test]
+fn full_nodes_are_named_if_all_are_full() {
+    let ring = ring("aaa", 3);
+    let mut roster = roster(&ring, 2, &[]);
+    roster.members.iter_mut().for_each(|entry| entry.takes_writes = false);
+    assert_eq!(named(&Topology::of(&ring, &roster).expect("a member")), [1, 2, 3]);
 }
 
 #[test]

@@ -13,7 +13,6 @@ use crate::http::{FullResponse, json};
 use crate::render::{json_line, words};
 use crate::security::{Buckets, Role, number_text};
 use crate::server::auth::access::Access;
-use crate::server::state::driver_context::wall_ms;
 use crate::wire::Denial;
 
 /// A client's rights. It has none if `role` is null, and then `problem` says why.
@@ -54,7 +53,7 @@ pub(super) fn answer(
     headers: &HeaderMap,
 ) -> Result<FullResponse, Problem> {
     let token = if context.access.is_unauthenticated() { bearer(headers)? } else { None };
-    let rights = match token.map(|token| context.secrets.grant(token, wall_ms())) {
+    let rights = match token.map(|token| context.secrets.grant(token, context.clock.wall_ms())) {
         None => Rights::of(&context.access),
         Some(Ok(granted)) => Rights::of(&granted),
         Some(Err(why)) => Rights::none(&why),

@@ -18,7 +18,6 @@ use crate::security::TokenError;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::wall_ms;
 use crate::wire::{
     Answer, ClusterAnswer, ClusterRequest, FailureReason, MetricLabel, Options, PlacementInfo,
     Question, Request, RequestOutcome, Response, SideEffect,
@@ -140,7 +139,7 @@ pub(super) async fn ask_with_wait(
     }
     context
         .access
-        .check(&message.spec(), wall_ms())
+        .check(&message.spec(), context.clock.wall_ms())
         .map_err(|denial| Some(Problem::forbidden(denial.to_string())))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());

@@ -30,7 +30,6 @@ use crate::http::writes::BatchTtl;
 use crate::key::Key;
 use crate::rt;
 use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
-use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
 use crate::wire::{self, MetricLabel, Request, RequestOutcome};
 
@@ -238,7 +237,8 @@ impl Batch {
             if !self.context.is_open() {
                 return self.stop(Problem::stopping());
             }
-            let request = batch_lines::request(&line, &self.parameters, wall_ms());
+            let request =
+                batch_lines::request(&line, &self.parameters, self.context.clock.wall_ms());
             match request.and_then(|(message, asked)| Ok((self.ttl.apply(message)?, asked))) {
                 Ok((message, asked)) => self.start(message, asked, line.len()),
                 Err(problem) => self.in_flight.push_back(PendingLine::Rejected(problem)),
@@ -257,7 +257,9 @@ impl Batch {
         if let Some(problem) = self.context.credentials_error() {
             return self.stop(problem);
         }
-        if let Err(denial) = self.context.access.check(&message.spec(), wall_ms()) {
+        if let Err(denial) =
+            self.context.access.check(&message.spec(), self.context.clock.wall_ms())
+        {
             let problem = Problem::forbidden(denial.to_string());
             return self.in_flight.push_back(PendingLine::Rejected(problem));
         }

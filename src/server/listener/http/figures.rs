@@ -20,7 +20,6 @@ use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums};
 use crate::server::network::http_client::ResponseLimits;
 use crate::server::queues::inbox::{Mailbox, ShardStats};
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::wall_ms;
 use crate::wire::MetricLabel;
 
 /// How long another member has to accept a connection and to answer.
@@ -71,7 +70,7 @@ pub(super) async fn own(context: &NodeContext) -> Figures {
     let [ok, refused, unknown] = requests.outcomes;
     Figures {
         id: context.id().to_string(),
-        time_ms: wall_ms(),
+        time_ms: context.clock.wall_ms(),
         keys: gauges.iter().map(|shard| shard.map(|shard| shard.keys)).sum(),
         disk_bytes: disk.map(|(_, key_files)| sum(|it| it.log.bytes) + key_files),
         disk_free_bytes: disk.and_then(|(free, _)| free),

@@ -21,7 +21,6 @@ use crate::server::metrics::gauges::ShardGauges;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::wall_ms;
 use crate::wire::gossip::DiskState;
 use crate::wire::{Answer, ClusterRequest, Question, Request, Status};
 
@@ -146,7 +145,8 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
 async fn buckets(context: &RequestContext, bucket: Option<&str>) -> Vec<Check> {
     let mut checks = ready(context).await;
     let list = Request::Cluster(ClusterRequest::Policies);
-    let shows_names = bucket.is_some() || context.access.check(&list.spec(), wall_ms()).is_ok();
+    let shows_names =
+        bucket.is_some() || context.access.check(&list.spec(), context.clock.wall_ms()).is_ok();
     // Without a view, the check of the ring has failed already.
     let view = context.view();
     checks.extend(view.map(|view| ("replicas", bucket_health::check(&view, bucket, shows_names))));

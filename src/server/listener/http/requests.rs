@@ -30,7 +30,6 @@ use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::state::context::NodeContext;
-use crate::server::state::driver_context::wall_ms;
 use crate::server::state::http_state::Reservation;
 use crate::wire::{self, Answer, ClusterAnswer, ClusterRequest, CommandResult, Denial, Question};
 
@@ -108,7 +107,10 @@ fn route(context: &RequestContext, head: &Parts) -> Result<Route, Problem> {
 
 fn granted(context: &NodeContext, token: Option<&str>) -> Result<Access, Problem> {
     let token = token.ok_or_else(|| Problem::unauthorized(Denial::NoToken.to_string()))?;
-    context.secrets.grant(token, wall_ms()).map_err(|why| Problem::unauthorized(why.to_string()))
+    context
+        .secrets
+        .grant(token, context.clock.wall_ms())
+        .map_err(|why| Problem::unauthorized(why.to_string()))
 }
 
 async fn handle_route(
@@ -196,7 +198,7 @@ async fn handle_route(
             query.end()?;
             context
                 .access
-                .check_cluster_read(wall_ms())
+                .check_cluster_read(context.clock.wall_ms())
                 .map_err(|denial| Problem::forbidden(denial.to_string()))?;
             match route {
                 Route::Node => Ok(json(render::json_line(&figures::own(context).await))),
@@ -268,7 +270,7 @@ async fn write(
         return Err(Problem::invalid("a delete has no body; nothing was deleted", "leave it out"));
     }
     context.startup_gate.wait(Some(write.put.timeout_ms)).await;
-    let mut write = writes::with_expiry(write, expiry, wall_ms())?;
+    let mut write = writes::with_expiry(write, expiry, context.clock.wall_ms())?;
     if let Some(condition) = condition {
         let (operation, write) = conditional::operation(write, condition);
         return write.answer(&serial::run(context, operation, |why| write.unknown(why)).await?);
@@ -294,7 +296,7 @@ async fn renew(
     body: &mut Upload,
 ) -> Result<FullResponse, Problem> {
     let (operation, summary) =
-        renewals::operation(key, &head.method, query, &head.headers, wall_ms())?;
+        renewals::operation(key, &head.method, query, &head.headers, context.clock.wall_ms())?;
     if !read_body(context, body, VALUE_BYTES_MAX).await?.0.is_empty() {
         let message = "a change of a TTL has no body; nothing was written";
         return Err(Problem::invalid(message, "send the TTL in the header ringdove-ttl"));

@@ -12,7 +12,6 @@ use super::ask::{RequestContext, ask_with_wait};
 use crate::http::problem::Problem;
 use crate::rt;
 use crate::server::queues::inbox::Permit;
-use crate::server::state::driver_context::wall_ms;
 use crate::wire::{Denial, Request, Response};
 
 /// The pause after a node has ended a wait early without any news, so that asking again cannot
@@ -91,7 +90,9 @@ impl Waiter {
             return std::future::pending().await;
         };
         // The wall clock may be set back during the sleep.
-        while let Some(left_ms) = expiry_ms.checked_sub(wall_ms()).filter(|ms| *ms > 0) {
+        while let Some(left_ms) =
+            expiry_ms.checked_sub(self.context.clock.wall_ms()).filter(|ms| *ms > 0)
+        {
             rt::sleep(Duration::from_millis(left_ms)).await;
         }
         Problem::unauthorized(Denial::TokenExpired.to_string())

@@ -30,7 +30,7 @@ pub(crate) use network::{Conditions, addr};
 pub(crate) const LEAST: Duration = Duration::from_micros(50);
 
 /// The true time when a run begins, in milliseconds since 1970.
-const WALL_START_MS: u64 = 1_700_000_000_000;
+pub(crate) const WALL_START_MS: u64 = 1_700_000_000_000;
 
 /// The node index of every node ID that ever ran.
 pub(crate) type Ids = BTreeMap<NodeId, usize>;

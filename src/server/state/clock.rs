@@ -1,0 +1,93 @@
+//! The node's clock, from which all deadlines are set and judged.
+//!
+//! The wall time is that of the system while it is close to the time on which the members agree.
+//! Otherwise it is the agreed time, which advances with the monotonic clock.
+//!
+//! Invariant: each reading is checked, so a jump of the system clock has no effect even before the
+//! control thread notices it. Not here: how the time is agreed (`control`).
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Instant, SystemTime};
+
+use crate::control::CLOCK_TOLERANCE_MS;
+use crate::shard::event::Now;
+
+/// The origin before the members' time is known.
+const UNKNOWN: i64 = i64::MIN;
+
+/// The clock of one node: monotonic time since the start, and wall-clock time. Clones share their
+/// state.
+#[derive(Debug, Clone)]
+pub(in crate::server) struct Clock {
+    start: Instant,
+    /// The agreed time at `start`, in milliseconds since 1970.
+    origin_ms: Arc<AtomicI64>,
+    /// The two ends of a channel that is closed once the origin is known.
+    unchecked: async_channel::Sender<Infallible>,
+    checked: async_channel::Receiver<Infallible>,
+}
+
+impl Clock {
+    pub(in crate::server) fn start() -> Self {
+        let (unchecked, checked) = async_channel::bounded(1);
+        let origin_ms = Arc::new(AtomicI64::new(UNKNOWN));
+        Clock { start: Instant::now(), origin_ms, unchecked, checked }
+    }
+
+    /// The time with the uncorrected system clock, which members compare.
+    pub(in crate::server) fn system(&self) -> Now {
+        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        // In a heartbeat, 0 means that there is no clock.
+        Now { elapsed: self.start.elapsed(), wall_ms: (wall.as_millis() as u64).max(1) }
+    }
+
+    pub(in crate::server) fn now(&self) -> Now {
+        let system = self.system();
+        let origin_ms = self.origin_ms.load(Ordering::Acquire);
+        let agreed_ms = (system.elapsed.as_millis() as u64).saturating_add_signed(origin_ms);
+        if origin_ms == UNKNOWN || agreed_ms.abs_diff(system.wall_ms) <= CLOCK_TOLERANCE_MS {
+            return system;
+        }
+        Now { wall_ms: agreed_ms, ..system }
+    }
+
+    /// The wall-clock time in milliseconds since 1970.
+    pub(in crate::server) fn wall_ms(&self) -> u64 {
+        self.now().wall_ms
+    }
+
+    /// Sets the time on which the members agree.
+    pub(in crate::server) fn set_origin(&self, origin_ms: i64) {
+        if self.origin_ms.swap(origin_ms, Ordering::AcqRel) == UNKNOWN {
+            self.unchecked.close();
+        }
+    }
+
+    /// Waits until the clock has been compared with those of other members. No lane opens before
+    /// that, so a node with an unchecked clock is part of no quorum with others.
+    pub(in crate::server) async fn wait_until_checked(&self) {
+        let _ = self.checked.recv().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_lite::future::poll_once;
+
+    use super::*;
+    use crate::rt::block_on;
+
+    #[test]
+    fn a_system_clock_that_is_far_from_the_agreed_time_is_ignored() {
+        let clock = Clock::start();
+        assert_eq!(block_on(poll_once(clock.wait_until_checked())), None);
+        for origin_ms in [1_000_000, 1 << 50] {
+            clock.clone().set_origin(origin_ms);
+            let now = clock.now();
+            assert_eq!(now.wall_ms, origin_ms as u64 + now.elapsed.as_millis() as u64);
+        }
+        assert_eq!(block_on(poll_once(clock.wait_until_checked())), Some(()));
+    }
+}

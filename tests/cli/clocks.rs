@@ -1,0 +1,76 @@
+//! Three nodes, of which one has a wrong system clock.
+
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use super::process::{PATIENCE, Peer, directory, ringdove, run};
+use super::tools::free_addr;
+
+/// The library that `faketime` preloads. Under that wrapper, a kill would not reach the node.
+fn faketime_library() -> String {
+    let output = Command::new("faketime").args(["-m", "now", "printenv", "LD_PRELOAD"]).output();
+    String::from_utf8(output.expect("faketime runs").stdout).expect("text").trim().to_owned()
+}
+
+/// Writes a value and takes a lease, both for an hour.
+fn write(peer: &Peer, name: &str) {
+    peer.typed(&format!("put {name} v --ttl 1h")).with(0);
+    peer.typed(&format!("lease acquire lease-{name} --ttl 1h")).with(0);
+}
+
+fn assert_alive(peer: &Peer, name: &str) {
+    peer.typed(&format!("get {name}")).with(0);
+    peer.typed(&format!("lease acquire lease-{name}")).with(9);
+    let lease = peer.typed(&format!("lease inspect lease-{name} -o json")).with(0).json();
+    assert!(lease["remaining_ms"].as_u64().is_some_and(|ms| ms < 7_200_000), "{lease}");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn one_wrong_clock_expires_nothing_early() {
+    let dir = directory();
+    let offset_file = dir.path().join("offset");
+    let set_clock = |offset: &str| {
+        let new = dir.path().join("new");
+        fs::write(&new, offset).and_then(|()| fs::rename(&new, &offset_file)).expect("written");
+    };
+    let addrs = [(); 3].map(|()| free_addr().to_string());
+    let all = addrs.join(",");
+    let start = |node: usize| {
+        let name = format!("n{node}");
+        let mut command =
+            ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &all]);
+        command.arg("--data").arg(dir.path().join(name));
+        if node == 0 {
+            command.env("LD_PRELOAD", faketime_library());
+            command.env("FAKETIME_TIMESTAMP_FILE", &offset_file);
+            command.envs([("FAKETIME_NO_CACHE", "1"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
+        }
+        Peer::run_by(command)
+    };
+    let wait_until_whole = || run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+    set_clock("+0");
+    let [mut wrong, right, _third] = [0, 1, 2].map(start);
+    wait_until_whole();
+    write(&right, "before");
+    for offset in ["+1d", "-1d"] {
+        set_clock(offset);
+        for moment in ["jump", "start"] {
+            if moment == "start" {
+                drop(wrong);
+                wrong = start(0);
+                wait_until_whole();
+            }
+            let name = format!("{moment}{offset}");
+            assert_alive(&wrong, "before");
+            write(&wrong, &name);
+            assert_alive(&right, &name);
+        }
+        let until = Instant::now() + PATIENCE;
+        while !right.typed("status -o json").out.contains("n0 expires nothing by its own clock") {
+            assert!(Instant::now() < until, "the status does not name the wrong clock");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
