@@ -166,7 +166,10 @@ impl Fleet {
         self.run_for(QUIET);
         self.observer.seen.idle = (self.sent.0 - sent) / count as u64 / QUIET.as_secs();
         self.observer.is_quiet = false;
-        // The founders hold the partitions, which cannot move without shards.
+        // Partitions cannot move without shards. So the founders, which hold them, are spared, and
+        // the rebalancing that each successor would start is paused.
+        let pause = Ask::Change { basis: String::new(), changes: vec![ProposedChange::Pause] };
+        self.step(0, Event::Asked(2, pause));
         let rounds = if count > FOUNDERS { PARTIAL_CUTS } else { 0 };
         for _ in 0..rounds {
             let victim = FOUNDERS + self.rng.index(count - FOUNDERS);
