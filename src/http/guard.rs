@@ -12,7 +12,11 @@
 //! node accepts only names that an attacker cannot point at it: IP addresses, `localhost`, and the
 //! names in its own configuration.
 //!
-//! Invariant: no request from a page of another site passes. Not here: access control.
+//! A reverse proxy such as nginx rewrites `Host`, so that the node's own pages seem foreign. They
+//! pass if their origin has such a name, and the request shows that it went to that origin.
+//!
+//! Invariant: a page of another site gets nothing but the console's public files. Not here: access
+//! control.
 
 use std::net::IpAddr;
 
@@ -27,6 +31,8 @@ use super::problem::Problem;
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// What a browser does with the response.
 const FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
+/// A page can send this header to another origin only after a CORS preflight, which is refused.
+const REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 
 /// Refuses a request that names this node by a foreign name, or that comes from a page of another
 /// site.
@@ -64,22 +70,42 @@ pub(crate) fn check(
             "use its IP address, or add the name to its setting `hosts`",
         ));
     }
-    let own = match one(headers, &ORIGIN)? {
-        Some(origin) => {
-            let site = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-            site.zip(host).is_some_and(|((_, site), host)| site.eq_ignore_ascii_case(host.as_str()))
-        }
-        None => !is_embedded_elsewhere(headers),
-    };
-    if own {
+    // With its scripts, the console can at least show why its requests are refused.
+    if uri.path().starts_with("/console/") {
         return Ok(());
     }
-    Err(Problem::new(
+    let Some(origin) = one(headers, &ORIGIN)? else {
+        return if is_embedded_elsewhere(headers) { Err(foreign_origin()) } else { Ok(()) };
+    };
+    let site = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    match site.and_then(|(_, site)| site.parse::<Authority>().ok()) {
+        Some(site) if Some(&site) == host => Ok(()),
+        Some(site) if is_same_origin(headers) && is_own(&site, names) => Ok(()),
+        Some(site) if is_same_origin(headers) => Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "foreign_origin",
+            format!("this node does not know itself as {:?}; nothing was done", site.host()),
+            "use the proxy's IP address, or add the name to the node's setting `hosts`",
+        )),
+        Some(_) | None => Err(foreign_origin()),
+    }
+}
+
+fn foreign_origin() -> Problem {
+    Problem::new(
         StatusCode::FORBIDDEN,
         "foreign_origin",
         "web pages of other sites may not use this node; nothing was done",
         "send the request from a program, or without the header origin",
-    ))
+    )
+}
+
+/// Whether a page has sent the request to its own origin. Browsers say so only for `https` and for
+/// loopback addresses.
+fn is_same_origin(headers: &HeaderMap) -> bool {
+    headers
+        .get(FETCH_SITE)
+        .map_or(headers.contains_key(REQUESTED_WITH), |site| site == "same-origin")
 }
 
 /// Whether a browser loads the response into a page of another origin. A link from such a page is
@@ -165,6 +191,26 @@ mod tests {
             assert_eq!(fetch(site, "document"), None);
         }
         assert_eq!((fetch("same-origin", "empty"), fetch("none", "document")), (None, None));
+    }
+
+    #[test]
+    fn behind_a_proxy_a_page_needs_a_known_name_and_proof_of_its_origin() {
+        let proxied = |path, origin, proof| {
+            refused(path, &[("host", "127.0.0.1:7400"), ("origin", origin), proof])
+        };
+        for proof in [("sec-fetch-site", "same-origin"), ("x-requested-with", "page")] {
+            for own in ["https://db.example", "http://db.example:8080", "http://10.0.0.1"] {
+                assert_eq!(proxied("/v1/apply", own, proof), None, "{own}");
+            }
+            for rebound in ["https://evil.example", "http://db.example.evil.example", "null"] {
+                assert_eq!(proxied("/v1/apply", rebound, proof), Some(403), "{rebound}");
+            }
+        }
+        let preflight = ("access-control-request-headers", "x-requested-with");
+        for no_proof in [("sec-fetch-site", "same-site"), preflight] {
+            assert_eq!(proxied("/v1/apply", "http://db.example:3000", no_proof), Some(403));
+            assert_eq!(proxied("/console/main.js", "http://other.example", no_proof), None);
+        }
     }
 
     #[test]

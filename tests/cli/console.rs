@@ -178,6 +178,38 @@ fn the_proxy_passes_on_conditions_and_streams_and_ends_abandoned_waits() {
 }
 
 #[test]
+fn the_proxy_answers_each_header_as_a_node_does() {
+    let data = directory();
+    let node = Peer::start(data.path());
+    let proxy = Proxy::start(ringdove(&["console", "--endpoint", &node.addr]));
+    proxy.ask("PUT /v1/kv/b/k", "", "tea");
+    let chunks = |trailer: &str| format!("3\r\njam\r\n0\r\n{trailer}\r\n");
+    for (method, header, body) in [
+        ("PUT", "content-encoding: gzip", "jam"),
+        ("PUT", "content-transfer-encoding: base64", "amFt"),
+        ("PUT", "content-range: bytes 3-5/6", "jam"),
+        ("PUT", "expect: more", "jam"),
+        ("PUT", "ringdove-node: b", "jam"),
+        ("PUT", "transfer-encoding: gzip, chunked", &chunks("")),
+        ("PUT", "transfer-encoding: chunked", &chunks("ringdove-ttl: 1h\r\n")),
+        ("GET", "accept-encoding: identity;q=0", ""),
+    ] {
+        let [direct, proxied] = [&node.addr, &proxy.1].map(|addr| {
+            json_of(&send(addr, &format!("{method} /v1/kv/b/k"), &format!("{header}\r\n"), body))
+        });
+        assert!(direct["error"].is_object(), "{header}: {direct}");
+        assert_eq!(proxied, direct, "{header}");
+    }
+    assert!(proxy.ask("GET /v1/kv/b/k", "", "").ends_with("\r\n\r\ntea"));
+}
+
+#[test]
+#[ignore = "needs Chromium, Node.js and nginx"]
+fn the_console_works_behind_nginx() {
+    run_in_browser("nginx.cjs");
+}
+
+#[test]
 #[ignore = "needs root and curl"]
 fn as_root_the_proxy_refuses_another_user() {
     let data = directory();

@@ -40,10 +40,10 @@ function workspace(t) {
   return { directory, env, run, serve };
 }
 
-/** A new page. The test fails if the browser logs an error that the test has not removed from `errors`. */
+/** A new page, for which all names below `.test` are this machine. The test fails if the browser logs an error that the test has not removed from `errors`. */
 async function browse(t, options) {
   const executablePath = execFileSync('sh', ['-c', 'command -v chromium']).toString().trim();
-  const browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic'] });
+  const browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic', '--no-proxy-server', '--host-resolver-rules=MAP *.test 127.0.0.1'] });
   t.after(() => browser.close());
   const page = await (await browser.newContext(options)).newPage();
   page.context().setDefaultTimeout(PATIENCE_MS);
@@ -110,4 +110,4 @@ const follow = (page, name) => page.getByRole('link', { name, exact: true }).cli
 /** The text of the first `columns` cells in each row of the view's tables. */
 const rows = async (page, columns) => Promise.all((await page.locator('main tbody tr').all()).map(async (row) => (await row.locator('td').allTextContents()).slice(0, columns)));
 
-module.exports = { open, openDemo, checkUsable, press, follow, rows };
+module.exports = { workspace, browse, open, openDemo, checkUsable, press, follow, rows };

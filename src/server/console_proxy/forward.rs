@@ -14,14 +14,14 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HeaderName, TRANSFER_ENCODING,
+    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HeaderName, ORIGIN, PROXY_AUTHORIZATION, TE,
+    TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
 
-use super::NODE;
 use crate::http::FullResponse;
-use crate::http::feed::{LAST_EVENT_ID, wants_events};
+use crate::http::feed::wants_events;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::rt;
@@ -155,10 +155,10 @@ fn request(head: &Parts, body: &Bytes) -> Request<Bytes> {
     request
 }
 
+/// All headers pass except those about the way to this proxy, so that a node refuses what it would
+/// refuse without the proxy.
 fn is_forwarded(name: &HeaderName) -> bool {
-    [ACCEPT, AUTHORIZATION, CONTENT_TYPE, LAST_EVENT_ID].contains(name)
-        || name == "idempotency-key"
-        // Also those that a node refuses, so that no condition is lost on the way.
-        || name.as_str().starts_with("if-")
-        || name.as_str().starts_with("ringdove-") && *name != NODE
+    let of_connection =
+        [CONNECTION, CONTENT_LENGTH, EXPECT, TE, TRAILER, TRANSFER_ENCODING, UPGRADE];
+    !of_connection.contains(name) && ![COOKIE, ORIGIN, PROXY_AUTHORIZATION].contains(name)
 }

@@ -28,8 +28,8 @@ use smol_hyper::rt::{FuturesIo, SmolTimer};
 use self::forward::{Forwarded, Forwarder, whole};
 use crate::http::console::{self, Resource};
 use crate::http::problem::{Problem, wrong_method};
-use crate::http::{FullResponse, guard, json};
-use crate::key::VALUE_BYTES_MAX;
+use crate::http::typed::writes::BODY_BYTES_MAX;
+use crate::http::{FullResponse, content, guard, json};
 use crate::rt::{self, TcpListener, TcpStream};
 use crate::security::Credentials;
 use crate::server::network::socket_owner;
@@ -149,8 +149,10 @@ impl Shared {
     async fn respond(&self, request: Request<Incoming>) -> Result<Forwarded, Problem> {
         let (head, body) = request.into_parts();
         guard::check((&head.uri, head.version, &head.headers), &[])?;
+        // A node cannot check the framing of the body, which ends here.
+        content::check(&head)?;
         if head.uri.path().starts_with("/v1/") {
-            return self.forward(&head, read(body).await?).await;
+            return self.forward(head, read(body).await?).await;
         }
         let response = match (head.uri.path(), &self.upstream) {
             ("/demo", Upstream::Demo(demo)) => control(Arc::clone(demo), &head, body).await,
@@ -164,17 +166,20 @@ impl Shared {
         response.map(whole)
     }
 
-    async fn forward(&self, head: &Parts, body: Bytes) -> Result<Forwarded, Problem> {
+    async fn forward(&self, mut head: Parts, body: Bytes) -> Result<Forwarded, Problem> {
         match &self.upstream {
             Upstream::Cluster(endpoints, credentials) => {
-                self.forwarder.send(endpoints, credentials.as_ref(), head, body).await
+                self.forwarder.send(endpoints, credentials.as_ref(), &head, body).await
             }
             Upstream::Demo(demo) => {
-                let name = head.headers.get(NODE).map(|name| name.as_bytes().escape_ascii());
-                let (demo, name) = (Arc::clone(demo), name.map(|name| name.to_string()));
+                let name = head
+                    .headers
+                    .remove(NODE)
+                    .map(|name| name.as_bytes().escape_ascii().to_string());
+                let demo = Arc::clone(demo);
                 let node = rt::blocking(move || demo.address(name.as_deref())).await;
                 let node = node.map_err(|why| forward::unreachable(&why))?;
-                self.forwarder.send(&[node.to_string()], None, head, body).await
+                self.forwarder.send(&[node.to_string()], None, &head, body).await
             }
         }
     }
@@ -202,11 +207,14 @@ async fn control(
 }
 
 async fn read(body: Incoming) -> Result<Bytes, Problem> {
-    match rt::timeout(READ_TIMEOUT, Limited::new(body, VALUE_BYTES_MAX).collect()).await {
-        Ok(Ok(body)) => Ok(body.to_bytes()),
+    match rt::timeout(READ_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
+        Ok(Ok(body)) => {
+            body.trailers().map_or(Ok(()), content::check_trailers)?;
+            Ok(body.to_bytes())
+        }
         Ok(Err(_)) | Err(_) => Err(Problem::invalid(
             "the body is too large, or did not arrive whole; nothing was done",
-            format!("send at most {VALUE_BYTES_MAX} bytes"),
+            format!("send at most {BODY_BYTES_MAX} bytes"),
         )),
     }
 }

@@ -38,15 +38,22 @@ const problem = ({ code, message, hint }) =>
 
 /** @type {(path: string, options?: RequestInit & {headers?: Record<string, string>}) => Promise<Response>} */
 async function request(path, options = {}) {
-  const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }), ...(node && { 'ringdove-node': node }) };
+  const headers = {
+    ...options.headers,
+    // Behind a proxy, this shows the node that the request is not from a page of another site.
+    'x-requested-with': 'console',
+    ...(token && { authorization: `Bearer ${token}` }),
+    ...(node && { 'ringdove-node': node }),
+  };
+  const changes = options.method === 'PUT' || options.method === 'DELETE' || /^v1\/(apply|map\/)/.test(path) && options.method === 'POST';
+  const doubt = changes ? ' The change may have taken effect.' : '';
   const response = await fetch(path, { ...options, headers }).catch(() => {
-    const changes = options.method === 'PUT' || options.method === 'DELETE' || /^v1\/(apply|map\/)/.test(path) && options.method === 'POST';
-    throw new Error(`The node does not answer.${changes ? ' The change may have taken effect.' : ''}`);
+    throw new Error(`The node does not answer.${doubt}`);
   });
   if (response.ok) return response;
   // A proxy in between may answer with something other than the node's JSON.
   const body = await response.json().catch(() => null);
-  throw body?.error ? problem(body.error) : new Error(`The request failed with status ${response.status}.`);
+  throw body?.error ? problem(body.error) : new Error(`The request failed with status ${response.status}.${response.status >= 500 ? doubt : ''}`);
 }
 
 /**
