@@ -23,6 +23,33 @@ pub(super) fn placed(lua: &Lua, message: &str) -> Error {
     Error::RuntimeError(place.unwrap_or_default() + message)
 }
 
+/// The error of a library function with this name. Lua does not know the names of the functions
+/// that the sandbox calls for a script, and writes `'?'`.
+pub(super) fn of_function(lua: &Lua, message: &str, name: &str) -> Error {
+    let parts = message.strip_prefix("bad argument #").and_then(|it| it.split_once(" to '?' "));
+    let Some((Ok(at), why)) = parts.map(|(at, why)| (at.parse::<usize>(), why)) else {
+        // These come from the virtual machine, which names no place inside a C function.
+        let has_place = !message.starts_with("table index is");
+        return if has_place { placed(lua, message) } else { Error::runtime(message) };
+    };
+    // The object of a method does not count as an argument.
+    let is_method_at = |level| {
+        let frame = lua.inspect_stack(level, |frame| {
+            let is_script = frame.source().short_src.as_deref() == Some(SCRIPT_NAME);
+            (!is_script).then(|| frame.names().name_what == Some("method"))
+        });
+        frame.flatten()
+    };
+    let is_method = (0..LIBRARY_FRAMES_MAX).map_while(is_method_at).last() == Some(true);
+    placed(
+        lua,
+        &match at.saturating_sub(is_method.into()) {
+            0 => format!("calling '{name}' on bad self {why}"),
+            at => format!("bad argument #{at} to '{name}' {why}"),
+        },
+    )
+}
+
 /// The line of the script that is running.
 pub(super) fn script_line(lua: &Lua) -> Option<usize> {
     let line_at = |level| {
@@ -51,9 +78,14 @@ pub(super) fn message(error: &Error) -> String {
     }
 }
 
+/// Whether such an error is an error reply.
+pub(super) fn is_coded(error: &Error) -> bool {
+    cause(error).downcast_ref::<Coded>().is_some()
+}
+
 /// The error reply for such an error.
 pub(super) fn line_of(error: &Error) -> String {
-    let code = if cause(error).downcast_ref::<Coded>().is_some() { "" } else { "ERR " };
+    let code = if is_coded(error) { "" } else { "ERR " };
     format!("{code}{}", message(error))
 }
 

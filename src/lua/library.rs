@@ -2,20 +2,21 @@
 //!
 //! Invariant: none of them calls back into Lua, so a script cannot nest their stack frames.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
-use mlua::{Lua, LuaString, MultiValue, Scope, Table, Value};
+use mlua::{Lua, MultiValue, Scope, Table, Value};
 use sha1::Sha1;
 
-use super::errors::{coded, message, placed};
+use super::errors::{coded, is_coded, message, of_function};
 use super::meter::Meter;
-use super::patterns::{self, Capture, Failure, Mode};
+use super::strings::Strings;
 use super::values;
 use crate::resp::{RedisCall, ScriptValue};
-use crate::wire::ScriptFailure;
 
 /// The steps that a Redis command counts as, apart from its arguments and its reply.
 const CALL_STEPS: u64 = 50;
+/// How many bytes are hashed between two checks of the limits.
+const HASH_PIECE: usize = 64 << 10;
 
 /// The SHA-1 digest of some bytes, in lower-case hexadecimal digits.
 pub(super) fn sha1_hex(bytes: &[u8]) -> String {
@@ -30,22 +31,61 @@ pub(super) fn host<'scope>(
     call: &'scope RefCell<&mut RedisCall<'_>>,
 ) -> mlua::Result<Table> {
     let command = |raises: bool| {
-        scope.create_function(move |lua, arguments| match run_command(meter, call, arguments)? {
-            ScriptValue::Error(line) if raises => Err(coded(line)),
-            reply => values::to_lua(lua, meter, reply),
+        scope.create_function(move |lua, arguments| {
+            let reply = run_command(meter, call, arguments)?;
+            if matches!(reply, ScriptValue::Refusal(_)) {
+                meter.note_refusal();
+            }
+            match reply {
+                ScriptValue::Error(line) | ScriptValue::Refusal(line) if raises => Err(coded(line)),
+                reply => values::to_lua(lua, meter, reply),
+            }
         })
     };
-    let host = lua.create_table_from([
+    let search = scope.create_function(move |lua, (subject, pattern, from, usage)| {
+        Strings { lua, meter }.search(subject, pattern, from, usage)
+    })?;
+    let substitute = scope.create_function(move |lua, (subject, pattern, template, most)| {
+        Strings { lua, meter }.substitute(subject, pattern, template, most)
+    })?;
+    let repeat = scope
+        .create_function(move |lua, (part, count)| Strings { lua, meter }.repeat(part, count))?;
+    let error_line =
+        scope.create_function(move |lua, text| Strings { lua, meter }.error_line(text))?;
+    let fail = scope.create_function(move |lua, (text, name): (Value, Option<String>)| {
+        meter.check_caught(&text)?;
+        let text = lua.coerce_string(text)?.map(|text| text.to_string_lossy());
+        Err::<(), _>(of_function(lua, &text.unwrap_or_default(), &name.unwrap_or_default()))
+    })?;
+    let note_refusal = scope.create_function(move |_, ()| {
+        meter.note_refusal();
+        Ok(())
+    })?;
+    let state = Cell::new(rand::random());
+    lua.create_table_from([
         ("call", command(true)?),
         ("pcall", command(false)?),
-        ("sha1hex", lua.create_function(sha1hex)?),
+        ("sha1hex", scope.create_function(move |lua, arguments| sha1hex(lua, meter, arguments))?),
         ("caught", scope.create_function(move |lua, error| caught(lua, meter, error))?),
-        ("search", scope.create_function(move |lua, arguments| search(lua, meter, arguments))?),
-        ("take", scope.create_function(move |_, steps: f64| meter.take(steps as u64))?),
-        ("fail", lua.create_function(|lua, text: String| Err::<(), _>(placed(lua, &text)))?),
-    ])?;
-    host.raw_set("seed", rand::random::<u32>())?;
-    Ok(host)
+        ("random", scope.create_function(move |_, seed| Ok(random(&state, seed)))?),
+        ("search", search),
+        ("substitute", substitute),
+        ("rep", repeat),
+        ("error_line", error_line),
+        ("fail", fail),
+        ("note_refusal", note_refusal),
+    ])
+}
+
+/// Seeds or advances the generator, and returns a fraction below 1. It is `lrand48` of POSIX, so a
+/// seed gives the same numbers as in Redis.
+fn random(state: &Cell<u64>, seed: Option<i32>) -> f64 {
+    const MAX: u64 = (1 << 31) - 1;
+    state.set(match seed {
+        Some(seed) => u64::from(seed as u32) << 16 | 0x330e,
+        None => state.get().wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48),
+    });
+    ((state.get() >> 17) % MAX) as f64 / MAX as f64
 }
 
 fn run_command(
@@ -64,50 +104,26 @@ fn run_command(
     }
 }
 
-fn sha1hex(lua: &Lua, mut arguments: MultiValue) -> mlua::Result<String> {
+fn sha1hex(lua: &Lua, meter: &Meter, mut arguments: MultiValue) -> mlua::Result<String> {
     let only = arguments.pop_front().filter(|_| arguments.is_empty());
     let text = lua.coerce_string(only.ok_or_else(|| coded("ERR wrong number of arguments"))?)?;
-    Ok(text.map_or_else(|| sha1_hex(b""), |text| sha1_hex(&text.as_bytes())))
+    let Some(text) = text else { return Ok(sha1_hex(b"")) };
+    let mut hasher = Sha1::new();
+    for piece in text.as_bytes().chunks(HASH_PIECE) {
+        meter.take(1)?;
+        hasher.update(piece);
+    }
+    Ok(hasher.digest().to_string())
 }
 
-/// What `pcall` returns for an error. As in Redis, an error reply becomes its text.
+/// A caught error as a script sees it. As in Redis, an error reply is a table with the field `err`.
 fn caught(lua: &Lua, meter: &Meter, error: Value) -> mlua::Result<Value> {
     meter.check_caught(&error)?;
-    Ok(match &error {
-        Value::Error(error) => Value::String(lua.create_string(message(error))?),
-        Value::Table(table) => match table.raw_get("err")? {
-            text @ Value::String(_) => text,
-            _ => error,
-        },
-        _ => error,
-    })
-}
-
-/// Like `string.find`, from a position that is at least 1. The mode is `"plain"`,
-/// `"anywhere"`, or nil for a pattern that may begin with an anchor.
-fn search(
-    lua: &Lua,
-    meter: &Meter,
-    (subject, pattern, from, mode): (LuaString, LuaString, usize, Option<LuaString>),
-) -> mlua::Result<MultiValue> {
-    let (subject, pattern) = (subject.as_bytes(), pattern.as_bytes());
-    let (mode, pattern) = match (mode.map(|it| it.as_bytes()).as_deref(), &*pattern) {
-        (Some(b"plain"), pattern) => (Mode::Plain, pattern),
-        (None, [b'^', rest @ ..]) => (Mode::Anchored, rest),
-        (_, pattern) => (Mode::Anywhere, pattern),
-    };
-    let mut steps = meter.steps();
-    let found = patterns::search(&subject, pattern, from.saturating_sub(1), mode, &mut steps);
-    meter.take(meter.steps() - steps)?;
-    let found = found.map_err(|failure| match failure {
-        Failure::Steps => meter.fail(ScriptFailure::Steps),
-        Failure::Pattern(text) => placed(lua, text),
-    })?;
-    let Some((span, captures)) = found else { return Ok(MultiValue::from_iter([Value::Nil])) };
-    let position = |at: usize| Ok(Value::Number(at as f64));
-    let captures = captures.into_iter().map(|capture| match capture {
-        Capture::Position(at) => position(at + 1),
-        Capture::Text(span) => lua.create_string(&subject[span]).map(Value::String),
-    });
-    [position(span.start + 1), position(span.end)].into_iter().chain(captures).collect()
+    match &error {
+        Value::Error(error) if is_coded(error) => {
+            values::to_lua(lua, meter, ScriptValue::Error(message(error)))
+        }
+        Value::Error(error) => lua.create_string(message(error)).map(Value::String),
+        _ => Ok(error),
+    }
 }

@@ -16,11 +16,12 @@ pub(super) struct Meter {
     steps: Cell<u64>,
     reply_bytes: Cell<usize>,
     time: Duration,
-    cpu_at_start: Duration,
+    cpu_at_start: Cell<Duration>,
     /// The earliest moment at which the time can be used up. Reading the CPU time is a system call,
     /// so it is not read before.
     next_check: Cell<Instant>,
     failure: Cell<Option<ScriptFailure>>,
+    has_met_refusal: Cell<bool>,
 }
 
 /// The CPU time of this thread. Unlike the wall clock, it does not fail a script on a busy machine.
@@ -42,14 +43,21 @@ impl Meter {
             steps: budget.steps.into(),
             reply_bytes: budget.reply_bytes.into(),
             time: budget.time,
-            cpu_at_start: cpu_time(),
+            cpu_at_start: cpu_time().into(),
             next_check: (Instant::now() + budget.time).into(),
             failure: None.into(),
+            has_met_refusal: false.into(),
         }
     }
 
+    /// Forgets the time so far. Preparing a Lua state costs the same for all scripts, and must not
+    /// make them count as slow on a slow machine.
+    pub(super) fn restart_clock(&self) {
+        self.cpu_at_start.set(cpu_time());
+    }
+
     pub(super) fn left(&self) -> ScriptBudget {
-        let time = self.time.saturating_sub(cpu_time().saturating_sub(self.cpu_at_start));
+        let time = self.time.saturating_sub(cpu_time().saturating_sub(self.cpu_at_start.get()));
         ScriptBudget { steps: self.steps.get(), time, reply_bytes: self.reply_bytes.get() }
     }
 
@@ -59,6 +67,15 @@ impl Meter {
 
     pub(super) fn failure(&self) -> Option<ScriptFailure> {
         self.failure.get()
+    }
+
+    /// Records that the script was refused something that Redis allows.
+    pub(super) fn note_refusal(&self) {
+        self.has_met_refusal.set(true);
+    }
+
+    pub(super) fn has_met_refusal(&self) -> bool {
+        self.has_met_refusal.get()
     }
 
     /// Records why the script is abandoned, and returns the error that unwinds it.

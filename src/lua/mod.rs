@@ -2,7 +2,8 @@
 //!
 //! `sandbox.lua` chooses what a script can name, and replaces the library functions that could run
 //! for long without an instruction. `meter` counts steps and time, `patterns` matches strings step
-//! by step, `library` has the functions that are written in Rust, and `values` converts replies.
+//! by step, `library` and `strings` have the functions that are written in Rust, and `values`
+//! converts replies.
 //!
 //! Invariant: each run has a Lua state of its own, and a script that is beyond a limit cannot catch
 //! that error. Not here: what its commands do (`resp`).
@@ -11,6 +12,7 @@ mod errors;
 mod library;
 mod meter;
 mod patterns;
+mod strings;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -32,6 +34,10 @@ use meter::Meter;
 const HOOK_STEPS: u32 = 4;
 /// The steps that creating a Lua state counts as.
 const START_STEPS: u64 = 1_000;
+/// How many bytes are compiled between two checks of the time. Some sources take quadratic time.
+const SOURCE_PIECE: usize = 256;
+/// The first byte of bytecode.
+const BYTECODE_MARK: u8 = 0x1b;
 
 /// Runs scripts in Lua 5.1.
 #[derive(Debug, Default)]
@@ -45,9 +51,15 @@ impl Interpreter for Lua51 {
         library::sha1_hex(source)
     }
 
-    fn check(&self, source: &[u8]) -> Result<(), String> {
-        let check = || compile(&state(StdLib::NONE)?, source).map(drop);
-        check().map_err(|error| errors::of_compiler(&error))
+    fn check(
+        &self,
+        source: &[u8],
+        budget: &mut ScriptBudget,
+    ) -> Result<Option<String>, ScriptFailure> {
+        let meter = Meter::start(*budget);
+        let compiled = state(StdLib::NONE).and_then(|lua| compile(&lua, &meter, source).map(drop));
+        *budget = meter.left();
+        meter.failure().map_or(Ok(compiled.err().map(|error| errors::of_compiler(&error))), Err)
     }
 
     fn run(
@@ -62,7 +74,14 @@ impl Interpreter for Lua51 {
             ScriptValue::Error(errors::line_of(&error))
         });
         *budget = meter.left();
-        meter.failure().map_or(Ok(value), Err)
+        match (meter.failure(), value) {
+            (Some(failure), _) => Err(failure),
+            // The script may have caught the refusal, and failed in other words.
+            (None, ScriptValue::Error(line)) if meter.has_met_refusal() => {
+                Ok(ScriptValue::Refusal(line))
+            }
+            (None, value) => Ok(value),
+        }
     }
 }
 
@@ -75,20 +94,19 @@ impl Lua51 {
     ) -> mlua::Result<ScriptValue> {
         meter.take(START_STEPS)?;
         let lua = &state(StdLib::STRING | StdLib::TABLE | StdLib::MATH)?;
-        let script = match compile(lua, program.source) {
-            Ok(script) => script,
-            Err(error) => {
-                meter.note(&error);
-                return Ok(ScriptValue::Error(errors::of_compiler(&error)));
-            }
-        };
         let xpcall: Function = lua.globals().raw_get("xpcall")?;
         let (call, line) = (RefCell::new(call), Cell::new(None));
-        let (has_returned, value): (bool, Value) = lua.scope(|scope| {
+        let ended: Result<(bool, Value), String> = lua.scope(|scope| {
             let host = library::host(lua, scope, meter, &call)?;
-            host.raw_set("KEYS", values::strings(lua, meter, program.keys)?)?;
-            host.raw_set("ARGV", values::strings(lua, meter, program.arguments)?)?;
-            script.set_environment(self.sandbox(lua)?.call::<Table>(host)?)?;
+            let globals: Table = self.sandbox(lua)?.call(host)?;
+            let script = match compile(lua, meter, program.source) {
+                Ok(script) => script,
+                Err(error) => return Ok(Err(errors::of_compiler(&error))),
+            };
+            script.set_environment(globals.raw_get("_G")?)?;
+            globals.raw_set("KEYS", values::strings(lua, meter, program.keys)?)?;
+            globals.raw_set("ARGV", values::strings(lua, meter, program.arguments)?)?;
+            lua.gc_restart();
             let note_line = scope.create_function(|lua, error: Value| {
                 line.set(errors::script_line(lua));
                 Ok(error)
@@ -98,11 +116,13 @@ impl Lua51 {
                 HookTriggers::new().every_nth_instruction(HOOK_STEPS),
                 move |_, _| meter.take(HOOK_STEPS.into()).map(|()| VmState::Continue),
             )?;
-            xpcall.call((script, note_line))
+            xpcall.call((script, note_line)).map(Ok)
         })?;
-        if has_returned {
-            return values::reply(meter, value);
-        }
+        let value = match ended {
+            Ok((true, returned)) => return values::reply(meter, returned),
+            Ok((false, raised)) => raised,
+            Err(invalid) => return Ok(ScriptValue::Error(invalid)),
+        };
         meter.check_caught(&value)?;
         let (error, digest) = (errors::raised(&value)?, self.digest(program.source));
         let place = line.get().map(|line| format!(", on @{SCRIPT_NAME}:{line}"));
@@ -124,13 +144,35 @@ impl Lua51 {
 fn state(libraries: StdLib) -> mlua::Result<Lua> {
     let lua = Lua::new_with(libraries, LuaOptions::default())?;
     lua.set_memory_limit(SCRIPT_MEMORY_MAX)?;
+    // The collector rests until the script runs. This Lua's parser is not safe from a collection
+    // that its reader causes (CVE-2025-49844).
+    lua.gc_stop();
     Ok(lua)
 }
 
-/// Compiles a script. Bytecode is refused, because Lua does not verify it.
-fn compile(lua: &Lua, source: &[u8]) -> mlua::Result<Function> {
+/// Compiles a script, whose time begins here. Bytecode is refused, because Lua does not verify it.
+fn compile(lua: &Lua, meter: &Meter, source: &[u8]) -> mlua::Result<Function> {
     // The line feed after the flags stays, so that the lines keep their numbers.
     let flags = source.starts_with(b"#!").then(|| source.iter().position(|byte| *byte == b'\n'));
-    let chunk = lua.load(&source[flags.flatten().unwrap_or(0)..]);
-    chunk.set_name(format!("@{SCRIPT_NAME}")).set_mode(ChunkMode::Text).into_function()
+    let source = &source[flags.flatten().unwrap_or(0)..];
+    if source.first() == Some(&BYTECODE_MARK) {
+        return Err(mlua::Error::runtime("attempt to load a binary chunk"));
+    }
+    let load: Function = lua.globals().raw_get("load")?;
+    let mut pieces = source.chunks(SOURCE_PIECE);
+    meter.restart_clock();
+    let (script, error): (Option<Function>, Value) = lua.scope(|scope| {
+        let read = scope.create_function_mut(|lua, ()| {
+            meter.take(0)?;
+            lua.create_string(pieces.next().unwrap_or_default())
+        })?;
+        // Under `pcall`, no handler adds a traceback to the parser's errors.
+        let pcall: Function = lua.globals().raw_get("pcall")?;
+        let (_, script, error): (bool, _, _) =
+            pcall.call((load, read, format!("@{SCRIPT_NAME}")))?;
+        Ok((script, error))
+    })?;
+    meter.check_caught(&error)?;
+    let message = lua.coerce_string(error)?.map(|text| text.to_string_lossy());
+    script.ok_or_else(|| mlua::Error::runtime(message.unwrap_or_default()))
 }

@@ -30,6 +30,8 @@ pub(super) enum Capture {
     Position(usize),
     /// A part of the subject.
     Text(Range<usize>),
+    /// The closing parenthesis is missing. That is an error only if the capture is used.
+    Unfinished,
 }
 
 /// Why a search has no result.
@@ -37,6 +39,8 @@ pub(super) enum Capture {
 pub(super) enum Failure {
     /// The steps are used up.
     Steps,
+    /// Too many repetitions and captures are in progress.
+    Depth,
     /// The pattern is invalid.
     Pattern(&'static str),
 }
@@ -62,12 +66,9 @@ pub(super) fn search(
             Mode::Plain => matcher.text(start, pattern)?,
             Mode::Anchored | Mode::Anywhere => matcher.rest(start, pattern, 0)?,
         };
-        match end {
-            Some(_) if !matcher.open.is_empty() => {
-                return Err(Failure::Pattern("unfinished capture"));
-            }
-            Some(end) => return Ok(Some((start..end, matcher.captures))),
-            None => {}
+        if let Some(end) = end {
+            matcher.open.iter().for_each(|at| matcher.captures[*at] = Capture::Unfinished);
+            return Ok(Some((start..end, matcher.captures)));
         }
     }
     Ok(None)
@@ -98,7 +99,7 @@ impl Matcher<'_> {
     /// Matches what is left of the pattern. Without a match, the captures are as before.
     fn rest(&mut self, mut at: usize, mut pattern: &[u8], depth: usize) -> End {
         if depth > DEPTH_MAX {
-            return Err(Failure::Pattern("pattern too complex"));
+            return Err(Failure::Depth);
         }
         loop {
             self.step(0)?;
@@ -234,7 +235,7 @@ impl Matcher<'_> {
         match index.and_then(|index| self.captures.get(index)).cloned() {
             Some(Capture::Text(span)) => self.text(at, &self.subject[span]),
             Some(Capture::Position(_)) => Ok(None),
-            None => Err(Failure::Pattern("invalid capture index")),
+            Some(Capture::Unfinished) | None => Err(Failure::Pattern("invalid capture index")),
         }
     }
 }

@@ -40,7 +40,9 @@ pub(super) fn to_lua(lua: &Lua, meter: &Meter, reply: ScriptValue) -> mlua::Resu
         ScriptValue::Double(number) => Value::Number(number),
         ScriptValue::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
         ScriptValue::Status(text) => Value::Table(lua.create_table_from([("ok", text)])?),
-        ScriptValue::Error(text) => Value::Table(lua.create_table_from([("err", text)])?),
+        ScriptValue::Error(text) | ScriptValue::Refusal(text) => {
+            Value::Table(lua.create_table_from([("err", text)])?)
+        }
         ScriptValue::Array(items) | ScriptValue::Map(items) | ScriptValue::Set(items) => {
             array(lua, meter, items.into_iter())?
         }

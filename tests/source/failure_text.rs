@@ -1,7 +1,7 @@
 //! Keeps failures typed: no code recognises one by its English, or creates one from English.
 //!
 //! Invariant: only `wire/legacy` searches the text of a failure or an error, and nodes create
-//! failures only as a `FailureReason`. Tests may look at texts.
+//! failures only as a `FailureReason`. Tests may look at texts, and `lua` at those of Lua.
 
 use std::path::Path;
 
@@ -9,6 +9,8 @@ use super::words::files;
 
 /// The only folder that may read the English of a failure.
 const LEGACY: &str = "src/core/wire/legacy";
+/// It rewords the errors of Lua's C library, which exist only as text.
+const LUA_ERRORS: &str = "src/lua/errors.rs";
 
 /// The parts that run in a node. They must not name the released `Failure` at all.
 const NODE: [&str; 5] =
@@ -109,7 +111,7 @@ fn sources(folder: &str) -> Vec<(String, String)> {
 fn only_the_translation_of_old_encodings_searches_the_text_of_a_failure() {
     let mut found = Vec::new();
     for (path, source) in ["src", "tools", "examples"].into_iter().flat_map(sources) {
-        if !Path::new(&path).starts_with(LEGACY) {
+        if !Path::new(&path).starts_with(LEGACY) && path != LUA_ERRORS {
             found.extend(searches(&source).iter().map(|search| format!("{path}: {search}")));
         }
     }

@@ -15,6 +15,26 @@ pub(super) const COMPATIBLE: &str = "7.2.0";
 /// enough that `Write::check` accepts it beside any TTL.
 const CLIENT_NAME_BYTES: usize = 128;
 
+const CLIENT_HELP: [&str; 11] = [
+    "CLIENT <subcommand> [<arg> ...]. Subcommands are:",
+    "ID",
+    "    Return the number of this connection.",
+    "INFO",
+    "    Return the number, the name and the database of this connection.",
+    "SETNAME <name>",
+    "    Name this connection. The name is stored with the values that it writes.",
+    "GETNAME",
+    "    Return that name.",
+    "SETINFO <attribute> <value> | NO-EVICT ON|OFF | NO-TOUCH ON|OFF",
+    "    Accepted, and without effect.",
+];
+
+const CONFIG_HELP: [&str; 3] = [
+    "CONFIG <subcommand> [<arg> ...]. Settings are changed with `ringdove start`. Subcommands are:",
+    "GET <pattern> [<pattern> ...]",
+    "    Return the matching Redis settings, with values that describe Ringdove.",
+];
+
 /// `PING [message]`
 pub fn ping(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if arguments.len() > 2 {
@@ -165,7 +185,11 @@ pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             "id={} name={} db={}\n",
             settings.id, settings.name, settings.database
         )),
-        ("ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO", _) => {
+        ("HELP", []) => Reply::Array(CLIENT_HELP.map(Reply::Simple).into()),
+        (
+            "HELP" | "ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO",
+            _,
+        ) => {
             return Err(wrong_arity(&format!("client|{what}")));
         }
         _ => return Err(unknown_subcommand(arguments)),
@@ -191,6 +215,8 @@ pub fn config(_: &mut Settings, arguments: &Arguments) -> StepResult {
     match arguments[1].to_ascii_uppercase().as_slice() {
         b"GET" if arguments.len() < 3 => return Err(wrong_arity("config|get")),
         b"GET" => {}
+        b"HELP" if arguments.len() > 2 => return Err(wrong_arity("config|help")),
+        b"HELP" => return Ok(Step::Done(Reply::Array(CONFIG_HELP.map(Reply::Simple).into()))),
         b"SET" | b"REWRITE" | b"RESETSTAT" => {
             return Err(Reply::error(
                 "settings are changed where the node is started: see `ringdove start --help`",

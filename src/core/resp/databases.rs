@@ -15,6 +15,14 @@ use crate::wire::{KeyPage, Question, Request};
 /// The number of databases. `CONFIG GET databases` tells it.
 const DATABASES: i64 = 256;
 
+/// The database that a bucket is, if any.
+pub fn database_of(bucket: &str) -> Option<i64> {
+    if bucket == DEFAULT_BUCKET {
+        return Some(0);
+    }
+    number(bucket.strip_prefix("db")?.as_bytes()).ok().filter(|it| (1..DATABASES).contains(it))
+}
+
 /// `SELECT index`
 pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let index = number(&arguments[1])?;
@@ -23,6 +31,10 @@ pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         0 if settings.database == 0 => {}
         0 => settings.bucket = DEFAULT_BUCKET.to_owned(),
         1..DATABASES => settings.bucket = format!("db{index}"),
+        _ if i32::try_from(index).is_err() => {
+            let range = format!("{} and {}", i32::MIN, i32::MAX);
+            return Err(Reply::error(format!("value is out of range, value must between {range}")));
+        }
         _ => return Err(Reply::error("DB index is out of range")),
     }
     settings.database = index;

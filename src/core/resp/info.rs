@@ -1,15 +1,21 @@
 //! `INFO`: the node's state under the field names of Redis, for Redis tools and for monitoring.
 //!
-//! Invariant: a field either has the meaning that it has in Redis, or is left out. The exception is
-//! `expires`, which is always 0: programs expect it beside `keys`, but no node counts the keys with
-//! a TTL. Not here: collecting the statistics (`server`).
+//! Invariant: a field either has the meaning that it has in Redis, or is left out.
+//! Not here: collecting the statistics (`server`), and counting keys (`keyspace`).
 
 use super::connection::{COMPATIBLE, status};
+use super::keyspace::Keyspace;
 use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Settings, Step, StepResult};
 use crate::wire::{Question, Request, Status};
+
+/// How many keys are listed unless the section `keyspace` is named. Libraries send a plain `INFO`
+/// for each connection, so it must be cheap.
+const SAMPLED_KEYS: u64 = 1_000;
+/// How many keys are listed for a client that names that section.
+const COUNTED_KEYS: u64 = 100_000;
 
 /// `INFO [section ...]`
 pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
@@ -19,23 +25,34 @@ pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Ask(
         Request::Question(Question::Status),
         Box::new(move |answer, _| {
-            Ok(Step::Done(Reply::text(render(&status(answer)?, figures, &sections))))
+            let status = status(answer)?;
+            let mut texts = render(&status, figures, &sections);
+            let reply = |texts: Vec<String>| Ok(Step::Done(Reply::text(texts.join("\r\n"))));
+            if !is_wanted("Keyspace", &sections) {
+                return reply(texts);
+            }
+            let is_named = sections.iter().any(|section| section == "keyspace");
+            let most = if is_named { COUNTED_KEYS } else { SAMPLED_KEYS };
+            Keyspace::new(status.keys, most).count(move |lines| {
+                texts.push(format!("# Keyspace\r\n{lines}"));
+                reply(texts)
+            })
         }),
     ))
 }
 
-fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> String {
-    let all = ["all", "default", "everything"];
-    let is_wanted = |name: &str| {
-        let named = |section: &String| {
-            *section == name.to_ascii_lowercase() || all.contains(&section.as_str())
-        };
-        wanted.is_empty() || wanted.iter().any(named)
-    };
+fn is_wanted(name: &str, wanted: &[String]) -> bool {
+    let names = [name, "all", "default", "everything"];
+    wanted.is_empty()
+        || wanted.iter().any(|it| names.iter().any(|name| it.eq_ignore_ascii_case(name)))
+}
+
+/// The wanted sections, except for the keyspace.
+fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> Vec<String> {
     let NodeStats { uptime, memory, clients, connections, commands } = figures;
     let health = status.health.clone();
     let count = |number: u64| number.to_string();
-    let sections: [(&str, Vec<(&str, String)>); 8] = [
+    let sections: [(&str, Vec<(&str, String)>); 7] = [
         (
             "Server",
             vec![
@@ -81,14 +98,13 @@ fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> String {
                 ("ringdove_health", health),
                 ("ringdove_members", status.members.to_string()),
                 ("ringdove_members_up", status.members_up.to_string()),
+                ("ringdove_keys", count(status.keys)),
             ],
         ),
-        ("Keyspace", vec![("db0", format!("keys={},expires=0,avg_ttl=0", status.keys))]),
     ];
     let section = |(name, fields): (&str, Vec<(&str, String)>)| {
         let lines = fields.into_iter().map(|(field, value)| format!("{field}:{value}\r\n"));
         format!("# {name}\r\n{}", lines.collect::<String>())
     };
-    let sections = sections.into_iter().filter(|(name, _)| is_wanted(name)).map(section);
-    sections.collect::<Vec<_>>().join("\r\n")
+    sections.into_iter().filter(|(name, _)| is_wanted(name, wanted)).map(section).collect()
 }

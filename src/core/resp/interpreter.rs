@@ -20,6 +20,8 @@ pub enum ScriptValue {
     Status(String),
     /// An error: a code in capitals, then a message.
     Error(String),
+    /// An error that Redis would not have. A script that ends with it writes nothing.
+    Refusal(String),
     /// A list.
     Array(Vec<ScriptValue>),
     /// A double. RESP2 gets a string.
@@ -49,8 +51,13 @@ pub trait Interpreter: std::fmt::Debug + Send + Sync {
     /// The SHA-1 digest of a source, in lower-case hexadecimal digits.
     fn digest(&self, source: &[u8]) -> String;
 
-    /// Compiles a source without running it. The error is the reply to the client.
-    fn check(&self, source: &[u8]) -> Result<(), String>;
+    /// Compiles a source without running it, and takes the time from `budget`. Returns the error
+    /// reply if the source is invalid.
+    fn check(
+        &self,
+        source: &[u8],
+        budget: &mut ScriptBudget,
+    ) -> Result<Option<String>, ScriptFailure>;
 
     /// Runs a script, and takes what it uses from `budget`. An error that it raises is its value.
     fn run(
@@ -105,7 +112,7 @@ impl ScriptValue {
             (Self::Integer(number), _) => return Reply::Number(number).encode(version, out),
             (Self::Bulk(bytes), _) => return Reply::Bulk(bytes).encode(version, out),
             (Self::Status(text), _) => return line('+', &text),
-            (Self::Error(text), _) => return line('-', &text),
+            (Self::Error(text) | Self::Refusal(text), _) => return line('-', &text),
             (Self::Double(number), Version::Three) => return line(',', &Self::text_of(number)),
             (Self::Double(number), Version::Two) => {
                 return Reply::text(Self::text_of(number)).encode(version, out);

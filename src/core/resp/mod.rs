@@ -19,6 +19,7 @@
 
 mod channels;
 mod chunks;
+mod command_flags;
 mod connection;
 mod databases;
 mod discovery;
@@ -31,6 +32,7 @@ mod info;
 mod interpreter;
 mod key_pages;
 mod keys;
+mod keyspace;
 mod locks;
 mod login;
 mod multi;

@@ -59,8 +59,13 @@ impl Transaction {
                 return Reply::Simple("QUEUED");
             }
         };
-        *self = Transaction { has_failed: true, ..Transaction::default() };
+        self.fail();
         error
+    }
+
+    /// Records that a command was refused, so that `EXEC` runs none.
+    pub fn fail(&mut self) {
+        *self = Transaction { has_failed: true, ..Transaction::default() };
     }
 
     /// The commands for `EXEC` to run, or its reply if it runs none.

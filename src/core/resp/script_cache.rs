@@ -4,13 +4,14 @@
 //! talks to needs a script, because requests carry the source.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
 
 use super::interpreter::Interpreter;
 use super::reply::Reply;
-use crate::wire::{SCRIPT_BYTES_MAX, ScriptFailure};
+use crate::wire::{SCRIPT_BYTES_MAX, ScriptBudget, ScriptFailure, ScriptShare};
 
 /// The most scripts in the cache. A further one replaces the least recently used.
 const SCRIPTS_MAX: usize = 1_024;
@@ -20,6 +21,8 @@ const SCRIPTS_MAX: usize = 1_024;
 pub struct Scripts {
     pub(super) interpreter: Box<dyn Interpreter>,
     cache: Mutex<Cache>,
+    /// The time that compiling takes on the threads of the clients.
+    share: Mutex<ScriptShare>,
 }
 
 #[derive(Debug, Default)]
@@ -32,7 +35,11 @@ struct Cache {
 impl Scripts {
     /// An empty cache.
     pub fn new(interpreter: impl Interpreter + 'static) -> Self {
-        Scripts { interpreter: Box::new(interpreter), cache: Mutex::default() }
+        Scripts {
+            interpreter: Box::new(interpreter),
+            cache: Mutex::default(),
+            share: Mutex::default(),
+        }
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -50,7 +57,7 @@ impl Scripts {
     }
 
     /// Adds a script if it compiles, and returns its digest.
-    pub(super) fn load(&self, source: &[u8]) -> Result<String, Reply> {
+    pub(super) fn load(&self, source: &[u8], now_ms: u64) -> Result<String, Reply> {
         if source.len() > SCRIPT_BYTES_MAX {
             return Err(Reply::error(ScriptFailure::Source));
         }
@@ -58,7 +65,7 @@ impl Scripts {
         if self.get(digest.as_bytes()).is_some() {
             return Ok(digest);
         }
-        self.interpreter.check(source).map_err(Reply::Error)?;
+        self.check(source, now_ms)?;
         let Cache { sources, uses } = &mut *self.cache();
         if sources.len() >= SCRIPTS_MAX
             && let Some(oldest) = sources.values().map(|(_, used)| *used).min()
@@ -68,6 +75,24 @@ impl Scripts {
         *uses += 1;
         sources.insert(digest.clone(), (Bytes::copy_from_slice(source), *uses));
         Ok(digest)
+    }
+
+    /// Compiles a source within the limits that running it has.
+    fn check(&self, source: &[u8], now_ms: u64) -> Result<(), Reply> {
+        let share = || self.share.lock().unwrap_or_else(PoisonError::into_inner);
+        let limit = share().limit(Duration::from_millis(now_ms));
+        let time = limit.unwrap_or(ScriptBudget::FULL.time);
+        let mut budget = ScriptBudget { time, ..ScriptBudget::FULL };
+        let checked = self.interpreter.check(source, &mut budget);
+        share().record(time - budget.time);
+        match checked {
+            Ok(None) => Ok(()),
+            Ok(Some(invalid)) => Err(Reply::Error(invalid)),
+            Err(ScriptFailure::Time) if limit.is_some() => {
+                Err(Reply::Error(format!("TRYAGAIN {}; try again later", ScriptFailure::Busy)))
+            }
+            Err(failure) => Err(Reply::error(format!("{failure} to compile; simplify it"))),
+        }
     }
 
     /// Removes all scripts.

@@ -52,7 +52,7 @@ pub fn load_early(settings: &Settings, arguments: &Arguments) {
 
 fn load(settings: &Settings, source: &[u8]) -> Result<String, Reply> {
     forbids_writes(source)?;
-    scripts(settings)?.load(source)
+    scripts(settings)?.load(source, settings.now_ms)
 }
 
 /// Whether a first line such as `#!lua flags=no-writes` makes the script read-only.
@@ -86,6 +86,10 @@ fn forbids_writes(source: &[u8]) -> Result<bool, Reply> {
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA`, `EVAL_RO` and `EVALSHA_RO`
 pub fn eval(settings: &Settings, arguments: &Arguments) -> PlanResult {
     let (scripts, name) = (scripts(settings)?, arguments[0].to_ascii_uppercase());
+    let missing = || Reply::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned());
+    if name.starts_with(b"EVALSHA") && arguments[1].len() != 40 {
+        return Err(missing());
+    }
     let count = usize::try_from(number(&arguments[2])?)
         .map_err(|_| Reply::error("Number of keys can't be negative"))?;
     let (keys, rest) = arguments[3..]
@@ -99,7 +103,6 @@ pub fn eval(settings: &Settings, arguments: &Arguments) -> PlanResult {
         )
     })?;
     let (source, digest) = if name.starts_with(b"EVALSHA") {
-        let missing = || Reply::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned());
         (scripts.get(&arguments[1]).ok_or_else(missing)?, arguments[1].clone())
     } else {
         (arguments[1].clone(), Bytes::from(load(settings, &arguments[1])?))

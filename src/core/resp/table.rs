@@ -1,19 +1,26 @@
 //! The table of commands: each one's name, arity, key positions and handler.
 
+use bytes::Bytes;
+
 use super::failover::{cluster, sentinel};
+use super::multi::Transaction;
 use super::parse::Arguments;
 use super::pubsub;
 use super::reply::Reply;
 use super::running::REQUESTS_MAX;
 use super::step::{
-    EXCERPT_BYTES, Settings, Step, StepResult, Watch, excerpt, unknown_subcommand, wrong_arity,
+    EXCERPT_BYTES, Settings, Step, StepResult, Watch, excerpt, number, syntax, unknown_subcommand,
+    wrong_arity,
 };
 use super::types::batch::{Batch, Handlers};
 use super::types::{
     self, PlanResult, algebra, exclusive, leases, members, rename, sorted, strings,
 };
 use super::unsupported::reason;
-use super::{connection, databases, expiry, extensions, info, keys, scan, scripts, step, watch};
+use super::{
+    command_flags, connection, databases, expiry, extensions, glob, info, keys, scan, scripts,
+    step, watch,
+};
 use crate::ring::Token;
 use crate::types::MEMBER_BYTES_MAX;
 
@@ -91,9 +98,12 @@ impl Command {
     pub fn info(&self) -> Reply {
         let mut flags = match self.kind {
             Kind::Reads | Kind::Waits => vec![Reply::Simple("readonly")],
+            // Whether a script writes is not known before it runs.
+            _ if self.keys == SCRIPT => Vec::new(),
             Kind::Writes | Kind::Changes | Kind::Renews => vec![Reply::Simple("write")],
             Kind::Connection | Kind::Other => Vec::new(),
         };
+        flags.extend(command_flags::of(self.name).map(Reply::Simple));
         flags.extend((self.keys == SCRIPT).then_some(Reply::Simple("movablekeys")));
         let (first, last, step) = if self.keys == SCRIPT { NONE } else { self.keys };
         Reply::Array(vec![
@@ -254,7 +264,21 @@ pub static COMMANDS: &[Command] = &[
     Command::new("PUNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
 ];
 
-/// `COMMAND [COUNT | DOCS | INFO | LIST]`
+const COMMAND_HELP: [&str; 11] = [
+    "COMMAND [<subcommand> [<arg> ...]]. By itself it describes all commands. Subcommands are:",
+    "COUNT",
+    "    Return the number of commands.",
+    "LIST [FILTERBY PATTERN <pattern>]",
+    "    Return the names of the commands.",
+    "INFO [<name> ...]",
+    "    Return the arity, the flags and the key positions of each command.",
+    "GETKEYS <command> <arg> [<arg> ...]",
+    "    Return the arguments that are keys.",
+    "DOCS",
+    "    Accepted, and returns nothing.",
+];
+
+/// `COMMAND [COUNT | DOCS | GETKEYS | HELP | INFO | LIST]`
 fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
     let named = |arguments: &Arguments| -> Vec<Reply> {
         let names = arguments[2..].iter().map(|name| name.to_ascii_uppercase());
@@ -275,18 +299,72 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
         Some(b"INFO") => Reply::Array(named(arguments)),
         Some(b"COUNT") if arguments.len() > 2 => return Err(wrong_arity("command|count")),
         Some(b"COUNT") => Reply::Number(COMMANDS.len() as i64),
-        Some(b"LIST") => {
-            Reply::Array(COMMANDS.iter().map(|it| Reply::text(it.name.to_lowercase())).collect())
-        }
+        Some(b"LIST") => list(&arguments[2..])?,
+        Some(b"GETKEYS") if arguments.len() < 4 => return Err(wrong_arity("command|getkeys")),
+        Some(b"GETKEYS") => keys_of(&arguments[2..].iter().cloned().collect())?,
+        Some(b"HELP") if arguments.len() > 2 => return Err(wrong_arity("command|help")),
+        Some(b"HELP") => Reply::Array(COMMAND_HELP.map(Reply::Simple).into()),
         // `redis-cli` requests the documentation at every start, and works without it.
         Some(b"DOCS") => Reply::Map(Vec::new()),
         Some(_) => return Err(unknown_subcommand(arguments)),
     }))
 }
 
+/// `COMMAND LIST [FILTERBY PATTERN pattern]`
+fn list(filter: &[Bytes]) -> Result<Reply, Reply> {
+    let words = Vec::from_iter(filter.iter().take(4).map(|word| word.to_ascii_lowercase()));
+    let pattern = match Vec::from_iter(words.iter().map(Vec::as_slice))[..] {
+        [] => &b"*"[..],
+        [b"filterby", b"pattern", pattern] => pattern,
+        [b"filterby", b"module" | b"aclcat", _] => {
+            return Err(Reply::error("commands have no modules or categories; filter by PATTERN"));
+        }
+        _ => return Err(syntax()),
+    };
+    let names = COMMANDS.iter().map(|it| it.name.to_lowercase());
+    Ok(Reply::Array(
+        names.filter(|it| glob::matches(pattern, it.as_bytes())).map(Reply::text).collect(),
+    ))
+}
+
+/// The reply to `COMMAND GETKEYS`, by which cluster clients route commands with `movablekeys`.
+fn keys_of(arguments: &Arguments) -> Result<Reply, Reply> {
+    let command = find(&arguments[0]).ok_or_else(|| Reply::error("Invalid command specified"))?;
+    if command.keys == NONE {
+        return Err(Reply::error("The command has no key arguments"));
+    }
+    if !command.takes(arguments.len()) {
+        return Err(Reply::error("Invalid number of arguments specified for command"));
+    }
+    let mut footprint = Footprint::of(arguments);
+    if command.keys == SCRIPT {
+        let count = number(&arguments[2]).ok().and_then(|count| usize::try_from(count).ok());
+        footprint.keys.1 = count.filter(|count| *count <= arguments.len() - 3).unwrap_or(0);
+    }
+    Ok(Reply::Array(footprint.keys(arguments).cloned().map(Reply::Bulk).collect()))
+}
+
+/// Spoils the open transaction after an invalid command that is never queued, such as `WATCH`
+/// without a key. An invalid `EXEC` ends it. Returns the reply.
+#[cold]
+fn reject(settings: &mut Settings, arguments: &Arguments, error: Reply) -> Reply {
+    if arguments.len() > 1 && arguments[0].eq_ignore_ascii_case(b"EXEC") && settings.login.is_in() {
+        settings.transaction = None;
+        settings.watch = None;
+        let why = "wrong number of arguments for 'exec' command";
+        return Reply::Error(format!("EXECABORT Transaction discarded because of: {why}"));
+    }
+    if let Some(transaction) =
+        settings.transaction.as_mut().filter(|_| !Transaction::queues(&arguments[0]))
+    {
+        transaction.fail();
+    }
+    error
+}
+
 /// Checks a command and calls its handler.
 pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let command = check(settings, arguments)?;
+    let command = check(settings, arguments).map_err(|error| reject(settings, arguments, error))?;
     match (command.begin, command.plan) {
         // Only a plan can be serial, and only a batch can run one that has several keys.
         (Some(_), Some(_)) if settings.reads_serially && command.kind == Kind::Reads => {
@@ -301,6 +379,7 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 const HANDLERS: Handlers = Handlers {
     plan: |settings, arguments| Some(find(&arguments[0])?.plan?(settings, arguments)),
     begin: |settings, arguments| step::unknown_if_partly_done(begin(settings, arguments), false),
+    compiles: scripts::is_script,
     writes: |arguments| Footprint::of(arguments).writes,
     has_keys: |arguments| {
         find(&arguments[0]).is_some_and(|it| !matches!(it.kind, Kind::Connection | Kind::Other))
@@ -395,6 +474,12 @@ impl Footprint {
     /// The number of keys that the command names.
     pub fn key_count(&self) -> usize {
         self.keys.1
+    }
+
+    /// The keys that the command names.
+    pub fn keys<'a>(&self, arguments: &'a Arguments) -> impl Iterator<Item = &'a Bytes> + use<'a> {
+        let (first, count, step) = self.keys;
+        (0..count).map(move |key| &arguments[first + key * step])
     }
 
     /// The hashes of the command's distinct keys, or none if it runs alone.

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The most bytes of a script's source. Compiling cannot be interrupted, and takes quadratic time
-/// at worst.
+/// The most bytes of a script's source. It also keeps the counters of Lua's lexer from overflowing.
 pub const SCRIPT_BYTES_MAX: usize = 32 << 10;
 /// The most memory of a running script.
 pub const SCRIPT_MEMORY_MAX: usize = 8 << 20;

@@ -11,10 +11,18 @@ use crate::key::Key;
 /// must end with that failure.
 pub type RunCommand<'a> = dyn FnMut(&Command) -> Result<CommandResult, ScriptFailure> + 'a;
 
+/// How a script has ended.
+#[derive(Debug)]
+pub struct ScriptReply {
+    /// The encoded reply, which is an error if the script has raised one.
+    pub encoded: Bytes,
+    /// Whether the script's writes must be undone, because it failed where Redis would go on.
+    pub discards_writes: bool,
+}
+
 /// Runs scripts for a shard.
 pub trait ScriptEngine: Send + Sync {
-    /// Runs a script on `key` at the time `now_ms`, and takes what it uses from `budget`. Returns
-    /// its encoded reply, which is an error if the script has raised one.
+    /// Runs a script on `key` at the time `now_ms`, and takes what it uses from `budget`.
     fn run(
         &self,
         script: &Script,
@@ -22,5 +30,5 @@ pub trait ScriptEngine: Send + Sync {
         now_ms: u64,
         budget: &mut ScriptBudget,
         run_command: &mut RunCommand<'_>,
-    ) -> Result<Bytes, ScriptFailure>;
+    ) -> Result<ScriptReply, ScriptFailure>;
 }

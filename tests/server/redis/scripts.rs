@@ -187,3 +187,102 @@ fn in_a_split_only_the_majority_runs_scripts() {
     });
     assert_eq!(seen, Reply::bulk("2"));
 }
+
+impl Redis {
+    /// Runs a script when slow scripts have time again.
+    fn eval_patiently(&mut self, script: &str, key: &str) -> Reply {
+        eventually("slow scripts have time again", || match self.eval(script, key) {
+            Reply::Error(line) if line.starts_with("TRYAGAIN") => Err(line),
+            reply => Ok(reply),
+        })
+    }
+}
+
+#[test]
+fn a_script_that_fails_where_redis_would_go_on_writes_nothing() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = client(&cluster, 0);
+    let write = "redis.call('HINCRBY', 'h', 'n', 1)";
+    for refused in [
+        "redis.call('SET', 'other', 1)",
+        "redis.call('GET', '')",
+        "redis.call('PUBLISH', 'news', 1)",
+        "redis.call('HPERSIST', 'h', 'FIELDS', 1, 'n')",
+        "redis.call('SET', 'h', 1, 'IFDEQ', 'a')",
+        "redis.call('HSET', 'h', ('f'):rep(4097), 1)",
+        "redis.call('HRANDFIELD', 'h', -5000)",
+        "redis.call('HINCRBYFLOAT', 'h', 'f', '1e30')",
+        "return redis.pcall('TIME')",
+        "return redis.pcall('TIME')[1] + 1",
+        "return cjson.encode({})",
+        "redis.setresp(3)",
+        "redis.set_repl(redis.REPL_ALL)",
+        "string.find(('a'):rep(300), ('a?'):rep(300))",
+    ] {
+        assert_error(redis.eval_patiently(&format!("{write} {refused}"), "h"), "discarded");
+        assert_eq!(redis.ask("EXISTS h"), Reply::Number(0), "{refused}");
+    }
+    for kept in ["redis.pcall('TIME')", "redis.call('MULTI')", "redis.call('no')", "return typo"] {
+        redis.eval_patiently(&format!("{write} {kept}"), "h");
+        assert_eq!(redis.ask("DEL h"), Reply::Number(1), "{kept}");
+    }
+}
+
+#[test]
+fn a_transaction_loses_only_the_writes_of_its_refused_script() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = client(&cluster, 0);
+    redis.pipeline(&["ZADD z 1 a", "MULTI", "ZADD z 2 b"]);
+    let script = "redis.call('ZPOPMIN', 'z', 2) redis.call('ZADD', 'z', 0, 'x')
+                  redis.call('EXPIRE', 'z', 99) redis.call('ZRANK', 'z', 'x') redis.call('TIME')";
+    redis.eval(script, "z");
+    redis.pipeline(&["ZADD z 3 c", "ZRANGE z 0 -1"]);
+    let replies = redis.ask("EXEC");
+    assert_error(replies.items()[1].clone(), "discarded");
+    assert_eq!(replies.items()[3], bulks("a b c"));
+    let seen = client(&cluster, 1).pipeline(&["ZRANGE z 0 -1", "TTL z"]);
+    assert_eq!(seen, [bulks("a b c"), Reply::Number(-1)]);
+}
+
+#[test]
+fn the_source_and_what_a_command_reads_are_limited() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = client(&cluster, 0);
+    let padded = |bytes: usize| format!("{:>bytes$}", "return 1");
+    assert_eq!(redis.eval_patiently(&padded(32_768), "k"), Reply::Number(1));
+    assert_error(redis.eval_patiently(&padded(32_769), "k"), "at most 32 KiB");
+    redis.run(&["SET", "k", &"v".repeat(1 << 20)]);
+    let mget = |count| format!("return #redis.call('MGET'{})", ", 'k'".repeat(count));
+    assert_eq!(redis.eval_patiently(&mget(7), "k"), Reply::Number(7));
+    assert_error(redis.eval_patiently(&mget(200), "k"), "8 MiB of memory");
+}
+
+#[test]
+fn a_script_may_visit_16384_members() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = client(&cluster, 0);
+    redis.ask(&format!("SADD s{}", String::from_iter((0..16_384).map(|at| format!(" {at}")))));
+    let script = "return #redis.call('SMEMBERS', 's')";
+    match redis.eval_patiently(script, "s") {
+        Reply::Number(count) => assert_eq!(count, 16_384),
+        // An unoptimised build may use up its time while it converts the members.
+        other => assert_error(other, "CPU time"),
+    }
+    redis.ask("SADD s last");
+    assert_error(redis.eval_patiently(script, "s"), "16384 members");
+}
+
+#[test]
+fn a_watched_transaction_with_several_scripts_stays_one_operation() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = client(&cluster, 0);
+    let incr = "EVAL return(redis.call('INCR','n')) 1 n";
+    let mut run = |between| {
+        redis.pipeline(&["WATCH n", between, "MULTI", incr, incr, "SCRIPT LOAD return", "PING"]);
+        redis.ask("EXEC")
+    };
+    assert_eq!(run("SET n 5"), Reply::Null);
+    let replies = run("GET n");
+    assert_eq!(replies.items()[..2], [6, 7].map(Reply::Number));
+    assert_eq!(replies.items()[3].text(), "PONG");
+}

@@ -19,6 +19,7 @@ pub fn check(input: &[u8]) {
             let part = match capture {
                 Capture::Position(at) => at..at,
                 Capture::Text(part) => part,
+                Capture::Unfinished => continue,
             };
             assert!(whole.start <= part.start && part.start <= part.end && part.end <= whole.end);
         }

@@ -27,6 +27,8 @@ pub struct Handlers {
     pub plan: fn(&Settings, &Arguments) -> Option<PlanResult>,
     /// Starts a command on its own.
     pub begin: fn(&mut Settings, &Arguments) -> StepResult,
+    /// Whether a command may compile a script, which can take a whole turn.
+    pub compiles: fn(&Arguments) -> bool,
     /// Whether a command may write.
     pub writes: fn(&Arguments) -> bool,
     /// Whether a command reads or writes any key.
@@ -41,6 +43,8 @@ pub struct Batch {
     /// The commands that are translated and have no reply yet.
     planned: Vec<Result<Planned, Reply>>,
     parts: VecDeque<Part>,
+    /// While the translation is interrupted, the index of each key in `parts`.
+    translating: Option<HashMap<Key, usize>>,
     replies: Vec<Reply>,
     /// The error that has ended the batch.
     failure: Option<Reply>,
@@ -70,6 +74,7 @@ impl Batch {
             waiting: commands.into(),
             planned: Vec::new(),
             parts: VecDeque::new(),
+            translating: None,
             replies: Vec::new(),
             failure: None,
             wrote: false,
@@ -81,17 +86,24 @@ impl Batch {
         let yield_at = settings.held + STEP_BYTES;
         while self.failure.is_none() {
             if settings.held >= yield_at {
-                return Ok(Step::Yield(Box::new(|(), settings| self.advance(settings))));
+                return self.advance_later();
             }
-            if let Some(Part { calls, places }) = self.parts.pop_front() {
+            if self.translating.is_none()
+                && let Some(Part { calls, places }) = self.parts.pop_front()
+            {
                 let run = if self.is_transaction { Run::of_transaction } else { Run::of };
                 return run(calls).then(settings, move |run, settings| {
                     self.end_part(run, &places, settings);
                     self.advance(settings)
                 });
             }
-            self.collect_replies();
+            if self.translating.is_none() {
+                self.collect_replies();
+            }
             self.plan(settings);
+            if self.translating.is_some() {
+                return self.advance_later();
+            }
             if !self.planned.is_empty() {
                 continue;
             }
@@ -103,6 +115,9 @@ impl Batch {
                 Ok(Step::Done(reply)) | Err(reply) => {
                     settings.held += reply.size();
                     self.replies.push(reply);
+                    if (self.handlers.compiles)(&arguments) {
+                        return self.advance_later();
+                    }
                 }
                 step => {
                     return and_then(step, settings, move |reply, settings| {
@@ -116,10 +131,19 @@ impl Batch {
         self.finish()
     }
 
+    fn advance_later(self) -> StepResult {
+        Ok(Step::Yield(Box::new(|(), settings| self.advance(settings))))
+    }
+
     /// Like [`Batch::advance`] for a transaction that runs only if a key has this version. The
     /// check and the commands are one serial operation, so they must all be for that key.
     pub fn advance_if(mut self, key: Key, version: u64, settings: &mut Settings) -> StepResult {
         self.plan(settings);
+        if self.translating.is_some() {
+            return Ok(Step::Yield(Box::new(move |(), settings| {
+                self.advance_if(key, version, settings)
+            })));
+        }
         let Part { mut calls, places } = self.parts.pop_front().unwrap_or_default();
         if !self.parts.is_empty()
             || calls.iter().any(|call| call.key != key)
@@ -141,13 +165,13 @@ impl Batch {
         })
     }
 
-    /// Translates the next commands, up to one that has no plan.
+    /// Translates the next commands, up to one that has no plan. It is interrupted after a script.
     fn plan(&mut self, settings: &Settings) {
-        let mut parts = HashMap::default();
+        let mut parts = self.translating.take().unwrap_or_default();
         while let Some(plan) =
             self.waiting.front().and_then(|it| (self.handlers.plan)(settings, it))
         {
-            self.waiting.pop_front();
+            let compiles = self.waiting.pop_front().is_some_and(|it| (self.handlers.compiles)(&it));
             let command = self.planned.len();
             self.planned.push(plan.map(|plan| {
                 let writes = plan.calls.iter().any(|call| call.command.writes());
@@ -162,6 +186,10 @@ impl Batch {
                 }
                 Planned { combine: plan.combine, writes, replies }
             }));
+            if compiles {
+                self.translating = Some(parts);
+                return;
+            }
         }
     }
 

@@ -10,7 +10,7 @@ use crate::resp::glob;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, number, syntax, wrong_arity};
-use crate::types::{Content, DataType};
+use crate::types::{Content, DataType, Score};
 use crate::wire::{Command, CommandResult, Increment};
 
 /// The number of members in a page unless `COUNT` says otherwise.
@@ -56,6 +56,9 @@ pub fn hincrby(settings: &Settings, arguments: &Arguments) -> PlanResult {
 
 /// `HINCRBYFLOAT key field increment`
 pub fn hincrbyfloat(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    if Score::parse(&arguments[3]).is_some_and(|by| by.get().is_infinite()) {
+        return Err(Reply::error("value is NaN or Infinity"));
+    }
     let by = decimal(&arguments[3])?;
     Plan::standard(
         settings,
@@ -142,12 +145,21 @@ pub fn sample(settings: &Settings, arguments: &Arguments) -> PlanResult {
         return Err(syntax());
     }
     let count = number(count)?;
+    if count == i64::MIN {
+        let most = i64::MAX;
+        return Err(Reply::error(format!(
+            "value is out of range, value must between -{most} and {most}"
+        )));
+    }
     let option = if data_type == DataType::Hash { b"WITHVALUES" } else { b"WITHSCORES" };
     let contents = match &arguments[3..] {
         [] => false,
         [given] if given.eq_ignore_ascii_case(option) => true,
         _ => return Err(syntax()),
     };
+    if contents && count.abs() > i64::MAX / 2 {
+        return Err(Reply::error("value is out of range"));
+    }
     let command =
         Command::Sample { data_type, count: count.unsigned_abs(), distinct: count > 0, contents };
     Plan::list(

@@ -8,15 +8,13 @@ use std::time::Duration;
 use super::{Command, Raw, name_of};
 
 /// The beginnings of the command forms that never get an argument too few or too many.
-pub const ALWAYS_WELL_FORMED: [&str; 5] = [
+pub const ALWAYS_WELL_FORMED: [&str; 4] = [
     // Redis lacks these commands, so it cannot tell what is wrong with them.
     "RD.",
     // Redis 7.0 lacks the option `WITHSCORE`, and so has another arity.
     "ZSCORE|ZRANK",
     // Redis 7.0 applies the options before a wrong one; a node applies none.
     "HELLO",
-    // Redis has an error of its own for this, which also ends a transaction.
-    "EXEC",
     // Without its count, each server would take another member.
     "SPOP",
 ];
@@ -121,7 +119,7 @@ const DIFFERENCES: &[Difference] = &[
     }),
     (
         &["COMMAND INFO"],
-        "a node has fewer flags, no categories and no key specifications",
+        "a node has no categories and no key specifications, and `introspection.rs` compares flags",
         |case| {
             let basics = |info: &Raw| [0, 1, 3, 4, 5].map(|at| info.items.get(at).cloned());
             let all = |reply: &Raw| reply.items.iter().map(basics).collect::<Vec<_>>();

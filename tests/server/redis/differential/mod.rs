@@ -5,6 +5,9 @@
 
 mod commands;
 mod differences;
+mod introspection;
+#[cfg(feature = "lua")]
+mod lua;
 
 use std::collections::BTreeSet;
 use std::fmt;

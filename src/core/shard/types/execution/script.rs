@@ -3,14 +3,16 @@
 //! Invariant: a script never pauses. It runs only in a serial request, whose writes are dropped
 //! when it is abandoned.
 
-use super::{Execution, Progress, Stop};
+use super::{Draft, Execution, Progress, Stop};
 use crate::storage::Disk;
 use crate::wire::{Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure};
 
 /// How many steps of a script take about as long as visiting a member.
 const STEPS_PER_MEMBER: u64 = 200;
-/// A larger script is not started while time is short. Compiling it, or one instruction on its
-/// arguments, could take long and cannot be interrupted.
+/// How many steps of a script take about as long as applying a delta again.
+const STEPS_PER_REPLAY: u64 = 50;
+/// A larger script is not started while time is short. One instruction on its arguments could take
+/// long, and cannot be interrupted.
 const SHORT_SCRIPT_BYTES: usize = 4 << 10;
 
 impl<D: Disk> Execution<'_, D> {
@@ -26,6 +28,8 @@ impl<D: Disk> Execution<'_, D> {
         }
         let time = limit.map_or(left, |it| it.min(left));
         let (mut budget, mut stop) = (ScriptBudget { time, ..self.script_budget }, None);
+        let deltas_before = self.draft.deltas.len();
+        let extended_before = self.extended;
         let reply = engine.run(script, key, now.wall_ms, &mut budget, &mut |command| {
             self.called_by(script, command).map_err(|why| {
                 stop = Some(why);
@@ -34,14 +38,30 @@ impl<D: Disk> Execution<'_, D> {
         });
         let took = time - budget.time;
         self.core.script_share.record(took);
+        if reply.as_ref().is_ok_and(|reply| reply.discards_writes) {
+            self.keep_only_deltas(deltas_before);
+            self.extended = extended_before;
+            budget.steps = budget.steps.saturating_sub(deltas_before as u64 * STEPS_PER_REPLAY);
+        }
         // They count as taken, so that fewer further requests run before other keys get a turn.
         self.steps_given += ((self.script_budget.steps - budget.steps) / STEPS_PER_MEMBER) as usize;
         self.script_budget = ScriptBudget { time: left - took, ..budget };
-        reply.map(CommandResult::Script).map_err(|failure| match (failure, stop) {
+        reply.map(|it| CommandResult::Script(it.encoded)).map_err(|failure| match (failure, stop) {
             (_, Some(stop)) => stop,
             (ScriptFailure::Time, _) if time < left => Stop::Script(ScriptFailure::Busy),
             _ => Stop::Script(failure),
         })
+    }
+
+    /// Builds the scratch copy again from its first `count` deltas.
+    fn keep_only_deltas(&mut self, count: usize) {
+        let clock = self.core.store.clock(self.token.slot()).clone();
+        let empty =
+            Draft { fence: self.draft.fence, ..Draft::on_scratch(self.next_dot().actor, clock) };
+        let mut deltas = std::mem::replace(self.draft, empty).deltas;
+        // The order of a sorted set has followed the scratch copy.
+        deltas.drain(count..).for_each(|(key, _)| self.core.orders.note_change(&key));
+        self.replay(deltas);
     }
 
     /// The complete result of a command that a script calls.

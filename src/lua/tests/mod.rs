@@ -1,5 +1,7 @@
 //! The interpreter on its own, with a stand-in for the commands.
 
+mod limits;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,7 +50,7 @@ fn error(text: &str) -> ScriptValue {
 
 fn error_of(source: &str) -> String {
     match run(source) {
-        Ok(ScriptValue::Error(line)) => line,
+        Ok(ScriptValue::Error(line) | ScriptValue::Refusal(line)) => line,
         other => panic!("{source}: {other:?}"),
     }
 }
@@ -101,7 +103,7 @@ fn errors_name_the_script_and_the_line() {
         let digest = Lua51::default().digest(source.as_bytes());
         assert_eq!(error_of(source), format!("{start} script: {digest}, on @user_script:{line}."));
     }
-    let refused = Lua51::default().check(b"return (").unwrap_err();
+    let refused = Lua51::default().check(b"return (", &mut { PATIENT }).unwrap().unwrap();
     assert!(refused.starts_with("ERR Error compiling script (new function): user_script:1: "));
 }
 
@@ -113,10 +115,10 @@ fn a_script_reaches_nothing_outside_and_loads_no_code() {
         let line = error_of(&format!("return {name}"));
         assert!(line.contains(&format!("nonexistent global variable '{name}'")), "{line}");
     }
-    assert_eq!(run("return {type(('').dump), type(getmetatable(_G))}"), Ok(bulks("nil boolean")));
+    assert_eq!(run("return {type(('').dump), type(getmetatable(_G))}"), Ok(bulks("nil table")));
     let bytecode = mlua::Lua::new().load("return 1").into_function().unwrap().dump(false);
     let lua = Lua51::default();
-    assert!(lua.check(&bytecode).is_err());
+    assert!(lua.check(&bytecode, &mut { PATIENT }).unwrap().is_some());
     let program = Program { source: &bytecode, keys: &[], arguments: &[] };
     let value = lua.run(program, &mut { PATIENT }, &mut |_| Ok(Null));
     assert!(matches!(value, Ok(ScriptValue::Error(line)) if line.contains("binary chunk")));
@@ -131,7 +133,9 @@ fn a_script_leaves_nothing_for_the_next() {
     let after_seed =
         || Vec::from_iter([seeded, "return {math.random(1e9), math.random(1e9)}"].map(run));
     assert_ne!(after_seed(), after_seed());
-    run("rawset(_G, 'x', 1) string.x = 1 redis.x = 1 getmetatable('').x = 1");
+    for table in ["_G", "string", "redis", "getmetatable('')"] {
+        assert!(error_of(&format!("rawset({table}, 'x', 1)")).contains("readonly table"));
+    }
     let seen = run("return rawget(_G, 'x') or string.x or redis.x or getmetatable('').x or 'none'");
     assert_eq!(seen, bulk("none"));
 }
@@ -142,7 +146,8 @@ fn a_script_beyond_a_limit_is_abandoned_whatever_it_catches() {
     let table = [
         ("while true do end", Steps),
         ("local function f() return f() end f()", Steps),
-        ("string.rep('x', 1e9)", Steps),
+        ("string.rep('x', 1e9)", Memory),
+        ("string.gsub(('x'):rep(1e4), '.+', ('%0'):rep(1e4))", Memory),
         ("string.find(('a'):rep(40), ('a*'):rep(40) .. 'b')", Steps),
         ("string.find(('a'):rep(9000), ('a'):rep(4000) .. 'b', 1, true)", Steps),
         ("string.gsub(('a'):rep(9000), '.-b', '')", Steps),
@@ -197,7 +202,7 @@ fn extreme_arguments_and_deep_recursion_are_ordinary_errors() {
     let budget = ScriptBudget { steps: 2_000_000, ..PATIENT };
     for (source, expected) in table {
         let value = run_with(&Lua51::default(), source, &[], budget);
-        let is_expected = matches!(&value, Ok(ScriptValue::Error(line)) if line.contains(expected));
+        let is_expected = matches!(&value, Ok(ScriptValue::Error(line) | ScriptValue::Refusal(line)) if line.contains(expected));
         assert!(is_expected, "{source}: {value:?}");
     }
     // Around this number, the references that Rust can hold into one Lua state run out.
@@ -222,13 +227,11 @@ fn random_patterns_match_as_in_lua() {
         end
         show(pcall(string.find, s, p, from, true))
         show(pcall(string.match, s, p, from))
-        -- Lua reports an unfinished capture only where it uses the capture.
-        if pcall(function() for a, b in s:gmatch(p) do show(true, a, b) end end) and pcall(string.match, s, p) then
-          show(pcall(string.find, s, '.?' .. p, from))
-          show(pcall(string.gsub, s, p, with))
-          show(pcall(string.gsub, s, p, {a = 1, b = false}, 2))
-          show(pcall(string.gsub, s, p, function(a, b) return b end))
-        end
+        show(pcall(function() for a, b in s:gmatch(p) do show(true, a, b) end end))
+        show(pcall(string.find, s, p, from))
+        show(pcall(string.gsub, s, p, with))
+        show(pcall(string.gsub, s, p, {a = 1, b = false}, 2))
+        show(pcall(string.gsub, s, p, function(a, b) return b end))
         return table.concat(shown, '|')";
     let items = "a a b . . %a %d %S %p %% [ab] [^a] [a-c%d] []] * * + - ? ( ) (.) (a*) () %1 %b() \
                  %f[%w] ^ $ [ ] %";
