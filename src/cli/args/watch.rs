@@ -25,9 +25,9 @@ With --prefix, a line is `changed` or `conflict`, a tab and a key. It says only 
 be read again, and may be repeated. The line `started` says that all later changes will be printed,
 and `reset` that some may have been missed. To mirror the keys, list them after either line.
 
-Keys and values that do not fit on a line are escaped; -o json prints them exactly. The command waits
-for a cluster that does not run yet, and goes on through failures of nodes. With both --count and
---for, it exits with 9 if the time ends first.";
+Keys and values that do not fit on a line are escaped; -o json prints them exactly. The command
+waits for a cluster that does not run yet, and goes on through failures of nodes. With both --count
+and --for, it exits with 9 if the time ends first.";
 
 /// The arguments of `watch`.
 #[derive(Debug, Clone, Args)]
