@@ -239,6 +239,10 @@ pub enum Rule {
     AntiEntropyRenewals,
     /// A key list does not treat a value as deleted because one replica considers it expired.
     ListHidden,
+    /// A list that needs all clocks asks again at once, and not by a timer that is already due.
+    ListAsksAgain,
+    /// A list names the TTL records of a collection, so a replica that missed one cannot hide it.
+    ListNamesTtl,
     /// The context of a read does not cover a value that was hidden without being deleted.
     HiddenIsUnseen,
     /// A local request counts only the members in its coordinator's zone.
@@ -285,6 +289,12 @@ pub enum Rule {
     TtlRecordEnded,
     /// A counter or collection is deleted as expired only after a majority was asked, if one is up.
     ExpiryAsksMajority,
+    /// Without a majority, only an available write deletes what seems to have expired.
+    ExpiryNeedsMajority,
+    /// An ended TTL record stays until every replica has it, so that it meets all late writes.
+    EndedTtlStays,
+    /// A key that has outlived its TTL through a concurrent write gets that TTL again.
+    TtlAgain,
     /// A claim or a proposal is beaten by a higher ballot of its turn.
     SerialHigher,
     /// A claim or a proposal is beaten if its turn is over.
@@ -297,6 +307,8 @@ pub enum Rule {
     SerialConfirm,
     /// A serial read asks again if several turns have reached its copy during its round.
     SerialNoGap,
+    /// A serial read does not use a copy that a page or a repair has changed during its round.
+    SerialWholeTurn,
     /// A beaten coordinator runs its commands again only if its proposal has not won.
     SerialOnce,
     /// A replica that may be part of a lost majority votes only under a new epoch.
@@ -362,7 +374,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 154] = [
+    pub const ALL: [Rule; 160] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -461,6 +473,8 @@ impl Rule {
         Rule::OwnCopyAgain,
         Rule::AntiEntropyRenewals,
         Rule::ListHidden,
+        Rule::ListAsksAgain,
+        Rule::ListNamesTtl,
         Rule::HiddenIsUnseen,
         Rule::OwnZoneCounts,
         Rule::RelayCountsOnce,
@@ -484,12 +498,16 @@ impl Rule {
         Rule::TtlRecordBegan,
         Rule::TtlRecordEnded,
         Rule::ExpiryAsksMajority,
+        Rule::ExpiryNeedsMajority,
+        Rule::EndedTtlStays,
+        Rule::TtlAgain,
         Rule::SerialHigher,
         Rule::SerialOver,
         Rule::SerialAdopt,
         Rule::SerialOpen,
         Rule::SerialConfirm,
         Rule::SerialNoGap,
+        Rule::SerialWholeTurn,
         Rule::SerialOnce,
         Rule::SerialNewEpoch,
         Rule::SweepMarks,

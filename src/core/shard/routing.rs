@@ -23,21 +23,24 @@ use crate::wire::{
     Decline, ExchangeRole, Fetched, Frame, Kind, Payload, PeerMessage, Request, Traffic,
 };
 
+/// How much later a timer fires again if its handler has left it due.
+const TIMER_POSTPONEMENT: Duration = Duration::from_millis(1);
+
 /// Calls a method of the waiting list of each part.
 macro_rules! each_list {
-    ($shard:ident.$method:ident($($argument:expr)?)) => {
+    ($shard:ident.$method:ident($($argument:expr),*)) => {
         [
-            $shard.puts.waiting.$method($($argument)?),
-            $shard.gets.waiting.$method($($argument)?),
-            $shard.puts.retry_lookups.$method($($argument)?),
-            $shard.forwards.waiting.$method($($argument)?),
-            $shard.gathers.waiting.$method($($argument)?),
-            $shard.lists.waiting.$method($($argument)?),
-            $shard.hints.deliveries.$method($($argument)?),
-            $shard.anti_entropy.exchanges.$method($($argument)?),
-            $shard.scrub.repairs.$method($($argument)?),
-            $shard.types.groups.$method($($argument)?),
-            $shard.types.held_acks.$method($($argument)?),
+            $shard.puts.waiting.$method($($argument),*),
+            $shard.gets.waiting.$method($($argument),*),
+            $shard.puts.retry_lookups.$method($($argument),*),
+            $shard.forwards.waiting.$method($($argument),*),
+            $shard.gathers.waiting.$method($($argument),*),
+            $shard.lists.waiting.$method($($argument),*),
+            $shard.hints.deliveries.$method($($argument),*),
+            $shard.anti_entropy.exchanges.$method($($argument),*),
+            $shard.scrub.repairs.$method($($argument),*),
+            $shard.types.groups.$method($($argument),*),
+            $shard.types.held_acks.$method($($argument),*),
         ]
     };
 }
@@ -232,7 +235,9 @@ impl<D: Disk> Shard<D> {
             PeerMessage::Counted(counted) => match self.lists.waiting.take(head.request) {
                 // A member of an earlier release cannot list keys, and was asked for its counts
                 // instead.
-                Some(draft) => self.lists.on_peer_lost(core, head.request, draft, from),
+                Some(draft) => {
+                    self.lists.on_peer_lost(core, &self.hints, head.request, draft, from)
+                }
                 None => {
                     self.gathers.on_counted(core, head.request, from, head.slot.number(), counted)
                 }
@@ -241,7 +246,7 @@ impl<D: Disk> Shard<D> {
             PeerMessage::Listed(listed) => {
                 if let Some(draft) = self.lists.waiting.take(head.request) {
                     let part = (from, head.slot.number());
-                    self.lists.on_listed(core, head.request, draft, part, listed);
+                    self.lists.on_listed(core, &self.hints, head.request, draft, part, listed);
                 }
             }
         }
@@ -305,7 +310,7 @@ impl<D: Disk> Shard<D> {
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_epoch_mismatch(core, id, get, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
-            self.lists.on_other_ring(core, id, draft, from);
+            self.lists.on_other_ring(core, &self.hints, id, draft, from);
         } else {
             self.on_peer_lost(from, id);
         }
@@ -347,7 +352,7 @@ impl<D: Disk> Shard<D> {
         } else if let Some(gather) = self.gathers.waiting.take(id) {
             self.gathers.on_peer_lost(core, id, gather, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
-            self.lists.on_peer_lost(core, id, draft, from);
+            self.lists.on_peer_lost(core, hints, id, draft, from);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
             self.hints.on_peer_lost(core, id, delivery, from);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
@@ -422,7 +427,9 @@ impl<D: Disk> Shard<D> {
             let again = self
                 .next_wake()
                 .is_some_and(|(wake, next)| next == id && wake <= self.core.now.elapsed);
-            assert!(!again, "a timer must end its request or be set to a later time");
+            if again {
+                self.postpone(id);
+            }
         }
         self.on_wait_timers();
         self.hints.deliver_all(&mut self.core);
@@ -440,6 +447,17 @@ impl<D: Disk> Shard<D> {
         }
         self.removals.step(&mut self.core, &mut self.gets);
         self.run_ready();
+    }
+
+    /// Moves a timer that is still due after it was handled, which would keep the tick from ending.
+    /// That is a fault, but it costs only time, so only tests and the simulator stop at it.
+    fn postpone(&mut self, id: u64) {
+        if cfg!(any(test, feature = "canaries")) {
+            panic!("a timer must end its request or be set to a later time");
+        }
+        log::debug!("shard {}: the timer of request {id} is still due", self.core.config.shard);
+        let later = self.core.now.elapsed + TIMER_POSTPONEMENT;
+        each_list!(self.rearm(id, later));
     }
 
     /// The time of the earliest timer on the slow path, and the ID of its request.

@@ -33,6 +33,7 @@ use super::replica_sets::classes::{classes, leading_slot};
 use super::replica_sets::votes::readers;
 use super::replies::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Ring, Token};
+use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
     ClusterAnswer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerMessage, Response,
@@ -152,13 +153,14 @@ impl Lists {
             PageDraft { origin, asked, deadline, ring, through, waiting, parts, other_ring };
         let patience = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
         self.waiting.begin(id, (core.now.elapsed + patience).min(deadline), 0);
-        self.advance(core, id, draft);
+        self.advance(core, hints, id, draft);
     }
 
     /// Adds a member's keys to the page.
     pub(super) fn on_listed<D: Disk>(
         &mut self,
         core: &mut Core<D>,
+        hints: &Hints,
         id: u64,
         mut draft: PageDraft,
         (member, class): (MemberNumber, u16),
@@ -169,31 +171,33 @@ impl Lists {
         }
         let classes = core.classes_with(member);
         draft.parts.push(ReplicaList { member, class, classes, listed });
-        self.advance(core, id, draft);
+        self.advance(core, hints, id, draft);
     }
 
     /// Stops waiting for a member that does not answer, or whose release cannot list keys.
     pub(super) fn on_peer_lost<D: Disk>(
         &mut self,
         core: &mut Core<D>,
+        hints: &Hints,
         id: u64,
         mut draft: PageDraft,
         from: MemberNumber,
     ) {
         draft.waiting.retain(|(member, _)| *member != from);
-        self.advance(core, id, draft);
+        self.advance(core, hints, id, draft);
     }
 
     /// Stops waiting for a member that has another ring than this node.
     pub(super) fn on_other_ring<D: Disk>(
         &mut self,
         core: &mut Core<D>,
+        hints: &Hints,
         id: u64,
         mut draft: PageDraft,
         from: MemberNumber,
     ) {
         draft.other_ring = true;
-        self.on_peer_lost(core, id, draft, from);
+        self.on_peer_lost(core, hints, id, draft, from);
     }
 
     /// Handles the page's timer: some members are late, or it is time to ask again under a newer
@@ -217,10 +221,10 @@ impl Lists {
             self.waiting.rearm(id, draft.deadline);
             return self.waiting.restore(id, draft);
         }
-        self.finish(core, id, draft, page, &missing);
+        self.finish(core, hints, id, draft, page, &missing);
     }
 
-    fn advance<D: Disk>(&mut self, core: &mut Core<D>, id: u64, draft: PageDraft) {
+    fn advance<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, id: u64, draft: PageDraft) {
         if !draft.waiting.is_empty() {
             return self.waiting.restore(id, draft);
         }
@@ -231,12 +235,13 @@ impl Lists {
             self.waiting.rearm(id, soon.min(draft.deadline));
             return self.waiting.restore(id, draft);
         }
-        self.finish(core, id, draft, page, &missing);
+        self.finish(core, hints, id, draft, page, &missing);
     }
 
     fn finish<D: Disk>(
         &mut self,
         core: &mut Core<D>,
+        hints: &Hints,
         id: u64,
         mut draft: PageDraft,
         page: TypedKeyPage,
@@ -246,10 +251,13 @@ impl Lists {
             // The second attempt gets its own time, because a late member may have used this up.
             draft.deadline = core.now.elapsed + core.config.question_timeout;
             draft.asked.is_sparse = false;
-            draft.waiting.clear();
-            draft.parts.clear();
-            self.waiting.rearm(id, core.now.elapsed);
-            return self.waiting.restore(id, draft);
+            if !holds(Rule::ListAsksAgain) {
+                draft.waiting.clear();
+                self.waiting.rearm(id, core.now.elapsed);
+                return self.waiting.restore(id, draft);
+            }
+            self.waiting.remove(id);
+            return self.begin(core, hints, draft.origin, draft.asked, draft.deadline);
         }
         self.waiting.remove(id);
         let missing = core.view.as_ref().map_or_else(Vec::new, |view| names(view, missing));

@@ -7,7 +7,8 @@
 
 use std::ops::ControlFlow;
 
-use crate::causality::{DotSet, Entry};
+use crate::causality::{Dot, DotSet, Entry};
+use crate::key::Key;
 use crate::ring::{Feature, MemberNumber, Scope, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
@@ -23,6 +24,8 @@ use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
 const OVERHEAD: usize = 24;
 /// A collection with this many values is listed without their dots.
 const SAMPLE_DOTS: usize = 8;
+/// The most values that are visited to find out whether one has outlived its key's TTL record.
+const UNSEEN_VALUES_MAX: usize = 1024;
 
 /// Answers a member's request for this node's keys in a range of tokens.
 pub(in crate::shard) fn on_list<D: Disk>(
@@ -47,11 +50,51 @@ pub(in crate::shard) fn on_list<D: Disk>(
 
 /// The keys of this node in a range of tokens, as far as the budget goes.
 pub(super) fn list_local_keys<D: Disk>(
-    core: &Core<D>,
+    core: &mut Core<D>,
     hints: &Hints,
     view: &View,
     list: &List,
 ) -> Listed {
+    let mut listed = scan(core, hints, view, list);
+    for of_slot in &mut listed.slots {
+        of_slot.keys.retain(|(key, _)| !key.is_subkey() || !has_expired(core, &key.parent()));
+    }
+    listed
+}
+
+/// Whether all members and increments of a key have expired, as far as this replica knows. In doubt
+/// they have not, because a list may have a key too many, but none too few.
+fn has_expired<D: Disk>(core: &mut Core<D>, key: &Key) -> bool {
+    let token = Token::of(key);
+    let now_ms = core.now.wall_ms;
+    let is_past = |deadline: Option<u64>| deadline.is_some_and(|at| at <= now_ms);
+    match core.store.collection(token, key) {
+        Some(collection) if !is_past(collection.expires_at()) => return false,
+        Some(collection) if !is_past(collection.latest_deadline()) => {}
+        _ => return true,
+    }
+    // The TTL record has ended, but it may not reach a value that its writer had not seen.
+    let mut seen = DotSet::EMPTY;
+    for (_, pointer) in core.local_entry(token.slot(), &Subkey::ttl_record().key(key)).values() {
+        let Ok(record) = core.store.read_now(*pointer) else { return false };
+        seen.union(&record.meta.context);
+    }
+    let may_live = |subkey: &Key| {
+        let parts = Subkey::of(subkey).filter(|it| matches!(it.section, Section::Cells(_)));
+        let is_running = |dot: Dot| !seen.contains(dot) && !is_past(core.store.expires(token, dot));
+        parts.is_some_and(|parts| {
+            let entry = core.local_entry(token.slot(), subkey);
+            entry.dots().any(|dot| parts.is_live(dot) && is_running(dot))
+        })
+    };
+    let unseen = core.store.subkeys_unknown_to(token.slot(), &seen);
+    !unseen.enumerate().any(|(count, subkey)| {
+        count >= UNSEEN_VALUES_MAX || subkey.parts() == key.parts() && may_live(subkey)
+    })
+}
+
+/// Like [`list_local_keys`], but with the collections that have expired.
+fn scan<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: &List) -> Listed {
     let mut budget = Budget {
         keys: list.limit as usize,
         bytes: list.bytes as usize,
@@ -162,18 +205,15 @@ fn add_keys<D: Disk>(
     ControlFlow::Continue(())
 }
 
-/// Lists each type that a key has under subkeys, unless the key has expired: a collection under the
-/// subkey of its empty member, and a counter under that of the TTL record. A small one comes with
-/// the dots of all its values, and a large one with none.
+/// Lists each type that a key has under subkeys: a collection under the subkey of its empty member,
+/// and a counter under that of the TTL record. A small one comes with the dots of all its values
+/// and TTL records, and a large one with none.
 fn add_collection<D: Disk>(
     core: &Core<D>,
     (token, key): &Position,
     collection: &Collection,
     of_slot: &mut ListedSlot,
 ) {
-    if collection.expires_at().is_some_and(|at| at <= core.now.wall_ms) {
-        return;
-    }
     let first = Subkey::ttl_record().key(key);
     let is_small = collection.entries() <= 4 * SAMPLE_DOTS as u64;
     for data_type in DataType::ALL.into_iter().filter(|it| collection.members(*it) > 0) {
@@ -184,6 +224,10 @@ fn add_collection<D: Disk>(
         }
         if dots.len() >= SAMPLE_DOTS {
             dots.clear();
+        }
+        // A replica that lacks a TTL record may think that the key has expired.
+        if !dots.is_empty() && collection.has_ttl_record() && holds(Rule::ListNamesTtl) {
+            dots.extend(core.local_entry(token.slot(), &first).dots());
         }
         dots.sort_unstable();
         let marker = match data_type {

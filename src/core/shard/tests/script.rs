@@ -49,7 +49,7 @@
 //!   give-up n1                     an operator gives up the data of a member
 //!
 //! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1
-//! explain n1 k · siblings n1 · keys n1 [prefix] · answer
+//! explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
 //! ```
 
 use std::collections::BTreeMap;
@@ -540,7 +540,8 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "keys" => {
                 let prefix = args.plain.get(1).cloned().unwrap_or_default().into_bytes();
-                let (bucket, after) = (None, String::new());
+                let bucket = args.named.get("bucket").cloned();
+                let after = String::new();
                 self.ask(&args, Token(0), Question::Keys { bucket, prefix, after, limit: 10 })?;
             }
             "status" => self.ask(&args, Token(0), Question::Status)?,
