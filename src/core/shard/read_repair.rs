@@ -125,6 +125,7 @@ fn repair_local<D: Disk>(core: &mut Core<D>, token: Token, key: &Key, delta: Del
         && !core.is_fenced(slot, key, &delta, StoreReason::Repair)
         && core.disk_declines(key, &delta).is_none()
     {
+        core.patched.insert(slot);
         core.apply(slot, key, delta);
     }
 }

@@ -39,6 +39,9 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
         StoreReason::Sync => core.metrics.bytes_copied += payload_bytes(&key, &delta),
         StoreReason::Write | StoreReason::Repair | StoreReason::Hint => {}
     }
+    if reason != StoreReason::Write {
+        core.patched.insert(head.slot);
+    }
     let dot = delta.dots().next();
     let live = core.apply(head.slot, &key, delta);
     if overwrites && core.is_still_copying(head.slot, head.scope) {

@@ -191,6 +191,7 @@ fn apply_entry<D: Disk>(
         || !deletes.is_empty()
         || residual != *before.residual();
     if changed {
+        core.patched.insert(slot);
         let renewals = entry.renewals().clone();
         let entry = Entry::from_parts(entry.values().to_vec(), residual).with_renewals(renewals);
         let dots: Vec<Dot> = applied.dots.into_iter().chain(deletes.iter().copied()).collect();

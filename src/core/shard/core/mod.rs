@@ -86,6 +86,9 @@ pub(super) struct Core<D: Disk> {
     pub(super) marked: BTreeMap<Slot, Duration>,
     /// The last dot of this shard's decisions in each slot, since the process started.
     pub(super) decided: BTreeMap<Slot, Dot>,
+    /// The slots that a page or a repair has changed since their last serial read began. Those may
+    /// bring a part of a turn.
+    pub(super) patched: BTreeSet<Slot>,
     pub(super) transitions: Transitions,
     pub(super) recovery: Recovery,
     /// The dots of the values that neither this disk nor another replica can supply, by key.
@@ -140,6 +143,7 @@ impl<D: Disk> Core<D> {
             abandoned_runs: BTreeSet::new(),
             marked: marked_slots(&store),
             decided: BTreeMap::new(),
+            patched: BTreeSet::new(),
             transitions: Transitions::default(),
             recovery: Recovery::default(),
             unreadable: BTreeMap::new(),

@@ -51,6 +51,8 @@ pub(super) struct TurnState {
     /// The marks of later turns that were there when `own` was judged. If `own` wins, they are from
     /// before a loss of data.
     pub(super) orphans: Vec<Dot>,
+    /// Whether a read has been repeated because a page or a repair had changed the copy.
+    pub(super) has_looked_again: bool,
     /// How often the group has had to give way. It then waits longer, and gets a higher ballot.
     pub(super) losses: u32,
     /// The epoch of the replica set when the latest claim was written.

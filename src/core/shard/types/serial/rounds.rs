@@ -159,6 +159,14 @@ impl<D: Disk> Shard<D> {
             {
                 self.read(id, group, Phase::Looking)
             }
+            // The copy may have a part of a turn that began after the round did. The next round
+            // brings the rest, or shows its proposal. A slot that keeps changing needs a turn.
+            Phase::Looking if self.core.patched.contains(&slot) && holds(Rule::SerialWholeTurn) => {
+                match std::mem::replace(&mut group.state().has_looked_again, true) {
+                    false => self.read(id, group, Phase::Looking),
+                    true => self.claim(id, group, marks),
+                }
+            }
             Phase::Looking => {
                 let is_open = marks.iter().any(|(_, it)| it.turn > last) && holds(Rule::SerialOpen);
                 if is_open || group.state().own.is_some() || !self.writes_nothing(&mut group) {
@@ -376,6 +384,7 @@ impl<D: Disk> Shard<D> {
         let needs = self.core.store.clock(slot).clone();
         let (key, deltas, turn) = apply(self);
         if phase.reads() {
+            self.core.patched.remove(&slot);
             (group.survey.began_ms, group.had) = (self.core.now.wall_ms, needs.clone());
             let state = group.state();
             (state.surveyed_turn, state.shared) = (self.core.last_turn(slot), needs.clone());
