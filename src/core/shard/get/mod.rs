@@ -496,8 +496,8 @@ impl Gets {
             if !get.has_floor(&joined) && holds(Rule::Floor) {
                 return self.wait_for_floor(core, id, get);
             }
-            match if get.is_typed(core) { Readiness::Typed } else { readiness(core, &get, &joined) }
-            {
+            let is_typed = get.is_typed(core) || get.ends_renewed_number(core, &joined);
+            match if is_typed { Readiness::Typed } else { readiness(core, &get, &joined) } {
                 Readiness::Typed => get.hand_over(core),
                 Readiness::Ready(dots, omitted) => {
                     match get.handle_expired(core, id, &joined, &dots) {

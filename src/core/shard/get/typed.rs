@@ -8,6 +8,7 @@
 use bytes::Bytes;
 
 use super::{GetRequest, Purpose};
+use crate::causality::{Dot, Seen};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
@@ -32,16 +33,41 @@ impl GetRequest {
         }
     }
 
+    /// Whether the read would delete a number whose renewed TTL has ended. The commands must do
+    /// that, because they keep the TTL for an increment that raced with the renewal.
+    pub(super) fn ends_renewed_number<D: Disk>(
+        &self,
+        core: &mut Core<D>,
+        joined: &Seen<()>,
+    ) -> bool {
+        let may_hand_over = match &self.purpose {
+            Purpose::Show | Purpose::Remove(_) => true,
+            Purpose::Renew(requested) => requested.only.is_none(),
+            Purpose::Survey(_) | Purpose::ShowPlain => false,
+        };
+        let is_ended = |dot: &Dot| joined.renewals.renews(*dot) && self.hides(core, joined, *dot);
+        let ended = Vec::from_iter(joined.dots().filter(is_ended));
+        if !may_hand_over || ended.is_empty() || !self.has_majority(core) {
+            return false;
+        }
+        let local = core.local_entry(self.slot(), &self.key);
+        ended.into_iter().filter_map(|dot| local.value(dot)).any(|pointer| core.is_number(*pointer))
+    }
+
+    fn has_majority<D: Disk>(&self, core: &Core<D>) -> bool {
+        let replicas =
+            core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
+        self.counted() >= Level::Quorum.needed(replicas)
+    }
+
     /// Passes a read that has enough answers on to the commands.
     pub(super) fn hand_over<D: Disk>(&mut self, core: &mut Core<D>) {
         let Some(reply_to) = self.reply_to.take() else { return };
-        let replicas =
-            core.view.as_ref().map_or(0, |view| view.ring.replica_set(self.slot()).len());
         let mut ahead = std::mem::take(&mut self.ahead);
         ahead.retain(|(member, _)| {
             self.answers.contains_key(member) && !self.recovering.contains(member)
         });
-        let is_majority = self.counted() >= Level::Quorum.needed(replicas);
+        let is_majority = self.has_majority(core);
         let survey = Survey {
             began_ms: self.began_ms,
             ahead,

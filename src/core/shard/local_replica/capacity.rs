@@ -52,6 +52,11 @@ impl<D: Disk> Core<D> {
         self.is_key_memory_full() && self.store.entry(Token::of(key).slot(), key).is_none()
     }
 
+    /// Whether the keys have used three quarters of their memory, or the disk is nearly full.
+    pub(in crate::shard) fn is_short_of_room(&self) -> bool {
+        self.store.memory() >= self.config.key_memory_max / 4 * 3 || !self.disk_has_room()
+    }
+
     /// Whether the keys have used up the memory that they may take.
     pub(in crate::shard) fn is_key_memory_full(&self) -> bool {
         self.store.memory() >= self.config.key_memory_max

@@ -25,7 +25,10 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
-use crate::types::Subkey;
+use crate::types::{Decimal, Subkey};
+
+/// A stored value with more bytes than this, including its metadata, is not taken for a number.
+const NUMBER_RECORD_MAX: u32 = 1024;
 
 /// The live values of a key after a delta was applied.
 #[derive(Debug, Clone, Copy)]
@@ -40,6 +43,12 @@ impl<D: Disk> Core<D> {
     /// The local entry of a key, which is empty if the key is not stored.
     pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<ValuePointer> {
         self.store.entry(slot, key).unwrap_or_default()
+    }
+
+    /// Whether a stored value is a number, to which increments can be added.
+    pub(in crate::shard) fn is_number(&mut self, pointer: ValuePointer) -> bool {
+        pointer.len <= NUMBER_RECORD_MAX
+            && self.store.read_now(pointer).is_ok_and(|it| Decimal::parse(&it.bytes).is_some())
     }
 
     /// Has the scrubber check all values of a key, because one of them could not be read.

@@ -7,13 +7,15 @@ use bytes::Bytes;
 use crate::types::{Content, DataType};
 use crate::wire::{Command, CommandResult, Condition, Conditions, Expiry, Increment, LeaseCommand};
 
-/// Parses `get`, `setnx V`, `incr N`, `del`, `expire MS`, `sadd M`, `srem M`, `smembers`,
-/// `scard` or `acquire HOLDER`.
+/// Parses `get`, `getex MS`, `setnx V`, `incr N`, `del`, `expire MS`, `ttl`, `sadd M`, `srem M`,
+/// `smembers`, `scard` or `acquire HOLDER`.
 pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
     let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
     let member = Bytes::from(argument.to_owned());
     Ok(match name {
         "get" => Command::GET,
+        "getex" => Command::Get { expiry: Expiry::In(argument.parse()?) },
+        "ttl" => Command::Describe,
         "setnx" => {
             let (condition, expiry) = (Condition::Absent, Expiry::Never);
             Command::SetIf { condition, value: member, expiry, get: false }
@@ -45,6 +47,9 @@ pub(super) fn describe(result: &CommandResult) -> String {
     match result {
         CommandResult::Content(Some(content)) => text(&content.clone().into_bytes()),
         CommandResult::Content(None) => "nothing".to_owned(),
+        CommandResult::Description(Some(about)) => {
+            (if about.expires_at.is_some() { "has a TTL" } else { "has no TTL" }).to_owned()
+        }
         CommandResult::Count(count) => format!("count {count}"),
         CommandResult::Written { added, .. } => format!("added {added}"),
         CommandResult::Members { members, .. } => {

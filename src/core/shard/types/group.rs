@@ -84,7 +84,7 @@ pub(in crate::shard) struct Group {
     pub(super) asks_majority: bool,
     /// What the local copy had when the group began to wait. A copy that lacks it has been reset.
     pub(super) had: DotSet,
-    /// If the group has no requests and only finds out that a clock is stable, that clock.
+    /// If the survey is to find out that a clock is stable, that clock.
     pub(super) stabilises: Option<DotSet>,
     /// If the requests are serial, how far they have got.
     pub(super) turn: Option<Box<TurnState>>,

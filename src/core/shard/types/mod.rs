@@ -57,3 +57,10 @@ pub(super) struct Types {
     queues: BTreeMap<Slot, VecDeque<u64>>,
     next_sweep_of_marks: Duration,
 }
+
+impl Types {
+    /// A clock of a slot that all replicas of the set with this epoch have, if one is known.
+    fn stable_clock(&self, slot: Slot, epoch: Epoch) -> Option<&DotSet> {
+        self.stable.get(&slot).filter(|(since, _)| *since == epoch).map(|(_, clock)| clock)
+    }
+}

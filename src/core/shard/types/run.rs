@@ -15,7 +15,7 @@ use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{
-    Command, FailureCode, FailureReason, Level, Options, Outcome, RECORD_BYTES, Response,
+    Command, Expiry, FailureCode, FailureReason, Level, Options, Outcome, RECORD_BYTES, Response,
     WriteBatch,
 };
 
@@ -30,6 +30,26 @@ enum Ending {
     /// Something has expired, and a majority must confirm that before the request may delete it.
     NeedsMajority,
     Failed(FailureReason),
+}
+
+/// What a request does with values that seem to have expired, if no majority has confirmed that.
+enum Unconfirmed {
+    Hide,
+    Delete,
+    Refuse,
+}
+
+fn unconfirmed_expiry(commands: &[Command], options: Options) -> Unconfirmed {
+    let changes_data =
+        |it: &&Command| it.writes() && !matches!(it, Command::Expire { .. } | Command::Get { .. });
+    match commands.iter().find(changes_data) {
+        None => Unconfirmed::Hide,
+        // These would remove the values even if they had not expired.
+        Some(Command::Delete) => Unconfirmed::Delete,
+        Some(Command::Set { expiry, .. }) if *expiry != Expiry::Kept => Unconfirmed::Delete,
+        Some(_) if options.available || !holds(Rule::ExpiryNeedsMajority) => Unconfirmed::Delete,
+        Some(_) => Unconfirmed::Refuse,
+    }
 }
 
 /// The state of one run over a group's requests.
@@ -185,9 +205,11 @@ impl<D: Disk> Shard<D> {
             });
         }
         let (key, now_ms) = ((group.token, &group.key), group.survey.began_ms);
-        let has_expired = !job.has_deleted_expired && {
+        let epoch = self.core.replica_set_epoch(group.token.slot());
+        let mut has_expired = !job.has_deleted_expired && {
             let commands = &job.request.commands;
-            match Execution::new(&mut self.core, key, commands, (now_ms, None), &mut round.draft)
+            let time = (now_ms, self.types.stable_clock(group.slot(), epoch));
+            match Execution::new(&mut self.core, key, commands, time, &mut round.draft)
                 .has_expired()
             {
                 Ok(has_expired) => has_expired,
@@ -206,11 +228,24 @@ impl<D: Disk> Shard<D> {
             return Ending::NeedsMajority;
         }
         let sweeps_runs = matches!(&job.request.form, ReplyForm::Sweep(runs) if !runs.is_empty());
-        // Without a majority, only a command that changes data may delete what seems expired.
-        let changes_data = |it: &Command| it.writes() && !matches!(it, Command::Expire { .. });
-        let mut deletes = has_expired
-            && !sweeps_runs
-            && (is_confirmed || job.request.commands.commands.iter().any(changes_data));
+        let commands = &job.request.commands;
+        let mut deletes = has_expired && !sweeps_runs;
+        if deletes && !is_confirmed {
+            match unconfirmed_expiry(&commands.commands, group.terms.options) {
+                Unconfirmed::Hide => deletes = false,
+                Unconfirmed::Delete => {}
+                Unconfirmed::Refuse => {
+                    let draft = &mut round.draft;
+                    match Execution::new(&mut self.core, key, commands, (now_ms, None), draft)
+                        .seems_expired()
+                    {
+                        Ok(true) => return Ending::Failed(FailureReason::ExpiryInDoubt),
+                        Ok(false) => (deletes, has_expired) = (false, false),
+                        Err(stop) => return self.ending_after(stop),
+                    }
+                }
+            }
+        }
         if writes || deletes || sweeps_runs {
             let plan = round.plan.get_or_insert_with(|| self.plan_batch(group, job));
             match plan
@@ -232,9 +267,7 @@ impl<D: Disk> Shard<D> {
         {
             return Ending::Paused;
         }
-        let epoch = self.core.replica_set_epoch(group.token.slot());
-        let stable =
-            self.types.stable.get(&group.token.slot()).filter(|it| it.0 == epoch).map(|it| &it.1);
+        let stable = self.types.stable_clock(group.slot(), epoch);
         let written_before = round.draft.deltas.len();
         let Job { request, results, progress, has_deleted_expired, .. } = job;
         let mut execution = Execution::new(
@@ -311,6 +344,9 @@ impl<D: Disk> Shard<D> {
             }
             (Stage::Surveying, Response::Failure(reason)) => {
                 self.end_survey(group.token, id);
+                if group.stabilises.is_some() {
+                    self.types.sweeper.on_survey_of_all_failed(self.core.now.elapsed);
+                }
                 // The local copy is catching up and cannot tell what the key has, but it can write.
                 let goes_on = group.terms.write.is_some()
                     && group.makes_do()

@@ -9,7 +9,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::shard::Shard;
 use crate::shard::get::Purpose;
-use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest, timeout_ms};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{Get, Level, Options, Read};
@@ -94,6 +94,10 @@ impl<D: Disk> Shard<D> {
             timeout_ms,
             forwarded: false,
         };
+        let is_sweep = |job: &Job| matches!(job.request.form, ReplyForm::Sweep(_));
+        if level == Level::All && group.jobs.front().is_some_and(is_sweep) {
+            group.stabilises = Some(self.core.store.clock(token.slot()).clone());
+        }
         let floor = group.stabilises.clone().unwrap_or_default();
         let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
         self.types.surveys.insert((token, id), open);
@@ -135,10 +139,8 @@ impl<D: Disk> Shard<D> {
     pub(super) fn stabilise(&mut self, token: Token, key: &Key) {
         let (slot, terms) =
             (token.slot(), Terms { read: Level::All, write: None, options: Options::NONE });
-        let view = self.core.view.as_ref().expect("admitted only with a ring");
-        let all_are_up = view.ring.replica_set(slot).iter().all(|member| view.is_up(*member));
         let is_of_slot = |group: &Group| group.stabilises.is_some() && group.token.slot() == slot;
-        if !all_are_up || self.types.groups.any(is_of_slot) {
+        if !self.reaches_all(slot) || self.types.groups.any(is_of_slot) {
             return;
         }
         let (id, deadline) =
@@ -146,6 +148,12 @@ impl<D: Disk> Shard<D> {
         let stabilises = Some(self.core.store.clock(slot).clone());
         self.types.groups.begin(id, deadline, 0);
         self.begin_survey(id, Group { stabilises, ..Group::new(key.clone(), terms, deadline) });
+    }
+
+    /// Whether all replicas of a slot are up.
+    pub(super) fn reaches_all(&self, slot: Slot) -> bool {
+        let view = self.core.view.as_ref();
+        view.is_some_and(|view| view.ring.replica_set(slot).iter().all(|it| view.is_up(*it)))
     }
 
     /// Records the stable clock that a group has found.

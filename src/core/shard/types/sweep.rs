@@ -1,6 +1,7 @@
 //! The background work that leaves nothing behind of counters and collections.
 //!
-//! - Keys that have expired are deleted by a read at quorum, as plain values are (`shard::expiry`).
+//! - Keys that have expired are deleted by a read, as plain values are (`shard::expiry`). It asks
+//!   all replicas if it can, because only then may the TTL record go too (`execution::expiry`).
 //! - Void runs are deleted by their actor, or by any replica once that actor is folded.
 //! - A node that has dropped a slot with runs of its own retires its actor ID, because it can no
 //!   longer delete them.
@@ -32,6 +33,9 @@ const PASS_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for a deadline, because the node's wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
+/// How long sweeps ask only a majority after a replica that is up has failed to answer one.
+const QUORUM_ONLY: Duration = Duration::from_secs(10);
+
 /// How far a pass has got.
 #[derive(Debug)]
 enum Cursor {
@@ -49,6 +53,8 @@ pub(in crate::shard) struct Sweeper {
     /// When the next residual contexts may be stripped, or the next members of an order freed.
     next_chore: Duration,
     in_flight: BTreeSet<Token>,
+    /// From when on sweeps may ask all replicas again.
+    asks_all_from: Duration,
 }
 
 impl Sweeper {
@@ -73,6 +79,11 @@ impl Sweeper {
             core.store.due_collections(None).next()?.0.saturating_sub(core.now.wall_ms),
         );
         Some(self.next_pass_step.max(core.now.elapsed + wait.min(SLEEP_MAX)))
+    }
+
+    /// Notes that a replica is slow or catching up. It must not hold up the removal of members.
+    pub(super) fn on_survey_of_all_failed(&mut self, now: Duration) {
+        self.asks_all_from = now + QUORUM_ONLY;
     }
 
     /// Notes that the sweep of a key has ended, whatever its outcome.
@@ -116,11 +127,25 @@ impl<D: Disk> Shard<D> {
                 return Cursor::VoidRuns(None);
             };
             let (at, (token, key)) = after.insert(due).clone();
-            if has_turn(&self.core, at, token) && !self.begin_sweep(token, key, Vec::new()) {
+            // A majority has nothing to do about a key that is only a TTL record.
+            let has_work = || {
+                self.level_of_sweep(token) == Level::All
+                    || self.core.is_short_of_room()
+                    || self.core.store.collection(token, &key).is_some_and(|it| it.is_live())
+            };
+            if has_turn(&self.core, at, token)
+                && has_work()
+                && !self.begin_sweep(token, key, Vec::new())
+            {
                 break;
             }
         }
         Cursor::Expired(after)
+    }
+
+    fn level_of_sweep(&self, token: Token) -> Level {
+        let may_ask_all = self.types.sweeper.asks_all_from <= self.core.now.elapsed;
+        if may_ask_all && self.reaches_all(token.slot()) { Level::All } else { Level::Quorum }
     }
 
     fn sweep_void_runs(&mut self, after: Option<Position>) -> Option<Cursor> {
@@ -162,15 +187,10 @@ impl<D: Disk> Shard<D> {
             let survey = (!runs.is_empty())
                 .then(|| Survey { began_ms: self.core.now.wall_ms, ..Survey::default() });
             let deadline = self.core.now.elapsed + self.core.config.timeout_default;
+            let level = self.level_of_sweep(token);
             let to = (ReplyTo::Sweeper, ReplyForm::Sweep(runs));
             self.begin_typed(
-                TypedRequest::reading(
-                    to,
-                    key,
-                    Vec::new(),
-                    (Level::Quorum, Options::NONE),
-                    deadline,
-                ),
+                TypedRequest::reading(to, key, Vec::new(), (level, Options::NONE), deadline),
                 survey,
             );
         }

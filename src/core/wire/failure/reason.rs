@@ -220,6 +220,8 @@ pub enum FailureReason {
     ForwardedReadTimedOut,
     /// The value has expired, but too few replicas confirmed its delete.
     ExpiryNotConfirmed,
+    /// The write would delete what seems to have expired, and no majority could confirm that.
+    ExpiryInDoubt,
     /// No replica is reachable, and the node keeps no hints because it is leaving the cluster.
     NoHintsWhileLeaving,
 
@@ -388,6 +390,7 @@ impl FailureReason {
             | Self::TooFewAnswers { .. }
             | Self::ForwardedReadTimedOut
             | Self::ExpiryNotConfirmed
+            | Self::ExpiryInDoubt
             | Self::NoMajority { .. }
             | Self::SerialNotDecided
             | Self::NoHintsWhileLeaving => FailureCode::LevelNotMet,

@@ -69,6 +69,7 @@ fn examples() -> Vec<FailureReason> {
         TooFewAnswers { answered: 1, needed: 3, catching_up: 2 },
         ForwardedReadTimedOut,
         ExpiryNotConfirmed,
+        ExpiryInDoubt,
         NoHintsWhileLeaving,
         FloorNotReached,
         FloorNotOnAllReplicas,

@@ -252,6 +252,12 @@ impl FailureReason {
                 "the value has expired, but too few replicas confirmed its delete; try again, or \
                  use a lower level",
             ),
+            Self::ExpiryInDoubt => full(
+                "the key seems to have expired, but its TTL may have been extended on replicas \
+                 that did not answer",
+                NOT_WRITTEN,
+                "try again when a majority of its replicas can be reached",
+            ),
             Self::NoHintsWhileLeaving => full(
                 "no replica of the key is reachable, and this node keeps no hints because it is \
                  leaving",

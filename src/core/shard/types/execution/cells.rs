@@ -217,6 +217,18 @@ impl<D: Disk> Execution<'_, D> {
         // The stamp is from after the read, or a slow command could date its write back into a
         // TTL record that has ended. It is no later than the deadline, which a TTL of 0 would move.
         let stamp = self.core.now.wall_ms.min(deadline.unwrap_or(u64::MAX));
+        self.write_at(stamp, key, bytes, deadline, context)
+    }
+
+    /// Like [`Self::write`], with this timestamp.
+    pub(super) fn write_at(
+        &mut self,
+        stamp: u64,
+        key: Key,
+        bytes: Bytes,
+        deadline: Option<u64>,
+        context: DotSet,
+    ) -> (Dot, Meta) {
         let (writer, ttl_ms) =
             (self.request.writer.clone(), deadline.map(|at| at.saturating_sub(stamp)));
         let operation = self.request.operation.filter(|_| !key.is_subkey()).map_or(0, u128::from);

@@ -75,6 +75,9 @@ impl<D: Disk> Execution<'_, D> {
                 return Ok(CommandResult::Content(None));
             }
         }
+        if !cell.has_increments() {
+            self.begin_anew()?;
+        }
         let deadline = self.deadline_for_write()?;
         self.add(&mut cell, (member, &stored), amount, deadline);
         Ok(CommandResult::Content(cell.content(self.core.store.retired())))

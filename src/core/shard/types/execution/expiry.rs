@@ -1,6 +1,12 @@
 //! Deadlines, and what becomes of expired values before a request's commands run: they are deleted,
 //! or hidden if the request may not delete them. `types::ttl_record` has the rules.
 //!
+//! A replica that has missed an `EXPIRE` writes members without a deadline, and they may arrive
+//! after the key has expired. So an ended TTL record stays until it is *settled*: every replica has
+//! it, and this copy has all that they wrote before. It ends the late members that were written in
+//! its time. If there are later ones, the key gets the same TTL again. A write that creates the key
+//! anew removes the record early, and late members then join the new key.
+//!
 //! Invariant: a TTL record is deleted only after the values that it has ended, and only by a copy
 //! that has all that its writer had seen.
 
@@ -39,12 +45,17 @@ impl<D: Disk> Execution<'_, D> {
 
     /// When the last of the key's values expires; `None` if the key does not exist.
     pub(super) fn deadline(&mut self) -> Result<Option<Option<u64>>, Stop> {
+        Ok(self.deadlines()?.into_iter().reduce(later))
+    }
+
+    /// The deadline of each plain value, and one for all members and increments.
+    pub(super) fn deadlines(&mut self) -> Result<Vec<Option<u64>>, Stop> {
         let carried = self.collection().filter(|it| it.is_live()).map(|it| it.latest_deadline());
         let of_subkeys = match (&self.hidden.rest, carried) {
             (Some(rest), _) => rest.deadline,
             (None, Some(carried)) => {
-                // An ended TTL record stays while this copy lacks what its writer had seen. It does
-                // not reach the values that are left, and must not be passed on to new ones.
+                // An ended TTL record does not reach the values that are left, and must not be
+                // passed on to new ones.
                 let running = self.ttl_records()?.longest().filter(|at| !self.is_past(*at));
                 Some(running.unwrap_or(carried))
             }
@@ -52,7 +63,7 @@ impl<D: Disk> Execution<'_, D> {
         };
         let plain = self.entry(self.key);
         let shown = plain.dots().filter(|dot| self.shows(self.key, *dot));
-        Ok(shown.map(|dot| self.expires(dot)).chain(of_subkeys).reduce(later))
+        Ok(shown.map(|dot| self.expires(dot)).chain(of_subkeys).collect())
     }
 
     /// The deadline that a new member or increment carries: that of its key.
@@ -86,9 +97,15 @@ impl<D: Disk> Execution<'_, D> {
     pub(in crate::shard::types) fn has_expired(&mut self) -> Result<bool, Stop> {
         let has_only_ttl_record =
             self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
-        Ok(has_only_ttl_record
+        Ok(has_only_ttl_record && !self.unused_ttl_records()?.is_empty()
             || !self.expired_plain_values().is_empty()
             || self.ttl_records_if_due()?.is_some())
+    }
+
+    /// Whether a value, member or increment has expired by what this copy knows.
+    pub(in crate::shard::types) fn seems_expired(mut self) -> Result<bool, Stop> {
+        self.hide_expired()?;
+        Ok(self.hides_any())
     }
 
     /// The deadline of each value of a subkey that makes its member exist.
@@ -169,24 +186,128 @@ impl<D: Disk> Execution<'_, D> {
             }
         }
         *progress = Progress::default();
-        self.delete_values(self.key, &self.entry(self.key), &self.expired_plain_values())?;
+        let expired = self.expired_plain_values();
+        self.record_ttl_of_number(&expired)?;
+        self.delete_values(self.key, &self.entry(self.key), &expired)?;
+        self.repeat_outlived_ttl()?;
         self.delete_unused_ttl_records(true)
     }
 
-    /// Deletes the TTL records if no member is left, so that the next write begins a key without a
-    /// TTL. With `ended`, those that have ended are deleted in any case.
-    pub(super) fn delete_unused_ttl_records(&mut self, ended: bool) -> Result<(), Stop> {
-        let summary =
-            self.collection().filter(|it| it.has_ttl_record() && (ended || !it.is_live()));
-        let Some(has_members) = summary.map(|it| it.is_live()) else { return Ok(()) };
-        let (key, values) = self.stored_ttl_records()?;
-        let is_unused = |(_, value): &&(Dot, Value)| {
-            let ttl_record = TtlRecord::of_value(value);
-            (!has_members || ttl_record.has_ended(self.now_ms))
-                && ttl_record.seen.is_within(self.clock())
+    /// Keeps the renewal of an expired number as a TTL record, because the first increment of that
+    /// number may still be on its way.
+    fn record_ttl_of_number(&mut self, expired: &[Dot]) -> Result<(), Stop> {
+        if expired.is_empty() || self.collection().is_some_and(|it| it.has_ttl_record()) {
+            return Ok(());
+        }
+        let plain = self.entry(self.key);
+        for &dot in expired {
+            let longest = plain.renewals().of(dot).max_by_key(|(_, it)| it.deadline);
+            let is_stored = |pointer: &&ValuePointer| self.scratch_value(**pointer).is_none();
+            let pointer = plain.value(dot).filter(is_stored).copied();
+            if let Some((_, renewal)) = longest
+                && pointer.is_some_and(|pointer| self.core.is_number(pointer))
+            {
+                let record = TtlRecord::of_renewal(renewal);
+                let key = Subkey::ttl_record().key(self.key);
+                let bytes = TtlRecords::default().next(record.began);
+                self.write_at(record.began, key, bytes, record.deadline, record.seen);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn scratch_value(&self, pointer: ValuePointer) -> Option<&Value> {
+        self.scratch().and_then(|it| it.value(pointer))
+    }
+
+    /// Whether no write can arrive any more whose coordinator did not know of this TTL record.
+    fn is_settled(&self, dot: Dot) -> bool {
+        let slot = self.token.slot();
+        // A proposal that is still open may have been judged without it.
+        let has_marks = !self.core.local_entry(slot, &Subkey::marks_of(slot)).values().is_empty();
+        self.stable.is_some_and(|stable| stable.contains(dot)) && !has_marks
+    }
+
+    /// Gives the key its ended TTL again if members without a deadline have outlived it. What has
+    /// expired is deleted already.
+    fn repeat_outlived_ttl(&mut self) -> Result<(), Stop> {
+        let beside_record = self.collection().filter(|it| it.has_ttl_record() && it.is_live());
+        let is_outlived = beside_record.is_some_and(|it| it.latest_deadline().is_none());
+        if !is_outlived || !holds(Rule::TtlAgain) {
+            return Ok(());
+        }
+        let (key, records) = self.stored_ttl_records()?;
+        // Before that, the copy may have members of a new key without the delete of the record.
+        let is_final = |(dot, value): &(Dot, Value)| {
+            let record = TtlRecord::of_value(value);
+            record.has_ended(self.now_ms)
+                && record.seen.is_within(self.clock())
+                && self.is_settled(*dot)
         };
-        let unused = Vec::from_iter(values.iter().filter(is_unused).map(|(dot, _)| *dot));
+        let ttl_ms = records.iter().filter_map(|(_, value)| value.meta.ttl_ms).max().unwrap_or(0);
+        if ttl_ms > 0 && records.iter().all(is_final) {
+            let deadline = self.core.now.wall_ms.saturating_add(ttl_ms);
+            let context = self.entry(&key).context(self.clock());
+            self.write(key, TtlRecords::default().next(self.now_ms), Some(deadline), context);
+        }
+        Ok(())
+    }
+
+    /// The TTL records that have nothing left to do: running ones without members, and ended ones
+    /// that need not wait for late writes.
+    fn unused_ttl_records(&mut self) -> Result<Vec<Dot>, Stop> {
+        let has_members = self.collection().is_some_and(|it| it.is_live());
+        let (_, records) = self.stored_ttl_records()?;
+        let is_running = |value: &Value| !TtlRecord::of_value(value).has_ended(self.now_ms);
+        // A running record reaches late writes too.
+        let is_superseded = has_members && records.iter().any(|(_, value)| is_running(value));
+        // A long outage of one replica must not fill the others with the records of expired keys.
+        let makes_room = !has_members && self.core.is_short_of_room();
+        let is_unused = |(dot, value): &&(Dot, Value)| {
+            let may_go = match is_running(value) {
+                true => !has_members,
+                false => {
+                    is_superseded
+                        || makes_room
+                        || value.meta.ttl_ms == Some(0)
+                        || self.is_settled(*dot)
+                        || !holds(Rule::EndedTtlStays)
+                }
+            };
+            may_go && value.meta.context.is_within(self.clock())
+        };
+        Ok(records.iter().filter(is_unused).map(|(dot, _)| *dot).collect())
+    }
+
+    /// Deletes the unused TTL records if no member is left. With `ended`, it does so in any case.
+    pub(super) fn delete_unused_ttl_records(&mut self, ended: bool) -> Result<(), Stop> {
+        if !self.collection().is_some_and(|it| it.has_ttl_record() && (ended || !it.is_live())) {
+            return Ok(());
+        }
+        let unused = self.unused_ttl_records()?;
+        let key = Subkey::ttl_record().key(self.key);
         self.delete_values(&key, &self.entry(&key), &unused)
+    }
+
+    /// Ends the TTL of a key's earlier members before the first new one is written.
+    pub(super) fn begin_anew(&mut self) -> Result<(), Stop> {
+        if !self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live()) {
+            return Ok(());
+        }
+        let key = Subkey::ttl_record().key(self.key);
+        for (dot, value) in self.stored_ttl_records()?.1 {
+            let record = TtlRecord::of_value(&value);
+            if record.seen.is_within(self.clock()) {
+                self.delete_values(&key, &self.entry(&key), &[dot])?;
+            } else if record.has_ended(self.now_ms) && value.meta.ttl_ms != Some(0) {
+                // It must still end the members that this copy lacks. Written again after its
+                // deadline it has a TTL of 0, which is never repeated.
+                let context = written_with(&[(dot, value.clone())]);
+                self.write(key.clone(), value.bytes, record.deadline, context);
+            }
+        }
+        Ok(())
     }
 
     /// Hides all that has expired from the commands that follow. A key with more entries than one

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Execution, Progress, Stop};
-use crate::causality::{Delta, Entry};
+use crate::causality::{Delta, Entry, later};
 use crate::key::Key;
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{DataType, Section, Subkey};
@@ -113,12 +113,14 @@ impl<D: Disk> Execution<'_, D> {
         if progress.before.is_some() {
             return self.delete_all(progress);
         }
+        let deadlines = self.deadlines()?;
         // A new TTL record would replace the one that has ended, and so revive what is only hidden.
-        let Some(current) = self.deadline()?.filter(|_| !self.hides_any()) else {
+        let Some(current) = deadlines.iter().copied().reduce(later).filter(|_| !self.hides_any())
+        else {
             return Ok(CommandResult::Count(0));
         };
         let deadline = self.deadline_by(expiry, current);
-        if !conditions.hold(current, deadline) {
+        if !conditions.hold_for(deadlines.into_iter(), deadline) {
             return Ok(CommandResult::Count(0));
         }
         self.change_deadline(deadline, CommandResult::Count(1), progress)
@@ -169,14 +171,15 @@ impl<D: Disk> Execution<'_, D> {
         self.step(0)?;
         let content = self.content(DataType::String, b"")?;
         let (exists, result) = (content.is_some(), CommandResult::Content(content));
-        if !exists || expiry == Expiry::Kept {
+        if !exists || expiry == Expiry::Kept || self.hides_any() {
             return Ok(result);
         }
         // Reading a large value may have used up the steps, and would do so again after a pause.
         self.steps = self.steps.max(1);
-        let current = self.deadline()?.flatten();
+        let deadlines = self.deadlines()?;
+        let current = deadlines.iter().copied().reduce(later).flatten();
         match self.deadline_by(expiry, current) {
-            None if current.is_none() => Ok(result),
+            None if deadlines.iter().all(Option::is_none) => Ok(result),
             deadline => self.change_deadline(deadline, result, progress),
         }
     }

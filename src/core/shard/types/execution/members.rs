@@ -36,6 +36,9 @@ impl<D: Disk> Execution<'_, D> {
             // A member that is there is written again, so that it survives a concurrent removal.
             let is_redundant = existed && data_type == DataType::Set && !holds(Rule::AddAgain);
             if content.score().is_none_or(|new| conditions.hold(old, new)) && !is_redundant {
+                if !existed && progress.counts.0 == 0 {
+                    self.begin_anew()?;
+                }
                 self.reset_runs(&stored)?;
                 let context = self.context_of(&stored.key, &stored.entry);
                 self.write(stored.key, encode_member(content, precedence), deadline, context);

@@ -95,7 +95,7 @@ impl<D: Disk> Shard<D> {
         };
         let (slot, commands, before) = (group.slot(), &job.request.commands, draft.deltas.len());
         let epoch = self.core.replica_set_epoch(slot);
-        let stable = self.types.stable.get(&slot).filter(|it| it.0 == epoch).map(|it| &it.1);
+        let stable = self.types.stable_clock(slot, epoch);
         let (key, time) = ((group.token, &group.key), (group.survey.began_ms, stable));
         let mut execution = Execution::new(&mut self.core, key, commands, time, draft);
         let results = execution.run_serially();
