@@ -267,7 +267,9 @@ impl<D: Disk> Shard<D> {
             }
             Request::Question(question) => self.on_question(reply_to, head, question),
             Request::Cluster(ClusterRequest::Changes(query)) => {
-                let ReplyTo::Client(origin) = reply_to else { unreachable!("only clients ask") };
+                let ReplyTo::Client(origin) = reply_to else {
+                    return core.refuse(reply_to, head.token, FailureReason::NotForShards);
+                };
                 self.feeds.on_query(core, origin, &query);
             }
             Request::Cluster(_) => core.refuse(reply_to, head.token, FailureReason::NotForShards),
@@ -276,9 +278,11 @@ impl<D: Disk> Shard<D> {
 
     /// Starts to collect the answers of several members to a client's question.
     fn on_question(&mut self, reply_to: ReplyTo, head: Head, question: Question) {
-        // `on_peer` drops questions, and the shard's own requests are all about keys.
-        let ReplyTo::Client(origin) = reply_to else { unreachable!("only clients ask questions") };
         let core = &mut self.core;
+        // `on_peer` drops questions, and the shard's own requests are all about keys.
+        let ReplyTo::Client(origin) = reply_to else {
+            return core.refuse(reply_to, head.token, FailureReason::NotForShards);
+        };
         match question {
             Question::Keys { bucket, prefix, after, limit } => {
                 let filter = KeyFilter { bucket, prefix };

@@ -96,8 +96,7 @@ impl<D: Disk> Shard<D> {
         let now = self.core.now.elapsed;
         self.on_watch_timers();
         let forwarded = &mut self.forwarded_watches;
-        while let Some((_, id)) = forwarded.waiting.next().filter(|(due, _)| *due <= now) {
-            let forward = forwarded.waiting.take(id).expect("a timer has its request");
+        while let Some((id, forward)) = forwarded.waiting.take_due(now) {
             forwarded.on_timer(&mut self.core, &self.hints, id, forward);
         }
         self.feeds.on_timers(&mut self.core);

@@ -166,7 +166,7 @@ impl Polls {
     /// Finishes the polls that wait for a member without it.
     pub(super) fn on_peer_lost<D: Disk>(&mut self, core: &mut Core<D>, member: MemberNumber) {
         for id in self.waiting.ids(|poll| poll.pending.iter().any(|it| it.0 == member)) {
-            let mut poll = self.waiting.take(id).expect("it was just listed");
+            let Some(mut poll) = self.waiting.take_known(id) else { continue };
             poll.pending.retain(|it| it.0 != member);
             poll.part.missing.insert(member);
             self.hurry(core, id, poll);
@@ -188,8 +188,7 @@ impl Polls {
 
     /// Finishes the polls whose shards are late.
     pub(super) fn on_timers<D: Disk>(&mut self, core: &mut Core<D>) {
-        while let Some((_, id)) = self.waiting.next().filter(|(due, _)| *due <= core.now.elapsed) {
-            let mut poll = self.waiting.take(id).expect("a timer has its poll");
+        while let Some((id, mut poll)) = self.waiting.take_due(core.now.elapsed) {
             let late = std::mem::take(&mut poll.pending);
             poll.part.missing.extend(late.into_iter().map(|(member, _)| member));
             self.hurry(core, id, poll);

@@ -9,6 +9,7 @@ use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{PendingRenewal, Ready};
+use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::local_replica::written::{without_hidden, written_with};
 use crate::storage::Disk;
 use crate::storage::ValuePointer;
@@ -94,7 +95,10 @@ pub(super) fn reply_get<D: Disk>(
     let (answered, needed) = get.reported_answers();
     match std::mem::replace(&mut get.purpose, Purpose::Show) {
         Purpose::Show | Purpose::ShowPlain => {}
-        Purpose::Survey(_) => unreachable!("a survey is handed over"),
+        Purpose::Survey(_) => {
+            scheduling_fault("a survey was answered like a plain read");
+            return core.refuse(reply_to, get.token, FailureReason::Overloaded);
+        }
         Purpose::Remove(id) => return core.ready.push_back(Ready::InternalRequestEnded(id, true)),
         Purpose::Renew(requested) => {
             let deadlines =

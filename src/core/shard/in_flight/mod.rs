@@ -1,11 +1,13 @@
 //! What a shard remembers about work in flight, so that it never has to block.
 //!
 //! - `waiting` is the request waiting list of the slow path, and `window` that of the fast path.
+//! - `fault` reports mistakes in that bookkeeping, which a node survives.
 //! - `loads` tracks reads from the disk.
 //! - `continuations` describes what happens after a disk read or an fsync.
 //! - `reply_to` says where the reply to a request goes.
 
 pub(super) mod continuations;
+pub(super) mod fault;
 pub(super) mod loads;
 pub(super) mod reply_to;
 pub(super) mod typed;

@@ -8,6 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::fault::scheduling_fault;
+
 /// The source of a shard's request IDs. All lists share it, so an ID is in at most one list.
 #[derive(Debug)]
 pub(in crate::shard) struct RequestIds(pub(in crate::shard) u64);
@@ -70,17 +72,44 @@ impl<T> Waiting<T> {
         self.waiters.get_mut(&id)?.request.take()
     }
 
+    /// [`Waiting::take`] for a request that the caller's own records name, and that must be there.
+    #[track_caller]
+    pub(in crate::shard) fn take_known(&mut self, id: u64) -> Option<T> {
+        let request = self.take(id);
+        if request.is_none() {
+            scheduling_fault("a waiting request is missing");
+        }
+        request
+    }
+
+    /// Takes the request with the earliest timer, with its ID, if that timer is due.
+    pub(in crate::shard) fn take_due(&mut self, now: Duration) -> Option<(u64, T)> {
+        loop {
+            let (_, id) = self.next().filter(|(wake, _)| *wake <= now)?;
+            match self.take_known(id) {
+                Some(request) => return Some((id, request)),
+                // A timer without a request would be due for ever.
+                None => self.remove(id),
+            }
+        }
+    }
+
     /// Puts back a request that was taken.
     pub(in crate::shard) fn restore(&mut self, id: u64, request: T) {
-        let waiter = self.waiters.get_mut(&id).expect("a request that was taken keeps its place");
-        assert!(waiter.request.is_none(), "a request is worked on once at a time");
-        waiter.request = Some(request);
+        match self.waiters.get_mut(&id) {
+            Some(waiter) if waiter.request.is_none() => waiter.request = Some(request),
+            Some(_) => scheduling_fault("a request was put back twice"),
+            None => scheduling_fault("a request was put back after its end"),
+        }
     }
 
     /// Gives a request that was taken a new ID, and returns it. Answers under the old ID then match
     /// nothing.
     pub(in crate::shard) fn change_id(&mut self, id: u64, new: u64) -> u64 {
-        let waiter = self.waiters.remove(&id).expect("a request that was taken keeps its place");
+        let Some(waiter) = self.waiters.remove(&id) else {
+            scheduling_fault("a request got a new ID after its end");
+            return new;
+        };
         self.wakes.remove(&(waiter.wake, id));
         self.wakes.insert((waiter.wake, new));
         self.waiters.insert(new, waiter);
@@ -137,5 +166,41 @@ impl<T> Waiting<T> {
     /// How many bytes the requests hold.
     pub(in crate::shard) fn bytes(&self) -> u64 {
         self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::in_flight::fault::surviving_faults;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_request_that_was_never_put_back_holds_up_no_other_timer() {
+        let mut waiting = Waiting::default();
+        waiting.begin(1, SECOND, 100);
+        waiting.insert(2, 2 * SECOND, 10, "due");
+        waiting.insert(3, 3 * SECOND, 1, "later");
+        surviving_faults(|| assert_eq!(waiting.take_due(2 * SECOND), Some((2, "due"))));
+        waiting.remove(2);
+        assert_eq!(waiting.take_due(2 * SECOND), None);
+        assert_eq!((waiting.len(), waiting.bytes()), (1, 1));
+    }
+
+    #[test]
+    fn a_request_that_has_ended_stays_ended() {
+        let mut waiting = Waiting::default();
+        surviving_faults(|| {
+            let id = waiting.change_id(1, 2);
+            waiting.restore(id, "ended");
+        });
+        assert_eq!((waiting.len(), waiting.next()), (0, None));
+    }
+
+    #[test]
+    #[should_panic(expected = "put back after its end")]
+    fn tests_do_not_survive_a_fault() {
+        Waiting::default().restore(1, ());
     }
 }

@@ -10,6 +10,7 @@ use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::fault::scheduling_fault;
 use crate::storage::Disk;
 use crate::wire::{EpochRule, FailureReason, Frame, Payload, RequestOutcome, Response};
 
@@ -29,10 +30,10 @@ impl<D: Disk> Core<D> {
         message: impl Into<Payload>,
     ) {
         let message = message.into();
-        assert!(
-            self.view.as_ref().is_none_or(|view| view.me != to),
-            "a node sends nothing to itself"
-        );
+        if self.is_me(to) {
+            // Every sender copes with a lost message.
+            return scheduling_fault("a node has sent a message to itself");
+        }
         let Head { slot, token, request, .. } = head;
         let epoch = match message.spec().epoch {
             EpochRule::Ring => self.epoch(),

@@ -26,6 +26,7 @@ use super::zones;
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::ring::{Token, View};
+use crate::shard::in_flight::fault::scheduling_fault;
 use crate::storage::Disk;
 use crate::wire::{
     Action, FailureReason, Level, Operation, Options, Request, Response, Version, Watch, Watched,
@@ -192,7 +193,9 @@ impl<D: Disk> Shard<D> {
 
     fn forget_watcher(&mut self, id: u64, at: (Token, u64)) {
         self.watches.watchers.remove(id);
-        let key = self.watches.keys.get_mut(&at).expect("a key stays as long as its watchers");
+        let Some(key) = self.watches.keys.get_mut(&at) else {
+            return scheduling_fault("a watcher has outlived its key");
+        };
         for watchers in [&mut key.arrived, &mut key.reading, &mut key.settled] {
             watchers.remove(&id);
         }
@@ -215,8 +218,7 @@ impl<D: Disk> Shard<D> {
     /// Handles the timers of watchers and of their keys.
     pub(super) fn on_watch_timers(&mut self) {
         let now = self.core.now.elapsed;
-        while let Some((_, id)) = self.watches.watchers.next().filter(|(due, _)| *due <= now) {
-            let watcher = self.watches.watchers.take(id).expect("a timer has its watcher");
+        while let Some((id, watcher)) = self.watches.watchers.take_due(now) {
             let response = match watcher.is_checked {
                 true => Response::Watched(Watched::UNCHANGED),
                 false => Response::Failure(self.first_read_timed_out(watcher.watched)),
@@ -263,7 +265,7 @@ impl<D: Disk> Shard<D> {
         let Some(key) = self.watches.keys.get(&at) else { return };
         let (terms, now) = (key.terms.clone(), self.core.now.elapsed);
         for id in Vec::from_iter(key.watchers()) {
-            let watcher = self.watches.watchers.take(id).expect("a key names its watchers");
+            let Some(watcher) = self.watches.watchers.take_known(id) else { continue };
             // The client asks again at once, and is then forwarded.
             if watcher.is_checked {
                 self.answer_watcher(id, &watcher, Response::Watched(Watched::UNCHANGED));

@@ -10,6 +10,7 @@ use crate::causality::DotSet;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
+use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
@@ -60,7 +61,7 @@ impl<D: Disk> Shard<D> {
         let covered = self.core.local_entry(slot, &terms.key).covered(self.core.store.clock(slot));
         let mut timeout = Duration::ZERO;
         for id in key.reading.iter().chain(key.settled.first()) {
-            let mut watcher = self.watches.watchers.take(*id).expect("a key names its watchers");
+            let Some(mut watcher) = self.watches.watchers.take_known(*id) else { continue };
             let has_floor = watcher.floor.is_within(&covered);
             // The floor may cover writes that were lost with a node. A client that insisted on them
             // would never see another change.
@@ -115,7 +116,10 @@ impl<D: Disk> Shard<D> {
                 Err(FailureReason::ReplyTooLarge { problem })
             }
             Response::Failure(reason) => Err(reason),
-            _ => unreachable!("commands that only read get results or a failure"),
+            _ => {
+                scheduling_fault("the read of a watched key got the answer to a write");
+                Err(FailureReason::Overloaded)
+            }
         }
     }
 
@@ -124,7 +128,7 @@ impl<D: Disk> Shard<D> {
     fn fail_watchers(&mut self, at: (Token, u64), reason: &FailureReason) {
         let WatchedKey { reading, settled, .. } = &self.watches.keys[&at];
         for id in Vec::from_iter(reading.iter().chain(settled).copied()) {
-            let watcher = self.watches.watchers.take(id).expect("a key names its watchers");
+            let Some(watcher) = self.watches.watchers.take_known(id) else { continue };
             self.answer_watcher(id, &watcher, Response::Failure(reason.clone()));
         }
     }
@@ -144,7 +148,7 @@ impl<D: Disk> Shard<D> {
         let bytes: usize = state.values.iter().map(|value| value.bytes.len()).sum();
         let (mut sent, mut lacks_floor, mut is_held_back) = (0, false, false);
         for id in Vec::from_iter(key.reading.iter().copied()) {
-            let watcher = self.watches.watchers.take(id).expect("a key names its watchers");
+            let Some(watcher) = self.watches.watchers.take_known(id) else { continue };
             if watcher.watch.version == state.version {
                 self.settle(id, watcher);
             } else if watcher.floor.is_empty() && sent < BURST_BYTES_MAX {
