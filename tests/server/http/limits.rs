@@ -1,9 +1,10 @@
 //! Requests that a node refuses, and connections that it closes.
 
+use ringdove::server::{Limits, Node, NodeConfig};
 use ringdove::wire::Level;
 
 use super::{Http, ask};
-use crate::{Cluster, get};
+use crate::{Cluster, eventually, free_addr, get};
 
 #[test]
 fn web_pages_of_other_sites_cannot_write() {
@@ -101,4 +102,67 @@ fn a_request_at_each_limit_is_served_and_one_just_above_it_is_not() {
     };
     assert_eq!([add(10_000, 1), add(1, 4_096)], [200, 200]);
     assert!([add(10_001, 1), add(1, 4_097)].iter().all(|it| matches!(it, 400 | 413)));
+}
+
+#[test]
+fn names_times_and_changes_may_be_as_large_as_stated() {
+    let cluster = Cluster::start(&[1]);
+    let status = |line: &str, headers: &[(&str, &str)], body: &[u8]| {
+        ask(cluster.addrs[0], line, headers, body).status
+    };
+    let put = |headers: &[(&str, &str)]| status("PUT /v1/kv/b/k", headers, b"v");
+    let with_bucket = |len| status(&format!("PUT /v1/kv/{}/k", "b".repeat(len)), &[], b"v");
+    assert_eq!([64, 65].map(with_bucket), [200, 400]);
+    assert_eq!(["1ms", "999us"].map(|ttl| put(&[("ringdove-ttl", ttl)])), [200, 400]);
+    // The longest TTL leaves the least room for the name.
+    let with_writer_and_ttl =
+        |len| put(&[("ringdove-writer", &"w".repeat(len)), ("ringdove-ttl", "580000000years")]);
+    assert_eq!([234, 235].map(with_writer_and_ttl), [200, 400]);
+    assert_eq!([256, 257].map(|len| put(&[("ringdove-writer", &"w".repeat(len))])), [200, 400]);
+    let with_wait = |ms| status(&format!("GET /v1/kv/b/k?wait={ms}ms"), &[], b"");
+    assert_eq!([60_000, 60_001].map(with_wait), [200, 400]);
+
+    let change = |body: &str| {
+        status("POST /v1/map/b/m", &[("content-type", "application/json")], body.as_bytes())
+    };
+    let with_body = |len| {
+        let json = r#"{"op":"remove","members":[{"name":"a"}]}"#;
+        change(&(json.to_owned() + &" ".repeat(len - json.len())))
+    };
+    assert_eq!([12 << 20, (12 << 20) + 1].map(with_body), [200, 413]);
+    let with_values = |len| {
+        let [a, b] =
+            ["a", "b"].map(|it| format!(r#"{{"name":"{it}","value":"{}"}}"#, it.repeat(len)));
+        change(&format!(r#"{{"op":"put","members":[{a},{b}]}}"#))
+    };
+    assert_eq!([4 << 20, (4 << 20) + (32 << 10)].map(with_values), [200, 400]);
+}
+
+#[test]
+fn one_body_may_take_all_request_bytes() {
+    const LIMIT: usize = 3 << 20;
+    let directory = tempfile::tempdir().unwrap();
+    let config = NodeConfig {
+        listen: free_addr(),
+        limits: Limits { request_bytes: LIMIT as u64, ..Limits::default() },
+        pages: Some(directory.path().to_owned()),
+        ..NodeConfig::new(directory.path().join("n"))
+    };
+    let addr = config.listen;
+    let node = Node::start(config).unwrap();
+    eventually("the node serves", || match ask(addr, "PUT /v1/kv/b/k", &[], b"v") {
+        answer if answer.status == 200 => Ok(()),
+        answer => Err(answer.text()),
+    });
+    // The shard has the same limit, and counts the key as well.
+    let value = vec![b'v'; LIMIT - 100];
+    assert_eq!(ask(addr, "PUT /v1/kv/b/k", &[], &value).status, 200);
+    let mut http = Http::to(addr);
+    let head =
+        format!("PUT /v1/kv/b/k HTTP/1.1\r\nhost: {addr}\r\ntransfer-encoding: chunked\r\n\r\n");
+    let chunk = format!("{:x}\r\n", value.len());
+    http.send(&[head.as_bytes(), chunk.as_bytes(), &value, b"\r\n0\r\n\r\n"].concat());
+    assert_eq!(http.answer(false).status, 200);
+    assert_eq!(ask(addr, "PUT /v1/kv/b/k", &[], &vec![b'v'; LIMIT + 1]).status, 503);
+    node.kill();
 }

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
@@ -139,7 +139,8 @@ async fn collect(
     most: usize,
     too_large: impl Fn() -> Problem,
 ) -> Result<(Bytes, Reservation), Problem> {
-    let (mut all, mut reservation) = (BytesMut::new(), budget.try_reserve(0)?);
+    let (mut all, mut reservation) = (Vec::new(), budget.try_reserve(0)?);
+    let declared = body.size_hint().exact().and_then(|len| usize::try_from(len).ok());
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             let message = format!("the body did not arrive: {error}; nothing was done");
@@ -152,12 +153,18 @@ async fn collect(
         }
         // The buffer grows by doubling, and the reservation must cover its capacity.
         if all.len() + data.len() > all.capacity() {
-            let wanted = (all.len() + data.len()).max(2 * all.capacity()).min(most);
-            let more = budget.try_reserve(wanted)?;
-            all.reserve(wanted - all.len());
-            reservation = more;
+            let needed = all.len() + data.len();
+            let doubled = (2 * all.capacity()).min(declared.unwrap_or(most)).max(needed);
+            // A body must not compete with its own earlier reservation, or with its spare room.
+            drop(reservation);
+            let capacity;
+            (reservation, capacity) = match budget.try_reserve(doubled) {
+                Ok(reservation) => (reservation, doubled),
+                Err(_) => (budget.try_reserve(needed)?, needed),
+            };
+            all.reserve_exact(capacity - all.len());
         }
         all.extend_from_slice(&data);
     }
-    Ok((all.freeze(), reservation))
+    Ok((all.into(), reservation))
 }
