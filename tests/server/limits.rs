@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use bytes::Bytes;
-use ringdove::resp::{Chunks, Session, Settings};
+use ringdove::resp::{Chunks, Parser, Session, Settings};
 use ringdove::server::{Node, NodeConfig};
 use ringdove::wire::{Answer, KeyInfo, KeyPage, Response};
 
@@ -74,4 +74,13 @@ fn a_transaction_may_have_64_mib() {
         assert_eq!(run(vec!["ECHO".into(), value.clone()]), "+QUEUED\r\n");
     }
     assert!(run(vec!["ECHO".into(), value.slice(..2_048)]).contains("at most 64 MiB"));
+}
+
+#[test]
+fn a_command_may_have_1_048_576_arguments_and_an_inline_one_64_kib() {
+    let accepts = |input: String| Parser::default().parse(input.as_bytes()).is_ok();
+    let with_arguments = |count: usize| accepts(format!("*{count}\r\n"));
+    assert_eq!([1 << 20, (1 << 20) + 1].map(with_arguments), [true, false]);
+    let inline = |len: usize| accepts(format!("{}\r\n", "x".repeat(len - 2)));
+    assert_eq!([64 << 10, (64 << 10) + 1].map(inline), [true, false]);
 }

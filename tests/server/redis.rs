@@ -2,6 +2,7 @@
 
 mod differential;
 mod discovery;
+mod extremes;
 mod leases;
 mod limits;
 mod long_replies;

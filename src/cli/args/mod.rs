@@ -323,6 +323,15 @@ mod tests {
         command.get_subcommands().for_each(|sub| walk(sub, see));
     }
 
+    #[test]
+    fn arguments_may_be_as_large_as_the_manual_states() {
+        let accepts = |line: String| Cli::try_parse_from(line.split(' ')).is_ok();
+        let with_writer = |len| accepts(format!("ringdove put k v --writer {}", "w".repeat(len)));
+        assert_eq!([64, 65].map(with_writer), [true, false]);
+        let with_copies = |count| accepts(format!("ringdove start --copies {count}"));
+        assert_eq!([0, 1, 7, 8].map(with_copies), [false, true, true, false]);
+    }
+
     /// Flags that are meant for a single call. A variable that stays set would apply them to later
     /// calls, too.
     const ONE_CALL: &[&str] = &[

@@ -145,6 +145,18 @@ mod tests {
     }
 
     #[test]
+    fn a_cursor_has_room_for_4000_shards_with_billions_of_changes_each() {
+        let position = JournalPosition { journal: u64::MAX, next: 1 << 34, gap: Gap::None };
+        let shards = BTreeMap::from_iter((0..8).map(|shard| (shard, position)));
+        let member = MemberPositions { has_left: false, shards };
+        for (members, fits) in [(500, true), (550, false)] {
+            let members = (1..=members).map(|number| (MemberNumber(number), member.clone()));
+            let cursor = FeedPositions { members: members.collect(), ..sample() }.encode();
+            assert_eq!(FeedPositions::decode(&cursor).is_ok(), fits);
+        }
+    }
+
+    #[test]
     fn content_that_is_cut_short_or_too_long_is_refused() {
         let cursor = sample().encode();
         let content = cursor.content().expect("it is sealed");

@@ -53,9 +53,54 @@ fn names_may_be_as_long_as_stated() {
         ("CLIENT SETNAME #", 128),
         ("SUBSCRIBE #", 1_024),
         ("PSUBSCRIBE #", 256),
+        ("PUBLISH # m", 1_024),
+        ("RD.LEASE ACQUIRE lease 1000 #", 256),
     ] {
         let mut redis = Redis::to(cluster.addrs[0]);
         assert_limit(limit, |len| redis.ask(&form.replace('#', &"n".repeat(len))));
+    }
+}
+
+#[test]
+fn numbers_may_be_as_large_as_stated() {
+    let (_cluster, mut redis) = node();
+    redis.ask("SET n 1");
+    assert_limit(i64::MAX as usize - 1, |by| redis.ask(&format!("INCRBY n {by}")));
+    assert_limit(60_000, |ms| redis.ask(&format!("RD.WATCH n WAIT {ms}")));
+}
+
+#[test]
+fn a_command_counts_its_names_and_values_and_32_bytes_for_each_member() {
+    let (_cluster, mut redis) = node();
+    let largest = "v".repeat(8 << 20);
+    let overhead = 256 + 2 * (32 + 1);
+    assert_limit((64 << 10) - overhead, |len| {
+        redis.ask(&format!("HSET h a {largest} b {}", &largest[..len]))
+    });
+}
+
+#[test]
+fn a_serial_operation_may_write_4_mib_and_a_transaction_8_mib() {
+    let (_cluster, mut redis) = node();
+    for (len, is_done) in [((4 << 20) + (129 << 10), false), (4 << 20, true)] {
+        let value = "v".repeat(len);
+        let serial = redis.ask(&format!("SET k {value} NX"));
+        let both = transaction(&mut redis, &["a", "b"].map(|it| format!("HSET h {it} {value}")));
+        assert_eq!([&serial, &both].map(|it| error_in(it).is_none()), [is_done; 2], "{len}");
+        assert_eq!(redis.ask("EXISTS k h"), Reply::Number(2 * i64::from(is_done)));
+    }
+}
+
+#[test]
+fn a_watched_collection_may_have_as_many_members_as_stated() {
+    let (_cluster, mut redis) = node();
+    redis.ask(&format!("SADD s{}", numbered("m#", 0..MEMBERS_MAX)));
+    for is_within in [true, false] {
+        for command in ["RD.WATCH s", "WATCH s"] {
+            assert_eq!(error_in(&redis.ask(command)).is_none(), is_within, "{command}");
+            redis.ask("UNWATCH");
+        }
+        redis.ask("SADD s more");
     }
 }
 

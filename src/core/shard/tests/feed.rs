@@ -371,3 +371,44 @@ fn a_mirror_ends_like_its_bucket_despite_crashes_and_lost_messages() {
     }
     assert!((0..40).any(|seed| !without(Rule::FeedResets, || mirrors_the_bucket(seed))));
 }
+
+#[test]
+fn a_page_has_at_most_1000_changes() {
+    for count in [1_000, 1_001] {
+        let mut world = World::new(Plan { nodes: 3, ..Plan::default() });
+        let mut consumer = Consumer::new(&mut world, of_bucket().with_limit(u32::MAX));
+        (0..count).for_each(|number| world.set(1, &format!("k{number}"), Some("v")));
+        let page = consumer.page(&mut world, 1);
+        assert_eq!((page.changes.len(), page.has_more), (1_000, count > 1_000));
+    }
+}
+
+#[test]
+fn a_journal_keeps_as_many_changes_as_fit_into_its_bytes() {
+    let change_bytes = ("default".len() + "k000".len() + 5) as u64;
+    // The newest change is not counted yet.
+    for (count, kept) in [(100, Some(100)), (102, None)] {
+        let config =
+            ShardConfig { journal_bytes_max: 100 * change_bytes, ..ShardConfig::default() };
+        let mut world = World::new(Plan { nodes: 3, config, ..Plan::default() });
+        let mut consumer = Consumer::new(&mut world, of_bucket());
+        (0..count).for_each(|number| world.set(1, &format!("k{number:03}"), Some("v")));
+        assert_eq!(consumer.catch_up(&mut world, 1).map(|keys| keys.len()), kept);
+    }
+}
+
+#[test]
+fn a_consumer_may_be_absent_until_the_idle_time_of_the_journal_is_over() {
+    for (absence, kept) in [(9 * SECOND, Some(20)), (11 * SECOND, None)] {
+        let config = ShardConfig {
+            journal_bytes_max: 4_000,
+            journal_idle: 10 * SECOND,
+            ..ShardConfig::default()
+        };
+        let mut world = World::new(Plan { nodes: 3, config, ..Plan::default() });
+        let mut consumer = Consumer::new(&mut world, of_bucket());
+        world.cluster.wait(absence);
+        (0..20).for_each(|number| world.set(1, &format!("k{number}"), Some("v")));
+        assert_eq!(consumer.catch_up(&mut world, 1).map(|keys| keys.len()), kept);
+    }
+}

@@ -1,5 +1,7 @@
 //! Limits, and tests that scripts cannot express well.
 
+mod extremes;
+
 use std::time::Duration;
 
 use super::cluster::{Cluster, Plan};
