@@ -11,6 +11,7 @@ use super::event::{Effect, Event, Now, Origin};
 use super::gather::{on_count, on_inspect};
 use super::get::on_fetch;
 use super::in_flight::continuations::Ready;
+use super::in_flight::fault::scheduling_fault;
 use super::keys::on_list;
 use super::relay;
 use super::replica_write::on_store;
@@ -392,7 +393,8 @@ impl<D: Disk> Shard<D> {
         } else if let Some(held) = self.types.held_acks.take(id) {
             self.on_held_timer(id, held);
         } else {
-            unreachable!("a request with a timer is in one of the waiting lists");
+            scheduling_fault("a request with a timer is in none of the waiting lists");
+            each_list!(self.remove(id));
         }
     }
 
@@ -450,12 +452,8 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Moves a timer that is still due after it was handled, which would keep the tick from ending.
-    /// That is a fault, but it costs only time, so only tests and the simulator stop at it.
     fn postpone(&mut self, id: u64) {
-        if cfg!(any(test, feature = "canaries")) {
-            panic!("a timer must end its request or be set to a later time");
-        }
-        log::debug!("shard {}: the timer of request {id} is still due", self.core.config.shard);
+        scheduling_fault("a timer must end its request or be set to a later time");
         let later = self.core.now.elapsed + TIMER_POSTPONEMENT;
         each_list!(self.rearm(id, later));
     }

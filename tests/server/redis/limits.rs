@@ -95,6 +95,8 @@ fn a_serial_operation_may_write_4_mib_and_a_transaction_8_mib() {
 fn a_watched_collection_may_have_as_many_members_as_stated() {
     let (_cluster, mut redis) = node();
     redis.ask(&format!("SADD s{}", numbered("m#", 0..MEMBERS_MAX)));
+    // The TTL is stored beside the members, and is none of them.
+    redis.ask("EXPIRE s 3600");
     for is_within in [true, false] {
         for command in ["RD.WATCH s", "WATCH s"] {
             assert_eq!(error_in(&redis.ask(command)).is_none(), is_within, "{command}");

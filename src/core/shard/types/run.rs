@@ -10,6 +10,7 @@ use super::group::{Group, Job, Stage};
 use crate::causality::DotSet;
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
+use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
@@ -373,7 +374,13 @@ impl<D: Disk> Shard<D> {
                 self.answer_finished(&mut group, Some(&reply));
                 self.pause_or_end(id, group);
             }
-            (stage, _) => unreachable!("a group gets no such answer while {stage:?}"),
+            (stage, _) => {
+                scheduling_fault(&format!("a group gets no such answer while {stage:?}"));
+                self.end_survey(group.token, id);
+                let reason =
+                    FailureReason::TooFewAnswers { answered: 0, needed: 1, catching_up: 0 };
+                self.fail_group(id, group, &reason);
+            }
         }
     }
 }

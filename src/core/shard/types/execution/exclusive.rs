@@ -131,8 +131,9 @@ impl<D: Disk> Execution<'_, D> {
         }
         let members = if data_type == DataType::SortedSet {
             let mut found = self.with_order(|order| {
-                let first = if reverse { order.len() - count as usize } else { 0 };
-                order.members(first..first + count as usize)
+                let count = order.len().min(count as usize);
+                let first = if reverse { order.len() - count } else { 0 };
+                order.members(first..first + count)
             })?;
             if reverse {
                 found.reverse();

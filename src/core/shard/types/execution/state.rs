@@ -11,6 +11,9 @@ use crate::storage::Disk;
 use crate::types::{DataType, Section, Subkey};
 use crate::wire::{KeyState, ShownValue, Version};
 
+/// How many entries are allowed for each member: it has one for each node that has incremented it.
+const ENTRIES_PER_MEMBER_MAX: u64 = 16;
+
 impl<D: Disk> Execution<'_, D> {
     pub(super) fn key_state(&mut self, with_bytes: bool) -> Result<KeyState, Stop> {
         let (data_type, version) = (self.data_type(), self.content_version()?);
@@ -83,8 +86,12 @@ impl<D: Disk> Execution<'_, D> {
     /// The dots that the subkeys show, unless there are more than a serial operation may visit.
     /// Visiting costs far less than writing, so it takes no steps.
     fn subkey_dots(&self, with_ttl: bool) -> Option<Vec<Dot>> {
-        let entries = self.collection().map_or(0, |it| it.entries());
-        if entries > self.core.config.members_per_transaction as u64 {
+        let limit = self.core.config.members_per_transaction as u64;
+        let is_too_large = self.collection().is_some_and(|it| {
+            let members: u64 = DataType::ALL.into_iter().map(|of| it.members(of)).sum();
+            members > limit || it.entries() > limit * ENTRIES_PER_MEMBER_MAX
+        });
+        if is_too_large {
             return None;
         }
         let mut dots = Vec::new();

@@ -13,6 +13,7 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
+use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
@@ -200,7 +201,8 @@ impl<D: Disk> Shard<D> {
             Phase::Claiming(claim) => self.propose(id, group, claim, marks),
             Phase::Proposing(decided) => self.commit(id, group, decided),
             Phase::Confirming | Phase::Committing(_) | Phase::Waiting(..) => {
-                unreachable!("these read nothing")
+                scheduling_fault("a group has caught up in a phase that reads nothing");
+                Err(Box::new((group, NO_TURN)))
             }
         }
     }
@@ -421,7 +423,10 @@ impl<D: Disk> Shard<D> {
                 self.tidy(&key, slot, turn, &[]);
                 self.begin_turn(id, group);
             }
-            Phase::Waiting(..) => unreachable!("it writes nothing"),
+            Phase::Waiting(..) => {
+                scheduling_fault("a group that waits has got votes");
+                self.fail_group(id, group, &NO_TURN);
+            }
         }
     }
 
