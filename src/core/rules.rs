@@ -313,6 +313,8 @@ pub enum Rule {
     SerialOnce,
     /// A replica that may be part of a lost majority votes only under a new epoch.
     SerialNewEpoch,
+    /// A coordinator proposes only under the epoch in which a majority has taken its claim.
+    SerialClaimEpoch,
     /// A replica finishes or deletes the marks that a coordinator has left.
     SweepMarks,
     /// A watched key that changes while it is being read is read once more.
@@ -374,7 +376,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 160] = [
+    pub const ALL: [Rule; 161] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -510,6 +512,7 @@ impl Rule {
         Rule::SerialWholeTurn,
         Rule::SerialOnce,
         Rule::SerialNewEpoch,
+        Rule::SerialClaimEpoch,
         Rule::SweepMarks,
         Rule::WatchReadsAgain,
         Rule::WatchWakes,

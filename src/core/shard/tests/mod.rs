@@ -182,6 +182,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::SerialAdopt, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialOpen, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialNewEpoch, "a_lost_majority_votes_again_only_under_a_new_epoch"),
+    (Rule::SerialClaimEpoch, "a_claim_is_made_again_under_a_new_epoch"),
     (Rule::NoProposalsListed, "an_actor_is_listed_when_its_decisions_are_committed"),
     (Rule::SerialNoGap, "a_serial_read_shows_no_turn_without_the_one_before"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),

@@ -195,7 +195,10 @@ impl<D: Disk> Shard<D> {
             }
             // A fencing number contains the epoch, so a majority must have taken the claim in it.
             // Otherwise a later turn could still be decided in an earlier epoch.
-            Phase::Claiming(_) if group.state().claimed_in != self.core.replica_set_epoch(slot) => {
+            Phase::Claiming(_)
+                if group.state().claimed_in != self.core.replica_set_epoch(slot)
+                    && holds(Rule::SerialClaimEpoch) =>
+            {
                 self.claim(id, group, marks)
             }
             Phase::Claiming(claim) => self.propose(id, group, claim, marks),
