@@ -57,7 +57,10 @@ pub enum Exercised {
 impl Batch {
     /// Whether this batch, which was run with `options`, exercised all that it must.
     pub fn exercised(&self, options: Options) -> Exercised {
-        let all = matches!(options.profile, Profile::Mixed | Profile::Ring | Profile::Sites);
+        let all = matches!(
+            options.profile,
+            Profile::Mixed | Profile::Ring | Profile::Sites | Profile::All
+        );
         if !all || options.nodes.is_some() || options.disks_stay {
             return Exercised::Part;
         }
@@ -68,8 +71,13 @@ impl Batch {
         if self.runs < ENOUGH_FOR_ALL || options.profile != Profile::Mixed {
             missing.retain(|name| !Counts::RARE.contains(name));
         }
-        if options.profile == Profile::Sites {
-            let never = self.counts.of_sites().into_iter().filter(|(_, count)| *count == 0);
+        let own = match options.profile {
+            Profile::Sites => Some(self.counts.of_sites()),
+            Profile::All => Some(self.counts.of_all_features()),
+            _ => None,
+        };
+        if let Some(own) = own {
+            let never = own.into_iter().filter(|(_, count)| *count == 0);
             missing = never.map(|(name, _)| name).collect();
         }
         if missing.is_empty() { Exercised::All } else { Exercised::Not(missing) }
@@ -103,7 +111,9 @@ pub fn replay_command(seed: u64, options: Options) -> String {
         other => format!(" --profile {}", format!("{other:?}").to_lowercase()),
     };
     let stay = if options.disks_stay { " --disks-stay" } else { "" };
-    format!("cargo run -p ringdove-sim -- replay {seed}{nodes}{profile}{stay}")
+    let feature = if options.broken.is_some() { " --features canaries" } else { "" };
+    let without = options.broken.map_or_else(String::new, |rule| format!(" --without {rule:?}"));
+    format!("cargo run -p ringdove-sim{feature} -- replay {seed}{nodes}{profile}{stay}{without}")
 }
 
 impl fmt::Display for Failed {

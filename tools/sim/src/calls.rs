@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use ringdove::causality::{Actor, Dot};
@@ -156,12 +157,16 @@ impl Deed {
     }
 }
 
-/// One request of a client.
+/// One request of a client, or one of the writes of a transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
     pub(crate) id: CallId,
     /// `None` for the calls that examine the cluster after it has converged.
     pub(crate) session: Option<usize>,
+    /// The calls of its request. Several are a transaction, and run in this order.
+    pub(crate) parts: Range<CallId>,
+    /// Whether it reads a key that an export has listed. No session waits for it then.
+    pub(crate) is_export: bool,
     pub(crate) key: usize,
     pub(crate) node: usize,
     pub(crate) deed: Deed,
@@ -208,6 +213,8 @@ impl Call {
         Call {
             id,
             session: None,
+            parts: id..id + 1,
+            is_export: false,
             key,
             node,
             deed: Deed::Read,
@@ -245,11 +252,20 @@ impl Call {
         self.outcome == Outcome::Failed || self.is_wrong_type
     }
 
-    /// Whether the call may have deleted what only a minority of the replicas saw as expired.
-    pub(crate) fn may_expire_alone(&self) -> bool {
+    /// Whether the call may have deleted what only a minority of the replicas saw as expired. It
+    /// must be available for that, or replace the whole key anyway.
+    pub(crate) fn may_expire_alone(&self, key: &TypedKey) -> bool {
         let needs_majority =
             self.level != Level::One && self.strict && self.options == Options::NONE;
-        !matches!(self.deed, Deed::Read | Deed::Expire(_)) && !needs_majority && !self.is_connected
+        let may_delete = match self.deed {
+            Deed::Read | Deed::Expire(_) => false,
+            Deed::Delete => true,
+            Deed::Write { cell, .. } if key.types[cell] == DataType::String => true,
+            Deed::Write { .. } | Deed::Increment { .. } | Deed::Remove { .. } => {
+                self.options.available
+            }
+        };
+        may_delete && !needs_majority && !self.is_connected
     }
 
     /// Whether the call has read the value or the increment of another.
@@ -271,6 +287,7 @@ impl fmt::Display for Call {
             (self.is_plain, "plain"),
             (self.is_serial, "serial"),
             (self.is_conditional, "if absent"),
+            (self.is_export, "export"),
             (self.strict, "strict"),
             (self.options.local, "local"),
             (self.options.available, "available"),
@@ -278,6 +295,9 @@ impl fmt::Display for Call {
             (self.is_wrong_type, "wrong type"),
         ];
         flags.iter().filter(|(is_set, _)| *is_set).try_for_each(|(_, it)| write!(f, " {it}"))?;
+        if self.parts.len() > 1 {
+            write!(f, " in transaction c{}", self.parts.start)?;
+        }
         self.if_version_of.iter().try_for_each(|it| write!(f, " if version of c{it}"))?;
         write!(f, ", {outcome:?})")
     }
@@ -306,9 +326,17 @@ impl Calls {
         format!("c{id}")
     }
 
-    /// The inverse of [`Calls::writer`].
-    pub(crate) fn by_writer(&self, writer: &str) -> Option<CallId> {
-        writer.strip_prefix('c')?.parse().ok().filter(|id| *id < self.all.len())
+    /// The call that has written a cell under this name. The calls of a transaction share the name
+    /// of the first, and write each cell at most once.
+    pub(crate) fn by_writer(&self, writer: &str, cell: usize) -> Option<CallId> {
+        let first = self.all.get(writer.strip_prefix('c')?.parse::<CallId>().ok()?)?;
+        let writes_it = |it: &&Call| matches!(it.deed, Deed::Write { cell: of, .. } if of == cell);
+        Some(self.parts_of(first).iter().find(writes_it).unwrap_or(first).id)
+    }
+
+    /// The calls that were sent in one request with this one.
+    pub(crate) fn parts_of(&self, call: &Call) -> &[Call] {
+        &self.all[call.parts.clone()]
     }
 
     /// The version that a call requires, if it has such a condition.

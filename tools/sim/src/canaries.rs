@@ -18,7 +18,7 @@ use std::thread;
 
 use ringdove::rules::Rule;
 
-use crate::{Options, Profile, register, run};
+use crate::{Options, Profile, Violation, register, run};
 
 /// Rules that random histories need too rarely. Each has a short script whose result differs
 /// without the rule (`shard::tests::every_rule_is_needed_by_its_script`).
@@ -112,9 +112,16 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::TtlRecordBegan, "a_new_ttl_record_does_not_revive_an_expired_member"),
     (Rule::TtlRecordEnded, "an_ended_ttl_record_spares_a_later_member"),
     (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_ttl_record_deletes_no_member"),
+    (Rule::ExpiryNeedsMajority, "a_write_without_a_majority_deletes_nothing_as_expired"),
+    (Rule::EndedTtlStays, "a_write_that_raced_with_a_ttl_expires"),
+    (Rule::TtlAgain, "a_key_that_outlives_its_ttl_gets_it_again"),
+    (Rule::ListAsksAgain, "a_list_asks_again_after_a_slow_member"),
+    (Rule::ListNamesTtl, "a_list_has_a_collection_that_one_replica_hides"),
+    (Rule::SerialWholeTurn, "a_serial_read_shows_no_part_of_a_turn"),
     (Rule::SerialAdopt, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialOpen, "a_decision_that_only_its_coordinator_committed_is_adopted"),
     (Rule::SerialNewEpoch, "a_lost_majority_votes_again_only_under_a_new_epoch"),
+    (Rule::SerialClaimEpoch, "a_claim_is_made_again_under_a_new_epoch"),
     (Rule::NoProposalsListed, "an_actor_is_listed_when_its_decisions_are_committed"),
     (Rule::SerialNoGap, "a_serial_read_shows_no_turn_without_the_one_before"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
@@ -212,7 +219,7 @@ const SITES: &[Rule] = &[
 ];
 
 /// The rules of serial operations.
-const SERIAL: &[Rule] = &[
+pub(crate) const SERIAL: &[Rule] = &[
     Rule::SerialHigher,
     Rule::SerialOver,
     Rule::SerialAdopt,
@@ -221,8 +228,19 @@ const SERIAL: &[Rule] = &[
     Rule::SerialNoGap,
     Rule::SerialOnce,
     Rule::SerialNewEpoch,
+    Rule::SerialClaimEpoch,
     Rule::SweepMarks,
     Rule::NoProposalsListed,
+];
+
+/// Rules that matter where features meet. They are tested with the profile that has all of them.
+pub(crate) const ALL_FEATURES: &[Rule] = &[
+    Rule::ListAsksAgain,
+    Rule::ListNamesTtl,
+    Rule::ExpiryNeedsMajority,
+    Rule::EndedTtlStays,
+    Rule::TtlAgain,
+    Rule::SerialWholeTurn,
 ];
 
 /// The rules of watches and of the feed.
@@ -249,6 +267,7 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::AbsenceIsKnown,
     Rule::SerialConfirm,
     Rule::SerialNoGap,
+    Rule::SerialClaimEpoch,
     Rule::NoProposalsListed,
 ];
 
@@ -276,31 +295,34 @@ pub struct Caught {
 
 /// The first of these seeds that shows that `rule` is broken.
 pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
-    if register::RULES.contains(&rule) {
-        let (seed, violation) = register::run_seeds(seeds, Some(rule)).1?;
-        return Some(Caught { seed, checker: violation.checker, what: violation.what });
-    }
     seeds.into_iter().find_map(|seed| {
-        let profile = match seed % 2 {
-            _ if ACTOR_GC.contains(&rule) => Profile::Closings,
-            _ if MOVES.contains(&rule) => Profile::Ring,
-            _ if RENEWALS.contains(&rule) => Profile::Renewals,
-            _ if TYPES.contains(&rule) => Profile::Types,
-            _ if SERIAL.contains(&rule) => Profile::Serial,
-            _ if WATCHES.contains(&rule) => Profile::Watches,
-            _ if ZONES.contains(&rule) => Profile::Zones,
-            _ if SITES.contains(&rule) => Profile::Sites,
-            0 => Profile::Still,
-            // Half of the runs have disks that go back in time.
-            _ => Profile::Restores,
-        };
-        // The checkers of replica sets can assert less once a disk is rolled back.
-        let disks_stay = MOVES.contains(&rule) || SITES.contains(&rule);
-        let options = Options { broken: Some(rule), profile, disks_stay, ..Options::default() };
-        let report = run(seed, options);
-        let violation = report.violations.into_iter().next()?;
+        let violation = violations(rule, seed, Some(rule)).into_iter().next()?;
         Some(Caught { seed, checker: violation.checker, what: violation.what })
     })
+}
+
+/// Runs a seed of the histories that `rule` is tested with, and returns the broken promises.
+pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Violation> {
+    if register::RULES.contains(&rule) {
+        return register::run(seed, broken).1;
+    }
+    let profile = match seed % 2 {
+        _ if ACTOR_GC.contains(&rule) => Profile::Closings,
+        _ if MOVES.contains(&rule) => Profile::Ring,
+        _ if RENEWALS.contains(&rule) => Profile::Renewals,
+        _ if TYPES.contains(&rule) => Profile::Types,
+        _ if SERIAL.contains(&rule) => Profile::Serial,
+        _ if ALL_FEATURES.contains(&rule) => Profile::All,
+        _ if WATCHES.contains(&rule) => Profile::Watches,
+        _ if ZONES.contains(&rule) => Profile::Zones,
+        _ if SITES.contains(&rule) => Profile::Sites,
+        0 => Profile::Still,
+        // Half of the runs have disks that go back in time.
+        _ => Profile::Restores,
+    };
+    // The checkers of replica sets can assert less once a disk is rolled back.
+    let disks_stay = MOVES.contains(&rule) || SITES.contains(&rule);
+    run(seed, Options { broken, profile, disks_stay, ..Options::default() }).violations
 }
 
 /// The results for one rule in all windows.

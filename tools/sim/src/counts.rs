@@ -196,6 +196,22 @@ counts! {
     feed_resets "resets of the feed",
     /// Pairs of an increment or a member and a read that had to know of it, and showed it.
     additions_read "additions held to a later read",
+    /// Transactions of several writes that succeeded.
+    transactions "transactions",
+    /// TTLs that nothing can have taken away, so that their keys had to be gone in the end.
+    kept_ttls "TTLs that had to end their keys",
+    /// Pages of listings.
+    listed_pages "pages of listings",
+    /// Counters and collections that a page left out, which was then judged as a quorum read.
+    unlisted_keys "keys left out of a page",
+    /// Reads of the keys that an export had listed.
+    exported_keys "keys read for an export",
+    /// Pauses that were too short for failure detection.
+    short_pauses "short pauses",
+    /// Anti-entropy pages that ended before the end of their slot.
+    partial_pages "anti-entropy pages with a sequel",
+    /// Requests for the keys of a bucket with all clocks, which follow a sparse attempt.
+    second_lists "second attempts at a sparse list",
     /// Stages of directed histories.
     stages "stages of directed histories",
     /// Reads that showed several types of one key.
@@ -325,9 +341,19 @@ impl Counts {
     /// for changes, reach.
     const OF_COMMANDS: [&str; 2] = ["ok calls", "counters shrunk"];
 
+    /// The labels of the first counter that runs of the profile `all` must reach, and of the one
+    /// after the last.
+    const OF_ALL: [&str; 2] = ["transactions", "stages of directed histories"];
+
     /// The counters that only runs with sites must reach, with their labels.
     pub fn of_sites(&self) -> Vec<(&'static str, u64)> {
         self.named().into_iter().skip_while(|(name, _)| *name != Self::FIRST_OF_SITES).collect()
+    }
+
+    /// The counters that runs of the profile `all` must reach, with their labels.
+    pub fn of_all_features(&self) -> Vec<(&'static str, u64)> {
+        let from = self.named().into_iter().skip_while(|(name, _)| *name != Self::OF_ALL[0]);
+        from.take_while(|(name, _)| *name != Self::OF_ALL[1]).collect()
     }
 
     /// The labels of the counters that are 0 although a batch of mixed runs must reach them. Cases

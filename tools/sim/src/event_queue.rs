@@ -46,6 +46,8 @@ pub(crate) enum SimEvent {
     EndWait { node: usize, start: u64, origin: Origin },
     /// A client of the lease may make its next request.
     Lease { holder: usize },
+    /// The listing client asks for a page, if this is still its turn.
+    List { turn: u64 },
     /// A shard's deadline has come.
     Tick { node: usize, start: u64, shard: usize },
     /// A driver ends its round and appends what its shard has staged.
@@ -78,6 +80,8 @@ pub(crate) enum SimEvent {
     Learn { node: usize },
     /// A fault happens, or is repaired.
     Fault,
+    /// A node pauses for about a second.
+    ShortPause { node: usize },
     /// A paused node resumes.
     Resume { node: usize, start: u64 },
     /// A slow node returns to normal speed.
@@ -122,6 +126,8 @@ impl SimEvent {
             | SimEvent::Abandon { .. }
             | SimEvent::Lease { .. }
             | SimEvent::Follow { .. }
+            | SimEvent::List { .. }
+            | SimEvent::ShortPause { .. }
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound
             | SimEvent::Move

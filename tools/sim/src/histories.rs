@@ -115,6 +115,14 @@ fn watchers_and_consumers_of_the_feed_miss_nothing() {
 }
 
 #[test]
+fn histories_with_all_features_keep_every_promise() {
+    let counts = clean(0..600, profile(Profile::All)).counts;
+    let never = Vec::from_iter(counts.of_all_features().into_iter().filter(|it| it.1 == 0));
+    assert!(!count::all() || never.is_empty(), "vacuous: {never:?}");
+    assert!(counts.listed_pages > 0 && counts.transactions > 0, "vacuous: {counts}");
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

@@ -36,6 +36,8 @@ mod network;
 mod node;
 mod nodes;
 mod observer;
+#[cfg(test)]
+mod pinned;
 mod promises;
 mod random;
 pub mod register;
@@ -76,7 +78,7 @@ pub struct Options {
 pub fn run(seed: u64, options: Options) -> Report {
     let run = AssertUnwindSafe(|| {
         let run = || world::phases::run(seed, options);
-        #[cfg(feature = "canaries")]
+        #[cfg(any(test, feature = "canaries"))]
         if let Some(rule) = options.broken {
             return ringdove::rules::without(rule, run);
         }

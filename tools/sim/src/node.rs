@@ -42,6 +42,8 @@ pub(crate) struct Node {
     pub(crate) wall_skew_ms: i64,
     /// The factor by which the node's disk calls and outgoing frames are slowed down.
     pub(crate) slowdown: u32,
+    /// Until when failure detectors overlook that the node is paused.
+    pub(crate) unnoticed_until: Duration,
     /// Whether a bit on the node's disks has flipped since its last start.
     pub(crate) corrupt: bool,
     /// Whether the node's disks are full.
@@ -166,6 +168,7 @@ impl Node {
             false_down: BTreeMap::new(),
             wall_skew_ms: 0,
             slowdown: 1,
+            unnoticed_until: Duration::ZERO,
             corrupt: false,
             full: false,
             starts: 0,
@@ -349,6 +352,11 @@ impl Node {
     /// Whether the node runs and is not paused.
     pub(crate) fn answers(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.paused.is_none())
+    }
+
+    /// Whether a failure detector that can reach the node takes it for alive.
+    pub(crate) fn seems_alive(&self, now: Duration) -> bool {
+        self.answers() || self.process.is_some() && now < self.unnoticed_until
     }
 
     /// Whether the process of this start still runs.

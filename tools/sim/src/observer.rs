@@ -60,6 +60,11 @@ impl Observer {
         Observer { typed_keys, ..Observer::default() }
     }
 
+    /// Whether a key, or the key of a subkey, takes commands. The lease does, too.
+    pub(crate) fn is_typed(&self, key: &Key) -> bool {
+        self.typed_keys.iter().any(|it| it.key() == key.key())
+    }
+
     /// The operation that a dot was minted for, if that was seen.
     pub(crate) fn op(&self, slot: Slot, dot: Dot) -> Option<OpId> {
         self.ops.get(&(slot, dot)).copied()
@@ -103,7 +108,7 @@ impl Observer {
         self.event(slot, dot, Event::Value { key: key.clone(), crc: crc32c::crc32c(&bytes) });
         match history.by_operation(value.meta.operation) {
             None if *key == Subkey::marks_of(slot) => {}
-            None if self.typed_keys.iter().any(|it| it.key() == key.key()) => {}
+            None if self.is_typed(key) => {}
             Some(op) => self.minted(history, slot, dot, op),
             None => {
                 let what = format!("dot {dot} of {key} names an operation nobody asked for");
@@ -156,6 +161,7 @@ impl Observer {
             }
             Payload::Peer(PeerMessage::Page(page)) => {
                 counts.anti_entropy_pages += u64::from(!page.entries.is_empty());
+                counts.partial_pages += u64::from(page.upto.is_some());
                 counts.full_pages += u64::from(page.mark.is_some());
                 for (key, entry) in &page.entries {
                     for (dot, value) in entry.values() {
@@ -167,6 +173,9 @@ impl Observer {
             }
             Payload::WriteBatch(batch) => {
                 batch.deltas.iter().for_each(|(key, delta)| self.delta(history, slot, key, delta));
+            }
+            Payload::Peer(PeerMessage::List(list)) => {
+                counts.second_lists += u64::from(list.wanted.bucket.is_some() && !list.is_sparse);
             }
             Payload::Request(_) => counts.forwards += 1,
             Payload::Peer(PeerMessage::Declined(Decline::Full)) => counts.full_refusals += 1,

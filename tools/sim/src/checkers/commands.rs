@@ -10,6 +10,9 @@
 //! has converged it must know of every acknowledged call of which a copy was left. If its quorum
 //! overlaps that of a write, it must also know of the additions that this write had read.
 //!
+//! A final read that shows one write of a transaction must know of the others. So must a serial
+//! read, if the transaction is serial.
+//!
 //! Not here: whether one answer is consistent (`clients::results`).
 
 use std::time::Duration;
@@ -38,6 +41,7 @@ pub(crate) struct Circumstances<'a> {
 /// The calls on one key that may have had an effect.
 struct OfKey<'a> {
     run: Circumstances<'a>,
+    history: &'a Calls,
     key: &'a TypedKey,
     calls: Vec<&'a Call>,
 }
@@ -48,17 +52,22 @@ pub(crate) fn check(
     run: Circumstances<'_>,
     counts: &mut Counts,
 ) -> Result<(), Violation> {
-    for (index, key) in history.keys.iter().enumerate() {
-        let all = history.all.iter().filter(|call| call.key == index);
-        let calls = all.clone().filter(|call| !call.is_refused()).collect();
-        let of_key = OfKey { run, key, calls };
-        for read in all.clone().filter(|call| call.saw.is_some()) {
-            for added in all.clone().filter(|call| call.id != read.id) {
-                of_key.check_pair(added, read, counts)?;
-            }
-        }
-    }
-    Ok(())
+    let mut reads = history.all.iter().filter(|call| call.saw.is_some());
+    reads.try_for_each(|read| check_read(history, read, run, counts))
+}
+
+/// Finds the first promise that one read breaks. The read need not be in the history.
+pub(super) fn check_read(
+    history: &Calls,
+    read: &Call,
+    run: Circumstances<'_>,
+    counts: &mut Counts,
+) -> Result<(), Violation> {
+    let all = history.all.iter().filter(|call| call.key == read.key);
+    let calls = all.clone().filter(|call| !call.is_refused()).collect();
+    let of_key = OfKey { run, history, key: &history.keys[read.key], calls };
+    all.filter(|call| call.id != read.id)
+        .try_for_each(|added| of_key.check_pair(added, read, counts))
 }
 
 fn is_increment(call: &Call) -> bool {
@@ -122,7 +131,19 @@ impl OfKey<'_> {
     fn knows(&self, read: &Call, earlier: &Call) -> bool {
         let is_kept = earlier.outcome == Outcome::Ok && !earlier.is_excused;
         let has_converged = read.session.is_none() && earlier.ended < read.invoked;
-        is_kept && has_converged || self.follows(read, earlier)
+        is_kept && has_converged
+            || self.follows(read, earlier)
+            || self.shows_transaction(read, earlier)
+    }
+
+    /// Whether `read` shows a write of the transaction of `part`, and is promised all or none.
+    fn shows_transaction(&self, read: &Call, part: &Call) -> bool {
+        let is_promised = read.session.is_none() || read.is_serial && part.is_serial;
+        let mut others = self.history.parts_of(part).iter().filter(|it| it.id != part.id);
+        is_promised
+            && self.run.disks_kept
+            && read.parts != part.parts
+            && others.any(|it| read.shows(it))
     }
 
     fn follows(&self, later: &Call, earlier: &Call) -> bool {
@@ -158,20 +179,39 @@ impl OfKey<'_> {
     /// Whether the TTL that `expire` has set may have ended an addition before the end of `read`.
     fn may_expire(&self, expire: &Call, added: &Call, read: &Call) -> bool {
         let Deed::Expire(Some(at)) = expire.deed else { return false };
-        let extends = |later: &&Call| {
+        let replaces = |later: &&Call| {
             matches!(later.deed, Deed::Expire(until) if until.is_none_or(|until| until > at))
                 && later.wrote
                 && later.ended < self.earliest(at)
                 && self.follows(later, expire)
-                && self.follows(later, added)
         };
-        // A write without a majority deletes what it finds expired, even if that was extended.
+        let extends = |later: &&Call| replaces(later) && self.follows(later, added);
+        // Such a write deletes what it finds expired, even if that was extended.
         let ignores_extension = |it: &&Call| {
-            it.may_expire_alone() && self.earliest(at) <= it.ended && it.invoked <= read.ended
+            it.may_expire_alone(self.key)
+                && self.earliest(at) <= it.ended
+                && it.invoked <= read.ended
         };
-        self.earliest(at) <= read.ended
+        let ends_it = self.earliest(at) <= read.ended
             && added.invoked <= self.latest(at)
-            && (!self.calls.iter().any(extends) || self.calls.iter().any(ignores_extension))
+            && (!self.calls.iter().any(extends) || self.calls.iter().any(ignores_extension));
+        ends_it
+            || self.earliest_second_end(expire, at).is_some_and(|end| end <= read.ended)
+                && !self.calls.iter().any(replaces)
+    }
+
+    /// A write that misses a TTL and comes after its end makes the key get that TTL once more.
+    /// Returns when this second TTL may end at the earliest, if there may be such a write.
+    fn earliest_second_end(&self, expire: &Call, at: Duration) -> Option<Duration> {
+        let may_have_missed = |it: &&&Call| {
+            it.deed.adds_to().is_some()
+                && it.saw_deadline.is_none()
+                && self.earliest(at) <= it.ended
+                && !self.follows(it, expire)
+        };
+        let first = self.calls.iter().filter(may_have_missed).map(|it| it.invoked).min()?;
+        let length = at.saturating_sub(expire.ended);
+        Some(self.earliest(first.max(self.earliest(at)) + length).saturating_sub(TICK))
     }
 
     /// The latest end of a member that carries this deadline. Only a series of TTLs that began

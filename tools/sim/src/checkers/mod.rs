@@ -16,6 +16,8 @@
 //! - [`residue`]: a deleted key leaves nothing, and no live record names it.
 //! - [`commands`]: an increment or a member stays until a reset sees it or it expires, and no
 //!   longer.
+//! - [`kept_ttl`]: a write that races with a TTL does not leave its key without one.
+//! - [`listings`]: a list has every key that a quorum read is sure to find.
 //!
 //! Some checks run during the history, in other modules:
 //!
@@ -34,7 +36,9 @@ mod deadlines;
 mod effect;
 mod expired;
 mod graph;
+pub(crate) mod kept_ttl;
 pub(crate) mod leases;
+pub(crate) mod listings;
 mod lost;
 mod overwrites;
 mod phantom;

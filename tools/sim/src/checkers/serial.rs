@@ -3,7 +3,10 @@
 //!
 //! The order is found by a depth-first search. Every answer tells the whole state that its call has
 //! read, so the search has little choice. A call with an unknown outcome may take effect at any
-//! time after it began, or never.
+//! time after it began, or never. The calls of a transaction take effect together.
+//!
+//! Only keys without a TTL whose writes are all serial are checked, because nothing orders the
+//! other writes and expiry.
 
 use std::collections::BTreeSet;
 
@@ -29,9 +32,21 @@ struct Search<'a> {
 pub(crate) fn check(history: &Calls) -> Result<u64, Violation> {
     let mut ordered = 0;
     for (index, key) in history.keys.iter().enumerate() {
+        let of_key = || history.all.iter().filter(|it| it.key == index);
+        let is_unordered = |it: &Call| match it.deed {
+            Deed::Read => false,
+            Deed::Expire(_) => true,
+            _ => !it.is_serial,
+        };
+        if of_key()
+            .any(|it| it.session.is_some() && it.outcome != Outcome::Failed && is_unordered(it))
+        {
+            continue;
+        }
         // The reads at the end are not serial, but nothing is in flight any more.
-        let takes_part = |it: &&Call| it.key == index && (it.is_serial || it.deed == Deed::Read);
-        let calls = || history.all.iter().filter(takes_part);
+        let takes_part = |it: &&Call| it.is_serial || it.session.is_none() && it.deed == Deed::Read;
+        // The first call of a transaction stands for all.
+        let calls = || of_key().filter(takes_part).filter(|it| it.id == it.parts.start);
         let answered = Vec::from_iter(calls().filter(|it| it.outcome == Outcome::Ok));
         let unknown = calls().filter(|it| it.outcome == Outcome::Unknown && it.deed != Deed::Read);
         ordered += answered.len() as u64;
@@ -61,7 +76,7 @@ impl Search<'_> {
         }
         // No call that began after the end of `first` can come before it.
         let begun = Vec::from_iter(left.into_iter().filter(|it| it.invoked <= first.ended));
-        let fits = |it: &&Call| it.saw.as_ref() == Some(state) && self.has_version(state, it);
+        let fits = |it: &&Call| self.has_read(state, it) && self.has_version(state, it);
         let mut next = Vec::from_iter(begun.iter().copied().filter(fits));
         match next.iter().find(|it| it.deed == Deed::Read) {
             // A read changes nothing, so it is never wrong to put it first.
@@ -72,11 +87,12 @@ impl Search<'_> {
                     // An addition matters only if it is read. Equal resets stand for each other.
                     let deed = (call.deed, call.if_version_of);
                     let matters = match call.deed.adds_to() {
+                        _ if call.parts.len() > 1 => self.transaction_matters(state, call, &begun),
                         Some(_) => begun.iter().any(|it| it.shows(call)),
                         None => !deeds.contains(&deed) && self.after(state, call) != *state,
                     };
                     if matters && call.invoked <= first.ended && self.has_version(state, call) {
-                        deeds.push(deed);
+                        deeds.extend((call.parts.len() == 1).then_some(deed));
                         next.push(call);
                     }
                 }
@@ -95,8 +111,29 @@ impl Search<'_> {
         call.if_version_of.is_none_or(|read| self.history.all[read].saw.as_ref() == Some(state))
     }
 
-    /// The state that a call leaves.
-    fn after(&self, state: &State, call: &Call) -> State {
+    /// Whether a transaction with an unknown outcome removes something, or adds what is read.
+    fn transaction_matters(&self, state: &State, first: &Call, reads: &[&Call]) -> bool {
+        let is_read = |part: &Call| reads.iter().any(|it| it.shows(part));
+        self.history.parts_of(first).iter().any(is_read)
+            || !state.is_subset(&self.after(state, first))
+    }
+
+    /// Whether each call of a request has read what the previous one has left of `state`.
+    fn has_read(&self, state: &State, first: &Call) -> bool {
+        let mut parts = self.history.parts_of(first).iter();
+        let step = |state: State, it: &Call| {
+            (it.saw.as_ref() == Some(&state)).then(|| self.after_part(&state, it))
+        };
+        parts.try_fold(state.clone(), step).is_some()
+    }
+
+    /// The state that a request leaves.
+    fn after(&self, state: &State, first: &Call) -> State {
+        let parts = self.history.parts_of(first).iter();
+        parts.fold(state.clone(), |state, it| self.after_part(&state, it))
+    }
+
+    fn after_part(&self, state: &State, call: &Call) -> State {
         let cell_of = |id: &CallId| self.history.all[*id].deed.adds_to().expect("an addition");
         if call.is_conditional && state.iter().any(|id| Some(cell_of(id)) == call.deed.adds_to()) {
             return state.clone();

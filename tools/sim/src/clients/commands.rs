@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::Outcome;
 use crate::mix::{Stage, Target};
-use crate::node::WALL_START_MS;
+use crate::node::{Node, WALL_START_MS};
 use crate::random::SimRng;
 
 /// The driver in the origin of a call, which tells its answer from that of a plain operation.
@@ -33,6 +33,8 @@ const PERSISTS: f64 = 0.1;
 const CONDITIONAL: f64 = 0.6;
 /// How likely a serial write of a string, or a delete, requires the version of the latest read.
 const IF_VERSION: f64 = 0.4;
+/// The most calls in a transaction.
+const PARTS_MAX: u64 = 4;
 /// The first command of a serial call.
 const READ_VERSION: Command = Command::Read { bytes: false };
 
@@ -94,7 +96,11 @@ impl Callers {
         self.left -= 1;
         let id = cluster.calls.all.len();
         let key = self.stage.map_or_else(|| self.rng.index(cluster.calls.keys.len()), |it| it.key);
-        let deed = self.choose_deed(cluster, id, key);
+        let deed = match self.stage {
+            Some(Stage { target: Target::OthersBesideReader, .. }) if session == 0 => Deed::Read,
+            _ => self.choose_deed(cluster, id, key),
+        };
+        let later = self.choose_later_deeds(cluster, key, deed);
         let (mix, workload) = (cluster.command_mix(), &cluster.mix.workload);
         let types = &cluster.calls.keys[key].types;
         let has_plain_form = match deed {
@@ -106,14 +112,18 @@ impl Callers {
         let mut call = Call {
             session: Some(session),
             deed,
-            is_plain: has_plain_form && self.rng.chance(mix.plain),
+            parts: id..id + 1 + later.len(),
+            is_plain: has_plain_form && later.is_empty() && self.rng.chance(mix.plain),
             level: Level::Quorum,
             ..Call::read(id, key, node, cluster.now)
         };
-        if mix.is_serial {
+        call.is_serial = self.rng.chance(mix.serial[key]);
+        if call.is_serial {
             let has_condition = |cell| matches!(types[cell], DataType::String | DataType::Hash);
-            call.is_serial = true;
-            let takes_version = has_plain_form && matches!(deed, Deed::Write { .. } | Deed::Delete);
+            call.is_plain = false;
+            let takes_version = has_plain_form
+                && later.is_empty()
+                && matches!(deed, Deed::Write { .. } | Deed::Delete);
             if takes_version && self.rng.chance(IF_VERSION) {
                 let is_read = |it: &&Call| it.deed == Deed::Read && it.saw_version.is_some();
                 let reads = cluster.calls.all.iter().filter(|it| it.key == key).filter(is_read);
@@ -121,11 +131,13 @@ impl Callers {
             }
             call.is_conditional = matches!(deed, Deed::Write { cell, .. } if has_condition(cell))
                 && call.if_version_of.is_none()
+                && later.is_empty()
                 && self.rng.chance(CONDITIONAL);
         } else if let Some(stage) = self.stage {
             call.level = if stage.target == Target::NodeAlone { Level::One } else { Level::Quorum };
             // A stage has no faults but those that it began with.
             call.is_connected = cluster.network.cut_pairs().is_empty()
+                && cluster.nodes.iter().all(Node::answers)
                 && cluster.nodes.iter().all(|node| node.peer_is_up.values().all(|is_up| *is_up));
         } else if !mix.is_strict || deed == Deed::Read {
             call.level = self.rng.pick(&mix.levels);
@@ -134,7 +146,39 @@ impl Callers {
                 .with_available(self.rng.chance(workload.available));
             call.strict = !call.options.local && self.rng.chance(0.5);
         }
-        self.invoke(cluster, call);
+        let deeds = call.parts.clone().zip([deed].into_iter().chain(later));
+        self.invoke(cluster, deeds.map(|(id, deed)| Call { id, deed, ..call.clone() }).collect());
+    }
+
+    /// Reads a key that an export has listed.
+    pub(crate) fn export(&mut self, cluster: &mut Cluster, key: usize, node: usize) {
+        let read = Call::read(cluster.calls.all.len(), key, node, cluster.now);
+        cluster.counts.exported_keys += 1;
+        let read = Call { session: Some(0), is_export: true, level: Level::Quorum, ..read };
+        self.invoke(cluster, vec![read]);
+    }
+
+    /// Chooses the deeds that follow the `first` in its request. If there are any, that is a
+    /// transaction.
+    fn choose_later_deeds(&mut self, cluster: &mut Cluster, key: usize, first: Deed) -> Vec<Deed> {
+        if first == Deed::Read || !self.rng.chance(cluster.command_mix().transactions) {
+            return Vec::new();
+        }
+        let mut deeds = vec![first];
+        for _ in 1..self.rng.range(2, PARTS_MAX) {
+            let id = cluster.calls.all.len() + deeds.len();
+            let deed = self.choose_deed(cluster, id, key);
+            let is_write_of = |it: &Deed, of| matches!(it, Deed::Write { cell, .. } if *cell == of);
+            match deed {
+                Deed::Read => {}
+                // Two values of one cell would have the same writer, and could not be told apart.
+                Deed::Write { cell, .. } if deeds.iter().any(|it| is_write_of(it, cell)) => {
+                    cluster.calls.keys[key].amounts[cell].pop_if(|it| *it == id);
+                }
+                _ => deeds.push(deed),
+            }
+        }
+        deeds.split_off(1)
     }
 
     fn choose_node(&mut self, cluster: &Cluster, session: usize) -> usize {
@@ -145,7 +189,10 @@ impl Callers {
         };
         match target {
             Target::Any => self.rng.index(nodes),
-            Target::Others => (node + 1 + self.rng.index(nodes - 1)) % nodes,
+            Target::OthersBesideReader if session == 0 => node,
+            Target::Others | Target::OthersBesideReader => {
+                (node + 1 + self.rng.index(nodes - 1)) % nodes
+            }
             Target::Node | Target::NodeAlone => node,
         }
     }
@@ -174,20 +221,23 @@ impl Callers {
         }
     }
 
-    /// Sends a call to its node, which must be running.
-    pub(crate) fn invoke(&mut self, cluster: &mut Cluster, call: Call) {
+    /// Sends the calls of one request to their node, which must be running.
+    pub(crate) fn invoke(&mut self, cluster: &mut Cluster, parts: Vec<Call>) {
+        let call = &parts[0];
         let (low, high) = cluster.mix.workload.timeout_ms;
         let timeout_ms = if cluster.healed { 10_000 } else { self.rng.range(low, high) };
         let (id, node, key) = (call.id, call.node, &cluster.calls.keys[call.key]);
         let wall_start_ms = (WALL_START_MS + cluster.nodes[node].wall_skew_ms) as u64;
-        let message = request(&cluster.calls, &call, wall_start_ms, timeout_ms as u32);
+        let message = request(&cluster.calls, &parts, wall_start_ms, timeout_ms as u32);
         // Plain operations count their requests from 1.
         let request = 1 << 40 | id as u64;
         let (slot, token) = (key.at.slot, key.at.token);
         let frame = Frame { slot, epoch: Epoch(1), request, token, message };
-        cluster.trace.line(cluster.now, || format!("invoke {call}"));
-        cluster.calls.all.push(call);
-        cluster.calls.open.insert(id);
+        for call in parts {
+            cluster.trace.line(cluster.now, || format!("invoke {call}"));
+            cluster.calls.open.insert(call.id);
+            cluster.calls.all.push(call);
+        }
         let origin = Origin { driver: DRIVER, connection: id as u64, request };
         let (start, wait) = (cluster.nodes[node].starts, self.rng.micros(50, 2_000));
         if let Some(frame) = cluster.round_trip(&frame) {
@@ -206,7 +256,7 @@ impl Callers {
         }
     }
 
-    /// Records the end of a call, unless its client has given up before. `is_over` says that the
+    /// Records the end of a request, unless its client has given up before. `is_over` says that the
     /// call's own node has stopped working on it.
     pub(crate) fn end(
         &mut self,
@@ -215,19 +265,24 @@ impl Callers {
         outcome: Outcome,
         is_over: bool,
     ) {
-        if !cluster.calls.open.remove(&id) {
+        if !cluster.calls.open.contains(&id) {
             return;
         }
-        let call = &mut cluster.calls.all[id];
-        call.outcome = outcome;
-        // Another node may finish the turn of a serial call.
-        if outcome != Outcome::Unknown || is_over && !call.is_forwarded && !call.is_serial {
-            call.ended = cluster.now;
+        for id in cluster.calls.all[id].parts.clone() {
+            cluster.calls.open.remove(&id);
+            let call = &mut cluster.calls.all[id];
+            call.outcome = outcome;
+            // Another node may finish the turn of a serial call.
+            if outcome != Outcome::Unknown || is_over && !call.is_forwarded && !call.is_serial {
+                call.ended = cluster.now;
+            }
+            cluster.trace.line(cluster.now, || format!("ended {call} saw {:?}", call.saw));
         }
+        let call = &cluster.calls.all[id];
+        cluster.counts.transactions += u64::from(outcome == Outcome::Ok && call.parts.len() > 1);
         cluster.counts.ok_calls += u64::from(outcome == Outcome::Ok);
         cluster.counts.unknown_calls += u64::from(outcome == Outcome::Unknown);
-        cluster.trace.line(cluster.now, || format!("ended {call} saw {:?}", call.saw));
-        let (session, line) = (call.session, call.to_string());
+        let (session, line) = (call.session.filter(|_| !call.is_export), call.to_string());
         if outcome != Outcome::Ok && cluster.command_mix().faults_of == crate::Profile::Calm {
             cluster.violate("refusal", format!("{line} has met no fault"));
         }
@@ -240,7 +295,8 @@ pub(super) fn member(key: &TypedKey, cell: usize) -> Bytes {
     if key.types[cell] == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
 }
 
-fn request(calls: &Calls, call: &Call, wall_start_ms: u64, timeout_ms: u32) -> Request {
+fn request(calls: &Calls, parts: &[Call], wall_start_ms: u64, timeout_ms: u32) -> Request {
+    let call = &parts[0];
     let key = &calls.keys[call.key];
     let (name, writer, level) = (key.at.key.clone(), Calls::writer(call.id), call.level);
     let wall_ms = |at: Duration| wall_start_ms + at.as_millis() as u64;
@@ -273,14 +329,18 @@ fn request(calls: &Calls, call: &Call, wall_start_ms: u64, timeout_ms: u32) -> R
             operation(Action::Renew(Renew::new(at.map(wall_ms), level)))
         }
         _ => {
-            let mut commands = Vec::from_iter(call.is_serial.then_some(READ_VERSION));
-            commands.extend(reads(key));
-            commands.push(match calls.required_version(call) {
-                Some(version) => if_version(version, command(call, key, wall_ms)),
-                None => command(call, key, wall_ms),
-            });
+            let mut commands = Vec::new();
+            for call in parts {
+                commands.extend(call.is_serial.then_some(READ_VERSION));
+                commands.extend(reads(key));
+                commands.push(match calls.required_version(call) {
+                    Some(version) => if_version(version, command(call, key, wall_ms)),
+                    None => command(call, key, wall_ms),
+                });
+            }
             let mut commands = Commands::new(commands, level, writer.clone());
             commands.is_serial = call.is_serial;
+            commands.is_transaction = parts.len() > 1;
             operation(Action::Commands(commands))
         }
     };

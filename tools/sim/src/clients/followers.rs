@@ -17,6 +17,7 @@ use ringdove::wire::{
 
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
+use crate::history::RunKey;
 use crate::random::SimRng;
 
 /// The driver in the origin of a follower's request, which tells its answer from all others.
@@ -33,7 +34,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) enum Interest {
     /// One key, and the dots of the values that it was last shown.
     Key { key: usize, watch: Watch, shown: Vec<Dot> },
-    /// The feed, and for each key when the consumer was last told to read it.
+    /// One counter or collection.
+    Typed { key: usize, watch: Watch },
+    /// The feed, and for each key when the consumer was last told to read it. The plain keys come
+    /// first, and then the counters and collections.
     Feed { query: ChangeQuery, told_at: Vec<Option<Duration>> },
 }
 
@@ -51,6 +55,12 @@ pub(crate) struct Follower {
     pub(crate) waits_at: Option<(usize, Epoch)>,
 }
 
+impl Follower {
+    fn new(interest: Interest, think: Duration) -> Self {
+        Follower { interest, think, turn: 0, asked: None, waits_at: None }
+    }
+}
+
 /// All followers of a run.
 #[derive(Debug)]
 pub(crate) struct Followers {
@@ -63,7 +73,7 @@ impl Followers {
     /// The followers of this seed. There are none unless the mix has watches.
     pub(crate) fn new(seed: u64, cluster: &Cluster) -> Self {
         let (mut rng, mut all) = (SimRng::new(seed, "followers"), Vec::new());
-        let keys = cluster.history.keys.len();
+        let (keys, typed_keys) = (cluster.history.keys.len(), cluster.calls.keys.len());
         let (watchers, consumers) =
             cluster.mix.watches.as_ref().map_or((0, 0), |mix| (mix.watchers, mix.consumers));
         for number in 0..watchers + consumers {
@@ -75,10 +85,17 @@ impl Followers {
                 let query = ChangeQuery::new(None)
                     .with_conflicts_only(rng.chance(0.2))
                     .with_limit(rng.pick(&[2, CHANGES_MAX]));
-                (Interest::Feed { query, told_at: vec![None; keys] }, rng.pick(&[20, 300, 2_000]))
+                (
+                    Interest::Feed { query, told_at: vec![None; keys + typed_keys] },
+                    rng.pick(&[20, 300, 2_000]),
+                )
             };
-            let think = Duration::from_millis(think_ms);
-            all.push(Follower { interest, think, turn: 0, asked: None, waits_at: None });
+            all.push(Follower::new(interest, Duration::from_millis(think_ms)));
+        }
+        for _ in 0..cluster.mix.watches.as_ref().map_or(0, |mix| mix.typed_watchers) {
+            let interest =
+                Interest::Typed { key: rng.index(typed_keys), watch: Watch::new(None, 0) };
+            all.push(Follower::new(interest, Duration::from_millis(rng.pick(&[1, 100, 100]))));
         }
         Followers { rng, all, is_stopped: false }
     }
@@ -86,6 +103,18 @@ impl Followers {
     /// Schedules the first request of each follower.
     pub(crate) fn begin(&mut self, cluster: &mut Cluster) {
         (0..self.all.len()).for_each(|follower| self.pause(cluster, follower, Duration::ZERO));
+    }
+
+    /// Gives each watcher of a counter or a collection a new companion, which has seen no earlier
+    /// state and so tells the present one.
+    pub(crate) fn add_companions(&mut self, cluster: &mut Cluster) {
+        for follower in 0..self.all.len() {
+            if let Interest::Typed { key, .. } = self.all[follower].interest {
+                let interest = Interest::Typed { key, watch: Watch::new(None, 0) };
+                self.all.push(Follower::new(interest, RETRY_PAUSE));
+                self.pause(cluster, self.all.len() - 1, Duration::ZERO);
+            }
+        }
     }
 
     /// Lets all followers close their connections for good.
@@ -145,13 +174,14 @@ impl Followers {
         let it = &mut self.all[follower];
         (it.turn, it.asked) = (turn + 1, Some(node));
         let wait_ms = wait.as_millis() as u32;
+        let watching = |key: &RunKey, watch: &mut Watch| {
+            watch.wait_ms = wait_ms;
+            let operation = Operation::new(key.key.clone(), Action::Watch(watch.clone()));
+            (key.token, Request::Operation(operation.with_timeout_ms(TIMEOUT_MS)))
+        };
         let (token, message) = match &mut it.interest {
-            Interest::Key { key, watch, .. } => {
-                watch.wait_ms = wait_ms;
-                let key = &cluster.history.keys[*key];
-                let operation = Operation::new(key.key.clone(), Action::Watch(watch.clone()));
-                (key.token, Request::Operation(operation.with_timeout_ms(TIMEOUT_MS)))
-            }
+            Interest::Key { key, watch, .. } => watching(&cluster.history.keys[*key], watch),
+            Interest::Typed { key, watch } => watching(&cluster.calls.keys[*key].at, watch),
             Interest::Feed { query, .. } => {
                 let query = query.clone().with_wait_ms(wait_ms);
                 (Token(0), Request::Cluster(ClusterRequest::Changes(query)))
@@ -182,6 +212,10 @@ impl Followers {
                 }
                 watch.advance(&answer);
             }
+            (Interest::Typed { watch, .. }, Response::Watched(answer)) => {
+                cluster.counts.watched_states += u64::from(answer.changed.is_some());
+                watch.advance(&answer);
+            }
             (
                 Interest::Feed { query, told_at },
                 Response::ClusterAnswer(ClusterAnswer::Changes(page)),
@@ -210,8 +244,11 @@ fn note_page(
     cluster.counts.feed_resets += u64::from(page.is_reset);
     for change in page.changes {
         let named = ringdove::key::Key::new(&change.bucket, &change.key).ok();
-        match cluster.history.keys.iter().position(|it| Some(&it.key) == named.as_ref()) {
+        let mut keys =
+            cluster.history.keys.iter().chain(cluster.calls.keys.iter().map(|it| &it.at));
+        match keys.position(|it| Some(&it.key) == named.as_ref()) {
             Some(key) => told_at[key] = Some(cluster.now),
+            None if named.is_some_and(|it| cluster.observer.is_typed(&it)) => {}
             None => cluster.violate("feed", format!("no client has written {change:?}")),
         }
         cluster.counts.feed_changes += 1;

@@ -44,7 +44,7 @@ struct Holder {
 #[derive(Debug)]
 pub(crate) struct Holders {
     rng: SimRng,
-    key: Option<RunKey>,
+    pub(crate) key: Option<RunKey>,
     holders: Vec<Holder>,
     pub(crate) calls: Vec<LeaseCall>,
 }

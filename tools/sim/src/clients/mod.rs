@@ -8,6 +8,7 @@ pub(crate) mod commands;
 pub(crate) mod followers;
 pub(crate) mod leases;
 mod levels;
+pub(crate) mod listings;
 mod probes;
 mod requests;
 mod results;

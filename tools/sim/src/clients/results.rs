@@ -23,21 +23,23 @@ impl Callers {
         if !cluster.calls.open.contains(&id) {
             return;
         }
-        let mut call = cluster.calls.all[id].clone();
-        call.is_short = response.spec().is_short;
-        match record(cluster, &mut call, response) {
-            Ok(outcome) => {
-                cluster.counts.wrong_types += u64::from(call.is_wrong_type);
-                cluster.counts.met_versions +=
-                    u64::from(call.if_version_of.is_some() && outcome == Outcome::Ok);
-                cluster.counts.mixed_reads += u64::from(shows_several_types(&cluster.calls, &call));
-                cluster.calls.all[id] = call;
-                self.end(cluster, id, outcome, true);
-            }
-            Err(Violation { checker, what }) => {
-                cluster.violate(checker, format!("{call} {what}: {response:?}"))
-            }
+        let mut outcome = Outcome::Pending;
+        for id in cluster.calls.all[id].parts.clone() {
+            let mut call = cluster.calls.all[id].clone();
+            call.is_short = response.spec().is_short;
+            outcome = match record(cluster, &mut call, response) {
+                Ok(outcome) => outcome,
+                Err(Violation { checker, what }) => {
+                    return cluster.violate(checker, format!("{call} {what}: {response:?}"));
+                }
+            };
+            cluster.counts.wrong_types += u64::from(call.is_wrong_type);
+            cluster.counts.met_versions +=
+                u64::from(call.if_version_of.is_some() && outcome == Outcome::Ok);
+            cluster.counts.mixed_reads += u64::from(shows_several_types(&cluster.calls, &call));
+            cluster.calls.all[id] = call;
         }
+        self.end(cluster, id, outcome, true);
     }
 }
 
@@ -88,7 +90,14 @@ fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Out
         }
         Response::Results(results) if !call.is_plain => {
             call.wrote = results.wrote;
-            record_results(cluster, call, &results.results).map(|()| Outcome::Ok)
+            // The calls of a transaction have equally many commands.
+            let (place, each) =
+                (call.id - call.parts.start, results.results.len() / call.parts.len());
+            record_results(cluster, call, &results.results[place * each..][..each])?;
+            let before = (place > 0).then(|| &cluster.calls.all[call.id - 1]);
+            let has_added = |it: &&Call| it.deed.adds_to().is_some() && !it.is_wrong_type;
+            let follows = before.filter(has_added).is_none_or(|it| call.shows(it));
+            expect(follows, "lacks the previous write of its transaction").map(|()| Outcome::Ok)
         }
         _ => Err(Violation::new("replies", "gets another kind of answer")),
     }
@@ -127,7 +136,7 @@ fn read_cell(
         _ => return Err(Violation::new("results", "cannot read a cell")),
     };
     let values = writes.iter().filter(|it| it.value.is_some());
-    let values = BTreeSet::from_iter(values.filter_map(|it| calls.by_writer(&it.writer)));
+    let values = BTreeSet::from_iter(values.filter_map(|it| calls.by_writer(&it.writer, cell)));
     let Some(content) = content else {
         return expect(writes.is_empty(), "finds writes and no content").map(|()| (None, values));
     };

@@ -16,6 +16,9 @@ use crate::event_queue::SimEvent;
 use crate::random::SimRng;
 
 const FLAP_EVERY: Duration = Duration::from_millis(150);
+/// The least and greatest length of a short pause, in microseconds. It outlasts a listing's wait
+/// for late members, and a short TTL.
+const SHORT_PAUSE: (u64, u64) = (600_000, 1_500_000);
 
 /// The faults of a run.
 #[derive(Debug)]
@@ -103,18 +106,38 @@ impl Faults {
     }
 
     pub(crate) fn pause(&mut self, cluster: &mut Cluster, node: usize) {
-        let Some(process) = &mut cluster.nodes[node].process else { return };
-        if process.paused.is_some() {
-            return;
-        }
-        process.paused = Some(VecDeque::new());
-        let start = process.start;
-        cluster.nodes[node].pauses += 1;
-        cluster.counts.pauses += 1;
-        cluster.trace.line(cluster.now, || format!("n{} is stopped", node + 1));
+        let Some(start) = stop(cluster, node) else { return };
         let wait = self.rng.around(Duration::from_secs(2));
         cluster.schedule_in(wait, SimEvent::Resume { node, start });
     }
+
+    /// Pauses a node for too short a time for the failure detectors, so the others wait for it.
+    pub(crate) fn pause_briefly(&mut self, cluster: &mut Cluster, node: usize) {
+        let Some(start) = stop(cluster, node) else { return };
+        let wait = self.rng.micros(SHORT_PAUSE.0, SHORT_PAUSE.1);
+        cluster.nodes[node].unnoticed_until = cluster.now + wait;
+        cluster.counts.short_pauses += 1;
+        cluster.schedule_in(wait, SimEvent::Resume { node, start });
+    }
+
+    /// Plans the next short pause, if the run has any.
+    pub(crate) fn schedule_short_pause(&mut self, cluster: &mut Cluster) {
+        if let Some(mean) = cluster.mix.short_pauses {
+            let (wait, node) = (self.rng.around(mean), self.rng.index(cluster.nodes.len()));
+            cluster.schedule_in(wait, SimEvent::ShortPause { node });
+        }
+    }
+}
+
+/// Stops a node's process, and returns its start number. `None` if it is down or stopped already.
+fn stop(cluster: &mut Cluster, node: usize) -> Option<u64> {
+    let process = cluster.nodes[node].process.as_mut().filter(|it| it.paused.is_none())?;
+    process.paused = Some(VecDeque::new());
+    let start = process.start;
+    cluster.nodes[node].pauses += 1;
+    cluster.counts.pauses += 1;
+    cluster.trace.line(cluster.now, || format!("n{} is stopped", node + 1));
+    Some(start)
 }
 
 fn cut(cluster: &mut Cluster, from: usize, to: usize) {

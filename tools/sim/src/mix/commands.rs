@@ -1,4 +1,4 @@
-//! What the clients of counters and collections do, in the profiles `types` and `serial`.
+//! What the clients of counters and collections do, in the profiles `types`, `serial` and `all`.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ const CALM_FSYNC_MICROS: u64 = 20_000;
 
 /// What sets a history apart from the ordinary ones of the profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Variant {
+pub(super) enum Variant {
     Ordinary,
     /// Amounts are fractions. So are they in half of the histories of the variants below.
     Fractions,
@@ -44,12 +44,14 @@ enum Variant {
     Directed(Plot),
     /// All calls are serial operations.
     Serial,
+    /// The basis of an ordinary history of the profile `all`.
+    All,
 }
 
 impl Variant {
     /// The last digit of a seed decides. The seeds that were recorded for ordinary histories end in
     /// 1, 2, 3 or 7, so each still replays the history that it stands for.
-    fn of(seed: u64) -> Variant {
+    pub(super) fn of(seed: u64) -> Variant {
         match seed % 10 {
             0 => Variant::Directed(Plot::Lag),
             4 => Variant::Directed(Plot::Inheritance),
@@ -82,8 +84,10 @@ pub(crate) struct CommandMix {
     pub(crate) levels: Vec<Level>,
     /// Whether all writes use strict quorums of the whole cluster, whatever the level of reads.
     pub(crate) is_strict: bool,
-    /// Whether all calls are serial operations.
-    pub(crate) is_serial: bool,
+    /// For each key, how likely a call is a serial operation.
+    pub(crate) serial: [f64; KEYS_PER_SLOT_MAX],
+    /// How likely a write is the first of several in one transaction.
+    pub(crate) transactions: f64,
     /// How many more clients compete for a lease.
     pub(crate) holders: usize,
     /// How likely a call is a plain get, overwrite or renewal, where one has the same meaning.
@@ -100,9 +104,8 @@ pub(crate) struct CommandMix {
 
 impl Mix {
     /// Draws the mix of another profile, and adds commands to it.
-    pub(super) fn draw_with_commands(seed: u64, nodes: Option<usize>, is_serial: bool) -> Mix {
+    pub(super) fn draw_with_commands(seed: u64, nodes: Option<usize>, variant: Variant) -> Mix {
         let rng = &mut SimRng::new(seed, "commands mix");
-        let variant = if is_serial { Variant::Serial } else { Variant::of(seed) };
         let (faults_of, mut mix) = match (variant, rng.pick(&FAULTS_OF)) {
             // The stages bring all the faults.
             (Variant::Directed(_), _) => {
@@ -121,6 +124,7 @@ impl Mix {
             Variant::SeveralTypes => (2.0, ttls),
             Variant::Skew => (resets, 1.5),
             Variant::Serial => (resets, 0.0),
+            Variant::All => (resets, rng.pick(&[0.0, 1.5, 1.5, 1.5])),
             Variant::Ordinary | Variant::Fractions | Variant::Directed(_) => (resets, ttls),
         };
         if ttls > 0.0 {
@@ -133,7 +137,10 @@ impl Mix {
                 mix.retirement.get_or_insert(Duration::from_secs(1));
             }
         }
-        let is_stepped = rng.chance(0.3) && !is_serial;
+        // A serial operation cannot take several steps.
+        let has_serial =
+            matches!(variant, Variant::Serial | Variant::All | Variant::Directed(Plot::PagedPull));
+        let is_stepped = rng.chance(0.3) && !has_serial;
         if is_stepped {
             mix.config.members_per_step = rng.pick(&[2, 3, 5]);
         }
@@ -153,7 +160,8 @@ impl Mix {
                 _ => vec![Level::One, Level::Quorum, Level::Quorum, Level::All],
             },
             is_strict: rng.chance(0.4),
-            is_serial,
+            serial: Default::default(),
+            transactions: 0.0,
             holders: 0,
             plain: rng.pick(&[0.0, 0.4]),
             is_stepped,
@@ -165,8 +173,9 @@ impl Mix {
             commands.places = rng.pick(&[1, 5, 17]);
         }
         match variant {
-            Variant::Ordinary | Variant::Fractions => {}
+            Variant::Ordinary | Variant::Fractions | Variant::All => {}
             Variant::Serial => {
+                commands.serial.fill(1.0);
                 // Coordinators must meet each other, and reads must meet open turns.
                 (commands.sessions, commands.plain) = (rng.pick(&[2, 3, 6]), 0.0);
                 commands.deeds[0] = rng.pick(&[2.0, 10.0]);

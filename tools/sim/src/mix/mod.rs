@@ -5,6 +5,7 @@
 //!
 //! Invariant: a mix depends only on the seed, the profile and the requested number of nodes.
 
+mod all;
 mod commands;
 mod faults;
 mod sites;
@@ -18,9 +19,11 @@ use clap::ValueEnum;
 use ringdove::shard::ShardConfig;
 use ringdove::wire::Level;
 
+use self::commands::Variant;
 use self::faults::draw_faults;
 use crate::random::SimRng;
 
+pub(crate) use all::ListMix;
 pub(crate) use commands::{CommandMix, KEYS_PER_SLOT_MAX};
 pub(crate) use faults::Fault;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
@@ -72,6 +75,9 @@ pub enum Profile {
     Serial,
     /// Clients that watch keys and follow the feed, under the faults of another profile.
     Watches,
+    /// Every feature on the same keys, with listings and short pauses, under the faults of another
+    /// profile.
+    All,
 }
 
 /// How the network behaves apart from splits.
@@ -121,6 +127,10 @@ pub(crate) struct Mix {
     pub(crate) commands: Option<CommandMix>,
     /// The clients that wait for changes, if the run has any.
     pub(crate) watches: Option<WatchMix>,
+    /// The client that lists keys, if the run has one.
+    pub(crate) lists: Option<ListMix>,
+    /// The mean time between pauses that are too short for failure detection, if the run has any.
+    pub(crate) short_pauses: Option<Duration>,
     /// The network during the safety phase.
     pub(crate) conditions: Conditions,
     /// The disks.
@@ -153,11 +163,12 @@ pub(crate) struct Mix {
 impl Mix {
     /// Draws the mix of a seed.
     pub(crate) fn draw(seed: u64, nodes: Option<usize>, profile: Profile) -> Mix {
-        if matches!(profile, Profile::Types | Profile::Serial) {
-            return Mix::draw_with_commands(seed, nodes, profile == Profile::Serial);
-        }
-        if profile == Profile::Watches {
-            return Mix::draw_with_watches(seed, nodes);
+        match profile {
+            Profile::Types => return Mix::draw_with_commands(seed, nodes, Variant::of(seed)),
+            Profile::Serial => return Mix::draw_with_commands(seed, nodes, Variant::Serial),
+            Profile::Watches => return Mix::draw_with_watches(seed, nodes),
+            Profile::All => return Mix::draw_with_all(seed, nodes),
+            _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
         let rng = &mut SimRng::new(seed, "mix");
@@ -191,6 +202,8 @@ impl Mix {
             sites: None,
             commands: None,
             watches: None,
+            lists: None,
+            short_pauses: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
@@ -278,7 +291,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
-        Profile::Types | Profile::Serial | Profile::Watches => 0.3,
+        Profile::Types | Profile::Serial | Profile::Watches | Profile::All => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -298,7 +311,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
-        Profile::Types | Profile::Serial | Profile::Watches => false,
+        Profile::Types | Profile::Serial | Profile::Watches | Profile::All => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -355,7 +368,8 @@ impl Conditions {
             | Profile::Led
             | Profile::Types
             | Profile::Serial
-            | Profile::Watches => rng.chance(0.6),
+            | Profile::Watches
+            | Profile::All => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

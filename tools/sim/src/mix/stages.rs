@@ -20,6 +20,7 @@ const MOSTLY_INCREMENTS: [f64; 6] = [0.0, 6.0, 1.0, 0.5, 0.5, 0.0];
 const ADDITIONS: [f64; 6] = [0.0, 1.0, 2.0, 0.0, 0.0, 0.0];
 const RESETS: [f64; 6] = [0.0, 0.0, 1.0, 1.0, 1.0, 0.0];
 const READS_AND_RESETS: [f64; 6] = [3.0, 0.0, 1.0, 0.0, 1.0, 0.0];
+const WRITES: [f64; 6] = [0.0, 2.0, 4.0, 1.0, 0.2, 0.0];
 const TTLS: [f64; 6] = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
 
 /// The least and greatest TTL that ends within a round, in milliseconds.
@@ -39,6 +40,10 @@ pub(crate) enum Change {
     LoseWritesTo,
     /// The writes that the node sends are lost.
     LoseWritesFrom,
+    /// The writes that are sent to the node are lost, and all that it does is slow.
+    FallBehind,
+    /// The node pauses for about a second, which the others do not notice.
+    Pause,
     /// Most nodes lose power, and start again with new actor IDs.
     Reboot,
 }
@@ -54,6 +59,8 @@ pub(crate) enum Target {
     Node,
     /// The node of the round, at level `one`.
     NodeAlone,
+    /// One session reads at the node of the round, while the others call the other nodes.
+    OthersBesideReader,
 }
 
 /// A change, a pause, and then some calls. The next stage begins when these have ended.
@@ -79,6 +86,10 @@ pub(super) enum Plot {
     Inheritance,
     /// A TTL ends while one replica has another TTL, or other members.
     Expiry,
+    /// A replica that has missed a TTL is written to or listed, after a split or a pause.
+    StaleTtl,
+    /// A replica pulls page after page for its serial reads, while transactions go on elsewhere.
+    PagedPull,
 }
 
 /// Collects the stages of rounds.
@@ -178,6 +189,28 @@ impl Rounds<'_> {
         }
         self.change(Change::Heal).pause(0, 200).calls((2, 3), READS, Target::Any);
     }
+
+    fn stale_ttl(&mut self) {
+        // Only increments, because a write of a string would take the TTL away.
+        self.calls((1, 3), INCREMENTS, Target::Any);
+        let absence = self.rng.pick(&[Change::Isolate, Change::Isolate, Change::Pause]);
+        if self.rng.chance(0.5) {
+            // The node misses an extension.
+            self.expire(SHORT_TTL_MS, Target::Any);
+            self.change(absence).expire(LONG_TTL_MS, Target::Others);
+            self.pause_past_short_ttl().calls((0, 1), MOSTLY_INCREMENTS, Target::NodeAlone);
+        } else {
+            // The node misses the only TTL, and writes after its end.
+            self.change(absence).expire(SHORT_TTL_MS, Target::Others);
+            self.pause_past_short_ttl().calls((1, 2), INCREMENTS, Target::NodeAlone);
+        }
+        self.change(Change::Heal).pause(100, 400).calls((1, 2), READS, Target::Any);
+    }
+
+    fn paged_pull(&mut self) {
+        self.change(Change::FallBehind).calls((12, 20), WRITES, Target::OthersBesideReader);
+        self.change(Change::Heal).calls((1, 1), READS, Target::Any);
+    }
 }
 
 impl Mix {
@@ -195,7 +228,14 @@ impl Mix {
             Plot::Lag => (9, 3, [string, string, hash, DataType::Set], of.members),
             Plot::Inheritance => (6, 3, [string, string, hash, sorted], 1),
             Plot::Expiry => (6, 3, DataType::ALL, 4),
+            Plot::StaleTtl => (3, 3, DataType::ALL, 2),
+            Plot::PagedPull => (2, 1, [hash, hash, sorted, DataType::Set], 4),
         };
+        if plot == Plot::PagedPull {
+            // A whole turn must fit between two pages.
+            (self.conditions.delay.1, self.disks.sync) = (1_000, (100, 1_000));
+            (self.config.page_bytes, self.disks.gather) = (1, 0);
+        }
         if plot == Plot::Inheritance {
             self.retirement = Some(rng.micros(50_000, 150_000));
             self.config.anti_entropy_interval = rng.micros(100_000, 300_000);
@@ -220,12 +260,14 @@ impl Mix {
                 Plot::Lag => all.lag(),
                 Plot::Inheritance => all.inheritance(),
                 Plot::Expiry => all.expiry(),
+                Plot::StaleTtl => all.stale_ttl(),
+                Plot::PagedPull => all.paged_pull(),
             }
         }
         CommandMix {
             types,
             members,
-            sessions: of.sessions.min(2),
+            sessions: if plot == Plot::PagedPull { 2 } else { of.sessions.min(2) },
             calls: 0,
             think,
             plain: if plot == Plot::Lag { 0.6 } else { of.plain },

@@ -22,6 +22,8 @@ const FAULTS_OF: [Profile; 8] = [
 pub(crate) struct WatchMix {
     /// How many clients watch one key each.
     pub(crate) watchers: usize,
+    /// How many more watch a counter or a collection.
+    pub(crate) typed_watchers: usize,
     /// How many clients follow the feed.
     pub(crate) consumers: usize,
     /// The longest wait of a request.
@@ -38,6 +40,7 @@ impl Mix {
         mix.config.journal_idle = rng.pick(&[1, 3600, 3600].map(Duration::from_secs));
         mix.watches = Some(WatchMix {
             watchers: rng.pick(&[2, 4, 8]),
+            typed_watchers: 0,
             consumers: rng.pick(&[1, 2, 3]),
             wait: rng.pick(&[1, 4, 12].map(Duration::from_secs)),
         });

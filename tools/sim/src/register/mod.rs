@@ -143,11 +143,11 @@ pub fn run(seed: u64, broken: Option<Rule>) -> (Seen, Vec<Violation>) {
             5 => restored::run(seed),
             _ => world::World::new(seed).run(),
         };
-        #[cfg(feature = "canaries")]
+        #[cfg(any(test, feature = "canaries"))]
         if let Some(rule) = broken {
             return ringdove::rules::without(rule, run);
         }
-        #[cfg(not(feature = "canaries"))]
+        #[cfg(not(any(test, feature = "canaries")))]
         assert!(broken.is_none(), "this build breaks no rules");
         run()
     });

@@ -11,7 +11,7 @@ use ringdove::types::DataType;
 
 use crate::calls::{Call, Deed};
 use crate::checkers::commands::{Circumstances, check};
-use crate::checkers::{Violation, leases, serial};
+use crate::checkers::{Violation, kept_ttl, leases, listings, serial};
 use crate::history::Outcome;
 use crate::world::World;
 
@@ -27,6 +27,7 @@ const LAST_TTL: Duration = Duration::from_secs(2);
 impl World {
     /// Examines and removes the counters and collections.
     pub(crate) fn finish_collections(&mut self) {
+        let first_page = self.list_everything();
         let keys = 0..self.cluster.calls.keys.len();
         let members = (0..self.cluster.nodes.len()).filter(|it| self.cluster.nodes[*it].joined);
         let members = Vec::from_iter(members);
@@ -43,6 +44,7 @@ impl World {
                 self.cluster.violate("convergence", what);
             }
         }
+        self.check_last_listing(first_page);
         self.report("counter size", self.cluster.bloated_counter());
         for key in keys {
             let expires = self.callers.rng.chance(0.4);
@@ -63,7 +65,16 @@ impl World {
         if let Some(mix) = &cluster.mix.commands {
             let run = Circumstances { mix, disks_kept, inherits };
             cluster.violations.extend(check(&cluster.calls, run, &mut cluster.counts).err());
-            if mix.is_serial {
+            let (history, calls, lease) =
+                (&cluster.history, &cluster.calls, self.holders.key.as_ref());
+            let writes = listings::Writes { history, calls, lease, run };
+            let mut pages = self.lister.pages.iter();
+            let listed = pages.try_for_each(|it| listings::check(it, writes, &mut cluster.counts));
+            cluster.violations.extend(listed.err());
+            if disks_kept && cluster.mix.moves.is_none() {
+                cluster.violations.extend(kept_ttl::check(calls, run, &mut cluster.counts).err());
+            }
+            if mix.holders > 0 || mix.serial.contains(&1.0) {
                 let found = self.check_serial_calls().err();
                 self.cluster.violations.extend(found);
             }
@@ -119,7 +130,7 @@ impl World {
             self.run_until(self.cluster.now + Duration::from_micros(1), |_| false);
             let (id, now) = (self.cluster.calls.all.len(), self.cluster.now);
             let call = Call { deed: deed(now), ..Call::read(id, key, node, now) };
-            self.callers.invoke(&mut self.cluster, call);
+            self.callers.invoke(&mut self.cluster, vec![call]);
             self.run_until(now + Duration::from_secs(20), |it| it.cluster.calls.open.is_empty());
             let call = &self.cluster.calls.all[id];
             if call.outcome == Outcome::Ok || !self.cluster.has_no_violation() {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! phases ─▶ stages · zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes · watches
+//!                                          · listings
 //! ```
 //!
 //! These modules use `faults`, `moves` and `clients`, which in turn use `cluster`.
@@ -12,6 +13,7 @@
 mod actor_gc;
 mod collections;
 mod export;
+mod listings;
 mod node_faults;
 pub(crate) mod phases;
 mod processes;
@@ -36,6 +38,7 @@ use crate::clients::Clients;
 use crate::clients::commands::{Callers, DRIVER};
 use crate::clients::followers::{self, Followers};
 use crate::clients::leases::{self, Holders};
+use crate::clients::listings::{DRIVER as LIST_DRIVER, Lister};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
@@ -63,6 +66,7 @@ pub(crate) struct World {
     pub(crate) callers: Callers,
     pub(crate) holders: Holders,
     pub(crate) followers: Followers,
+    pub(crate) lister: Lister,
     /// The parts of the pages that nodes collect for consumers of the feed.
     feed_parts: BTreeMap<Origin, Vec<FeedPart>>,
     /// In a run with followers, when each node has last changed each key.
@@ -115,6 +119,7 @@ impl World {
             clients: Clients::new(seed, &cluster.mix.workload),
             callers: Callers::new(seed, cluster.mix.commands.as_ref().map_or(0, |it| it.calls)),
             followers: Followers::new(seed, &cluster),
+            lister: Lister::new(seed, &cluster),
             feed_parts: BTreeMap::new(),
             copies: Copies::default(),
             holders: Holders::new(seed, lease, &cluster.mix),
@@ -178,6 +183,15 @@ impl World {
             }
             SimEvent::Request { node, origin, frame, .. } if origin.driver == followers::DRIVER => {
                 self.begin_wait(node, origin, &frame);
+            }
+            SimEvent::Request { node, origin, frame, .. } if origin.driver == LIST_DRIVER => {
+                self.step_all(node, |_| Event::Client(origin, (*frame).clone()));
+            }
+            SimEvent::List { turn } => self.lister.act(&mut self.cluster, turn),
+            SimEvent::ShortPause { .. } if self.cluster.healed => {}
+            SimEvent::ShortPause { node } => {
+                self.faults.pause_briefly(&mut self.cluster, node);
+                self.faults.schedule_short_pause(&mut self.cluster);
             }
             SimEvent::Follow { follower, turn } => {
                 self.followers.act(&mut self.cluster, follower, turn)
@@ -315,6 +329,9 @@ impl World {
                 Effect::Reply(origin, frame) if origin.driver == followers::DRIVER => {
                     self.answer_follower(node, origin, &frame);
                 }
+                Effect::Reply(origin, frame) if origin.driver == LIST_DRIVER => {
+                    self.answer_lister(origin, &frame);
+                }
                 Effect::FeedPart(origin, part) => self.on_feed_part(node, origin, part),
                 Effect::Reply(origin, frame) => {
                     let coordinator = coordinator.unwrap_or((node, frame.epoch));
@@ -387,7 +404,7 @@ impl World {
         let mut changed = false;
         for member in members {
             let other = self.cluster.nodes.index_of(member);
-            let heard = self.cluster.nodes[other].answers()
+            let heard = self.cluster.nodes[other].seems_alive(self.cluster.now)
                 && !self.cluster.nodes.is_gone(member)
                 && self.cluster.network.is_open(node, other)
                 && self.cluster.network.is_open(other, node);

@@ -121,6 +121,8 @@ impl World {
         }
         self.followers.begin(&mut self.cluster);
         self.holders.begin(&mut self.cluster);
+        self.lister.think(&mut self.cluster);
+        self.faults.schedule_short_pause(&mut self.cluster);
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
             self.faults.schedule_next_fault(&mut self.cluster);
         }
@@ -200,7 +202,7 @@ impl World {
 
     /// Work that a client or a node has not finished yet, if there is any.
     fn activity(&self) -> Option<String> {
-        if !self.clients.idle() || !self.cluster.calls.open.is_empty() {
+        if !self.clients.idle() || !self.lister.is_idle() || !self.cluster.calls.open.is_empty() {
             return Some("a client waits".to_owned());
         }
         let writes = self.cluster.queue.writes_in_flight;

@@ -132,6 +132,7 @@ impl World {
         }
         self.clients.lose(&mut self.cluster, node);
         self.callers.lose(&mut self.cluster, node);
+        self.lister.lose(&mut self.cluster, node);
         self.followers.lose(&mut self.cluster, node);
     }
 

@@ -14,6 +14,8 @@ use crate::world::World;
 const LANES_NOTICED: Duration = Duration::from_millis(25);
 /// The probability that a reboot includes a node.
 const REBOOTED: f64 = 0.9;
+/// How many times as long a node that falls behind takes for everything.
+const SLOWDOWN: u32 = 20;
 
 impl World {
     /// Runs the stages of the mix, if it has any.
@@ -40,11 +42,17 @@ impl World {
             Change::Nothing => {}
             Change::Heal => {
                 missing.clear();
+                self.cluster.nodes[node].slowdown = 1;
                 self.faults.heal_network(&mut self.cluster);
             }
             Change::Isolate => isolate(&mut self.cluster, node),
             Change::LoseWritesTo => missing.extend(nodes.map(|from| (from, node))),
             Change::LoseWritesFrom => missing.extend(nodes.map(|to| (node, to))),
+            Change::FallBehind => {
+                missing.extend(nodes.map(|from| (from, node)));
+                self.cluster.nodes[node].slowdown = SLOWDOWN;
+            }
+            Change::Pause => self.faults.pause_briefly(&mut self.cluster, node),
             Change::Reboot => {
                 for node in nodes {
                     if self.faults.rng.chance(REBOOTED) {

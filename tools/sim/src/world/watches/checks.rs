@@ -10,6 +10,7 @@ use std::time::Duration;
 use ringdove::causality::Dot;
 use ringdove::wire::Level;
 
+use crate::calls::Call;
 use crate::checkers::Violation;
 use crate::clients::followers::{Follower, Interest};
 use crate::cluster::Cluster;
@@ -88,6 +89,13 @@ pub(crate) fn check_waiting(
     })
 }
 
+/// An addition to a counter or a collection that a quorum has got after a consumer was last `told`
+/// of that key.
+fn untold_call(cluster: &Cluster, key: usize, told: Option<Duration>) -> Option<&Call> {
+    let adds = |it: &&Call| it.key == key && it.deed.adds_to().is_some() && !it.is_refused();
+    cluster.calls.all.iter().filter(adds).find(|it| it.has_quorum() && told < Some(it.invoked))
+}
+
 /// A follower that has not been told of the final state of a key, in a cluster that is quiet.
 pub(crate) fn behind(
     cluster: &Cluster,
@@ -103,9 +111,26 @@ pub(crate) fn behind(
                 Violation::new("watch", format!("{what}, and watcher {number} has {shown:?}"))
             })
         }
+        Interest::Typed { key, watch } => {
+            let differs = |other: &Follower| match &other.interest {
+                Interest::Typed { key: of, watch: its } => {
+                    of == key && its.version != watch.version
+                }
+                Interest::Key { .. } | Interest::Feed { .. } => false,
+            };
+            (watch.version.is_none() || followers.iter().any(differs)).then(|| {
+                let what = format!("watcher {number} of {}", cluster.calls.keys[*key].at.name);
+                Violation::new("watch", format!("{what} has {:?}, unlike another", watch.version))
+            })
+        }
         // A disk that goes back changes keys without a write, which no journal records.
         Interest::Feed { .. } if !cluster.disks_kept() => None,
         Interest::Feed { query, told_at } => told_at.iter().enumerate().find_map(|(key, told)| {
+            if let Some(key) = key.checked_sub(cluster.history.keys.len()) {
+                let call = untold_call(cluster, key, *told).filter(|_| !query.conflicts_only)?;
+                let what = format!("consumer {number} was told at {told:?}, before {call}");
+                return Some(Violation::new("feed", what));
+            }
             let dots = final_dots(cluster, key);
             let is_wanted = !query.conflicts_only || writes(cluster, key, &dots).len() > 1;
             let since = copies.found_since(cluster, key, &dots).filter(|_| is_wanted)?;

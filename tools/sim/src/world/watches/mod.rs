@@ -33,6 +33,10 @@ impl World {
             format!("follower {} → n{} {}", origin.connection, node + 1, brief(frame))
         });
         let Some(follower) = self.followers.awaiting(origin) else { return };
+        if let Interest::Typed { .. } = follower.interest {
+            let shard = frame.slot.shard(cluster.mix.shards[node]);
+            return self.step(node, shard.into(), Event::Client(origin, frame.clone()));
+        }
         let Interest::Key { key, watch, .. } = &follower.interest else {
             self.feed_parts.insert(origin, Vec::new());
             return self.step_all(node, |_| Event::Client(origin, frame.clone()));
@@ -100,6 +104,7 @@ impl World {
     /// keep anything for them.
     pub(super) fn finish_followers(&mut self) {
         let Some(wait) = self.cluster.mix.watches.as_ref().map(|mix| mix.wait) else { return };
+        self.followers.add_companions(&mut self.cluster);
         let deadline = self.cluster.now + CATCH_UP_WITHIN;
         while self.cluster.has_no_violation()
             && let Some(found) = behind(&self.cluster, &self.followers.all, &self.copies)

@@ -1,0 +1,70 @@
+//! Tests that particular seeds fail once a rule is switched off, so that a plain `cargo test`
+//! guards the rules of consensus without the many histories that would find them by chance.
+//!
+//! A change of the protocol changes the histories of all seeds. The test then goes on with the
+//! following seeds, which only takes longer, and prints the one to pin instead.
+//!
+//! Not here: the rules that have a script (`canaries::SCRIPTED`).
+
+use ringdove::rules::Rule;
+
+use crate::canaries::{ALL_FEATURES, SCRIPTED, SERIAL, limit_of, violations};
+use crate::register;
+
+/// How many seeds are tried if the pinned one no longer fails, before `limit_of` scales that.
+const SEEDS_MAX: u64 = 1_000;
+
+/// For each rule, a seed of the histories that `canaries::catch` runs for it.
+const PINNED: &[(Rule, u64)] = &[
+    (Rule::ListAsksAgain, 98),
+    (Rule::ListNamesTtl, 140),
+    (Rule::ExpiryNeedsMajority, 80),
+    (Rule::EndedTtlStays, 0),
+    (Rule::TtlAgain, 0),
+    (Rule::SerialWholeTurn, 15),
+    (Rule::SerialHigher, 12),
+    (Rule::SerialOver, 21),
+    (Rule::SerialOnce, 0),
+    (Rule::SweepMarks, 0),
+    (Rule::SyncVotes, 301_216),
+    (Rule::SyncRing, 84),
+    (Rule::Adopt, 4),
+    (Rule::OldRing, 48),
+    (Rule::OldestHalf, 154),
+    (Rule::BallotNonce, 2_828),
+    (Rule::CopyIsNew, 4),
+    (Rule::WipeIsNew, 14),
+    (Rule::Unanimous, 3),
+    (Rule::VoteOnce, 11),
+    (Rule::Closed, 304_834),
+    (Rule::LastOut, 474),
+    (Rule::Ready, 2),
+    (Rule::NewestRing, 237),
+    (Rule::AllFound, 365),
+    (Rule::UnsureWaits, 669),
+    (Rule::FoundingKept, 333),
+    (Rule::FileRemembers, 365),
+];
+
+#[test]
+fn each_pinned_seed_fails_only_without_its_rule() {
+    for &(rule, pinned) in PINNED {
+        let needs_rule = |seed: &u64| {
+            !violations(rule, *seed, Some(rule)).is_empty()
+                && violations(rule, *seed, None).is_empty()
+        };
+        let seed = (pinned..pinned + limit_of(rule, SEEDS_MAX)).find(needs_rule);
+        let seed = seed.unwrap_or_else(|| panic!("no history needs {rule:?}"));
+        if seed != pinned {
+            eprintln!("pin seed {seed} for {rule:?}, because seed {pinned} no longer fails");
+        }
+    }
+}
+
+#[test]
+fn each_rule_of_consensus_has_a_script_or_a_seed() {
+    for rule in [SERIAL, register::RULES, ALL_FEATURES].concat() {
+        let has_script = SCRIPTED.iter().any(|(other, _)| *other == rule);
+        assert!(has_script || PINNED.iter().any(|(other, _)| *other == rule), "{rule:?}");
+    }
+}
