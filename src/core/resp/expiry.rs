@@ -68,8 +68,8 @@ pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
 pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
-    let at = Unit::of_command(name).deadline(&arguments[2], name, settings.now_ms)?;
-    change(settings, arguments, strings::expire, Expiry::At(at), conditions)
+    let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
+    change(settings, arguments, strings::expire, expiry, conditions)
 }
 
 /// `PERSIST key`
@@ -88,6 +88,17 @@ fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
     }
 }
 
+/// The unconditional renewal that gives values this expiry.
+fn renewal(expiry: Expiry, settings: &Settings) -> Renew {
+    let read = settings.read.unwrap_or_default();
+    match expiry {
+        Expiry::After(at) if !expiry.is_past(settings.now_ms) => {
+            Renew { ttl_ms: Some(at.unsigned_abs() - settings.now_ms), ..Renew::new(None, read) }
+        }
+        _ => Renew::new(deadline(expiry, settings.now_ms), read),
+    }
+}
+
 /// Gives a key a new expiry if the conditions hold. The reply is 1, or 0 if nothing changes.
 fn change(
     settings: &mut Settings,
@@ -98,7 +109,7 @@ fn change(
 ) -> StepResult {
     let key = settings.key(&arguments[1])?;
     let new = deadline(expiry, settings.now_ms);
-    let renew = Renew { conditions, ..Renew::new(new, settings.read.unwrap_or_default()) };
+    let renew = Renew { conditions, ..renewal(expiry, settings) };
     if settings.renews_here(&key) {
         return ask_for(renew, settings, key, |put| Reply::Number(put.dot.is_some().into()));
     }
@@ -192,10 +203,7 @@ pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             return rewrite(settings, key, got, expiry, reply);
         }
         // A value that was written after the read keeps its own TTL.
-        let renew = Renew {
-            only: got.context,
-            ..Renew::new(deadline(expiry, settings.now_ms), settings.read.unwrap_or_default())
-        };
+        let renew = Renew { only: got.context, ..renewal(expiry, settings) };
         ask_for(renew, settings, key, |_| reply)
     })
 }

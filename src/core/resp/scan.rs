@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::glob;
+use super::glob::{self, Glob};
 use super::parse::Arguments;
 use super::reply::Reply;
 use super::step::{Options, Settings, Step, StepResult, number, refusal, syntax, type_of};
@@ -67,8 +67,9 @@ impl Scan {
     }
 
     fn on_page(mut self, settings: &Settings, page: KeyPage) -> StepResult {
+        let glob = Glob::new(&self.pattern);
         for line in page.keys {
-            if glob::matches(&self.pattern, &line.key) {
+            if glob.matches(&line.key) {
                 let key = Key::new(&line.bucket, &line.key).map_err(Reply::error)?;
                 self.found.push((Token::of(&key).0 >> LEFT_OUT, line.key.into()));
             }
@@ -117,7 +118,8 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
         page(settings, &pattern, after, KEYS_PAGE),
         Box::new(move |answer, settings| {
             let KeyPage { keys, next, .. } = listed(answer, settings)?;
-            let keys = keys.into_iter().filter(|line| glob::matches(&pattern, &line.key));
+            let glob = Glob::new(&pattern);
+            let keys = keys.into_iter().filter(|line| glob.matches(&line.key));
             let keys = keys.map(|line| Reply::Bulk(line.key.into()));
             found.extend(keys.inspect(|key| settings.held += key.size()));
             if found.len() > KEYS_MAX {

@@ -1,7 +1,8 @@
 //! Parses the times and conditions of TTL commands, with the rules and error texts of Redis.
 //!
-//! Invariant: every time becomes a deadline in milliseconds since 1970 when the command starts, so
-//! a TTL does not grow while its command waits. Not here: how a deadline is stored (`expiry`).
+//! Invariant: a TTL is sent as a TTL, and counts from when a replica applies it. As a deadline it
+//! could pass while the command waits, which would turn the command into a delete. Not here: how a
+//! deadline is stored (`expiry`).
 
 use bytes::Bytes;
 
@@ -61,10 +62,12 @@ impl Unit {
         }
     }
 
-    /// The deadline that `EXPIRE` and its relatives name. Zero and negative times are allowed.
-    pub fn deadline(self, time: &[u8], command: &[u8], now_ms: u64) -> Result<i64, Reply> {
+    /// The expiry that `EXPIRE` and its relatives name. Zero and negative times are allowed.
+    pub fn any_expiry(self, time: &[u8], command: &[u8], now_ms: u64) -> Result<Expiry, Reply> {
         let ms = number(time)?.checked_mul(self.scale);
-        ms.and_then(|ms| ms.checked_add(self.origin(now_ms))).ok_or_else(|| invalid(command))
+        let at = ms.and_then(|ms| ms.checked_add(self.origin(now_ms)));
+        let at = at.ok_or_else(|| invalid(command))?;
+        Ok(if self.absolute { Expiry::At(at) } else { Expiry::After(at) })
     }
 
     /// The expiry that `SET`, `SETEX` or `GETEX` names. The number must be positive.
@@ -72,11 +75,7 @@ impl Unit {
         if number(time)? <= 0 {
             return Err(invalid(command));
         }
-        self.deadline(time, command, now_ms).map(if self.absolute {
-            Expiry::At
-        } else {
-            Expiry::After
-        })
+        self.any_expiry(time, command, now_ms)
     }
 
     /// A deadline as `TTL` and its relatives report it, rounded to the nearest unit.
@@ -227,13 +226,13 @@ mod tests {
     #[test]
     fn a_time_becomes_a_deadline_unless_it_overflows() {
         let deadline = |name: &str, time: &str| {
-            Unit::of_command(name.as_bytes()).deadline(time.as_bytes(), name.as_bytes(), NOW)
+            Unit::of_command(name.as_bytes()).any_expiry(time.as_bytes(), name.as_bytes(), NOW)
         };
-        assert_eq!(deadline("expire", "-2"), Ok(1_699_999_998_000));
-        assert_eq!(deadline("PEXPIRE", "2"), Ok(1_700_000_000_002));
-        assert_eq!(deadline("ExpireAt", "2"), Ok(2_000));
-        assert_eq!(deadline("pexpireat", "9223372036854775807"), Ok(i64::MAX));
-        assert_eq!(deadline("pexpireat", "-9223372036854775808"), Ok(i64::MIN));
+        assert_eq!(deadline("expire", "-2"), Ok(Expiry::After(1_699_999_998_000)));
+        assert_eq!(deadline("PEXPIRE", "2"), Ok(Expiry::After(1_700_000_000_002)));
+        assert_eq!(deadline("ExpireAt", "2"), Ok(Expiry::At(2_000)));
+        assert_eq!(deadline("pexpireat", "9223372036854775807"), Ok(Expiry::At(i64::MAX)));
+        assert_eq!(deadline("pexpireat", "-9223372036854775808"), Ok(Expiry::At(i64::MIN)));
         for (name, time) in [
             ("pexpire", "9223372036854775807"),
             ("expire", "9223372036854775"),

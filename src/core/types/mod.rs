@@ -34,7 +34,7 @@ pub use order::{Bound, Order, Range};
 pub use run::{Run, RunState};
 pub use score::Score;
 pub use subkey::{MEMBER_BYTES_MAX, Section, Subkey, member_hash};
-pub use ttl_record::{TtlRecord, TtlRecords};
+pub use ttl_record::{TtlRecord, TtlRecords, base_of};
 
 /// The type of a key. A counter is a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -8,12 +8,16 @@
 //!    was written before the TTL record's end or was seen by its writer.
 //! 2. A value expires with the longest TTL record that reaches it, or else at its own deadline.
 //!
+//! The renewal of a plain number becomes a TTL record when it ends. A node that has seen the renewal
+//! may begin a new counter without having seen that record. So it reaches only the runs whose
+//! [`base`](base_of) is that number.
+//!
 //! A TTL record is stored as a value with the key's TTL, whose bytes are [`TtlRecord::began`] as a
 //! little-endian u64.
 
 use bytes::Bytes;
 
-use crate::causality::{Dot, DotSet, Renewal, Value, later};
+use crate::causality::{Dot, DotSet, Meta, Renewal, Value, later};
 use crate::rules::{Rule, holds};
 
 /// One change of a key's TTL. Times are milliseconds since 1970.
@@ -25,6 +29,14 @@ pub struct TtlRecord {
     pub deadline: Option<u64>,
     /// The dots that its writer had seen.
     pub seen: DotSet,
+    /// If not 0, the record reaches only runs with this [`base`](base_of).
+    pub base: u128,
+}
+
+/// Names the plain value on top of which a run counts. It takes the place of the operation ID, which
+/// the values of subkeys do not need.
+pub fn base_of(plain: Dot) -> u128 {
+    u128::from(plain.actor.bits()) << 64 | u128::from(plain.counter)
 }
 
 impl TtlRecord {
@@ -32,7 +44,12 @@ impl TtlRecord {
     pub fn of_value(value: &Value) -> Self {
         let began =
             value.bytes.first_chunk().map_or(value.meta.stamp, |it| u64::from_le_bytes(*it));
-        TtlRecord { began, deadline: value.meta.expires_at(), seen: value.meta.context.clone() }
+        TtlRecord {
+            began,
+            deadline: value.meta.expires_at(),
+            seen: value.meta.context.clone(),
+            base: value.meta.operation,
+        }
     }
 
     /// The renewal of a plain value is a TTL record, too. Its writer may not have known of the
@@ -42,6 +59,7 @@ impl TtlRecord {
             began: renewal.began,
             deadline: renewal.deadline,
             seen: renewal.context.clone(),
+            base: 0,
         }
     }
 
@@ -50,7 +68,16 @@ impl TtlRecord {
         self.deadline.is_some_and(|at| at <= now_ms)
     }
 
-    fn reaches(&self, dot: Dot, stamp: u64, own: Option<u64>) -> bool {
+    /// Whether the record is about a value with this metadata.
+    pub fn is_about(&self, meta: &Meta) -> bool {
+        self.base == 0 || self.base == meta.operation
+    }
+
+    fn reaches(&self, dot: Dot, meta: Option<&Meta>, own: Option<u64>) -> bool {
+        if meta.is_some_and(|meta| !self.is_about(meta)) {
+            return false;
+        }
+        let stamp = meta.map_or(0, |meta| meta.stamp);
         // Otherwise a new TTL record would revive a value that had expired before it.
         let began_in_time = own.is_none_or(|own| self.began < own);
         // Otherwise an ended TTL record from one side of a split would remove what the other side
@@ -66,9 +93,10 @@ impl TtlRecord {
 pub struct TtlRecords(pub Vec<TtlRecord>);
 
 impl TtlRecords {
-    /// When a member or run expires that was written at `stamp` and carries the deadline `own`.
-    pub fn deadline_of(&self, dot: Dot, stamp: u64, own: Option<u64>) -> Option<u64> {
-        let reaching = self.0.iter().filter(|it| it.reaches(dot, stamp, own));
+    /// When a member or run expires that carries the deadline `own`. Its metadata is needed only if
+    /// a record has ended whose writer had not seen it.
+    pub fn deadline_of(&self, dot: Dot, meta: Option<&Meta>, own: Option<u64>) -> Option<u64> {
+        let reaching = self.0.iter().filter(|it| it.reaches(dot, meta, own));
         reaching.map(|it| it.deadline).reduce(later).unwrap_or(own)
     }
 

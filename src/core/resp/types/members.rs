@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::call::{Plan, PlanResult, content};
 use super::list::{Layout, List};
 use super::strings::{decimal, integer, length};
-use crate::resp::glob;
+use crate::resp::glob::Glob;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, number, syntax, wrong_arity};
@@ -197,7 +197,8 @@ pub fn scan(settings: &Settings, arguments: &Arguments) -> PlanResult {
         let CommandResult::Members { members, next } = result else { return Reply::misfit() };
         let mut list =
             List::new(if contents { Layout::Flat } else { Layout::Names }, settings.version);
-        let is_wanted = |name: &Bytes| pattern.as_ref().is_none_or(|it| glob::matches(it, name));
+        let glob = pattern.as_deref().map(Glob::new);
+        let is_wanted = |name: &Bytes| glob.as_ref().is_none_or(|it| it.matches(name));
         members
             .into_iter()
             .filter(|(name, _)| is_wanted(name))

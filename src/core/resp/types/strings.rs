@@ -159,8 +159,8 @@ fn sent(expiry: Expiry, settings: &Settings) -> wire::Expiry {
 /// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
 pub fn expire(settings: &Settings, arguments: &Arguments) -> PlanResult {
     let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
-    let at = Unit::of_command(name).deadline(&arguments[2], name, settings.now_ms)?;
-    let expiry = sent(Expiry::At(at), settings);
+    let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
+    let expiry = sent(expiry, settings);
     Plan::standard(settings, &arguments[1], Command::Expire { expiry, conditions })
 }
 

@@ -346,7 +346,9 @@ impl<D: Disk> Shard<D> {
             (Stage::Surveying, Response::Failure(reason)) => {
                 self.end_survey(group.token, id);
                 if group.stabilises.is_some() {
-                    self.types.sweeper.on_survey_of_all_failed(self.core.now.elapsed);
+                    let now = self.core.now.elapsed;
+                    let began = group.deadline.saturating_sub(self.core.config.timeout_default);
+                    self.types.sweeper.on_survey_of_all_failed(now, now.saturating_sub(began));
                 }
                 // The local copy is catching up and cannot tell what the key has, but it can write.
                 let goes_on = group.terms.write.is_some()

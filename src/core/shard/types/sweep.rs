@@ -33,8 +33,8 @@ const PASS_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for a deadline, because the node's wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// How long sweeps ask only a majority after a replica that is up has failed to answer one.
-const QUORUM_ONLY: Duration = Duration::from_secs(10);
+/// The least time for which sweeps ask only a majority after one has failed to ask all replicas.
+const QUORUM_ONLY_MIN: Duration = Duration::from_millis(1500);
 
 /// How far a pass has got.
 #[derive(Debug)]
@@ -82,8 +82,8 @@ impl Sweeper {
     }
 
     /// Notes that a replica is slow or catching up. It must not hold up the removal of members.
-    pub(super) fn on_survey_of_all_failed(&mut self, now: Duration) {
-        self.asks_all_from = now + QUORUM_ONLY;
+    pub(super) fn on_survey_of_all_failed(&mut self, now: Duration, waited: Duration) {
+        self.asks_all_from = self.asks_all_from.max(now + QUORUM_ONLY_MIN.max(waited));
     }
 
     /// Notes that the sweep of a key has ended, whatever its outcome.

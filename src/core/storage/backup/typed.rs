@@ -121,7 +121,7 @@ impl StoredKey {
             is_kept
         };
         let of = |dot, meta: &crate::causality::Meta| {
-            self.ttl_records.deadline_of(dot, meta.stamp, meta.expires_at())
+            self.ttl_records.deadline_of(dot, Some(meta), meta.expires_at())
         };
         cell.values.retain(|(dot, value)| keep(of(*dot, &value.meta)));
         for run in &mut cell.runs {

@@ -214,27 +214,25 @@ impl<D: Disk> Execution<'_, D> {
         deadline: Option<u64>,
         context: DotSet,
     ) -> (Dot, Meta) {
+        let operation = self.request.operation.filter(|_| !key.is_subkey()).map_or(0, u128::from);
+        let meta = Meta { operation, ..self.meta(deadline, context) };
+        self.write_with(key, Value { meta, bytes })
+    }
+
+    /// The metadata of a value that is written now, without an operation ID.
+    pub(super) fn meta(&self, deadline: Option<u64>, context: DotSet) -> Meta {
         // The stamp is from after the read, or a slow command could date its write back into a
         // TTL record that has ended. It is no later than the deadline, which a TTL of 0 would move.
         let stamp = self.core.now.wall_ms.min(deadline.unwrap_or(u64::MAX));
-        self.write_at(stamp, key, bytes, deadline, context)
+        let ttl_ms = deadline.map(|at| at.saturating_sub(stamp));
+        Meta { operation: 0, stamp, writer: self.request.writer.clone(), ttl_ms, context }
     }
 
-    /// Like [`Self::write`], with this timestamp.
-    pub(super) fn write_at(
-        &mut self,
-        stamp: u64,
-        key: Key,
-        bytes: Bytes,
-        deadline: Option<u64>,
-        context: DotSet,
-    ) -> (Dot, Meta) {
-        let (writer, ttl_ms) =
-            (self.request.writer.clone(), deadline.map(|at| at.saturating_sub(stamp)));
-        let operation = self.request.operation.filter(|_| !key.is_subkey()).map_or(0, u128::from);
-        let meta = Meta { operation, stamp, writer, ttl_ms, context: context.clone() };
+    /// Writes a value in place of those that its context covers, and returns its dot and metadata.
+    pub(super) fn write_with(&mut self, key: Key, value: Value) -> (Dot, Meta) {
+        let meta = value.meta.clone();
         let dot = self.mint();
-        self.apply(key, Delta::put(dot, Value { meta: meta.clone(), bytes }, context));
+        self.apply(key, Delta::put(dot, value, meta.context.clone()));
         (dot, meta)
     }
 

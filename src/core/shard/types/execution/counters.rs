@@ -15,12 +15,12 @@
 
 use super::cells::StoredCell;
 use super::{Execution, Stop};
-use crate::causality::{Dot, Entry};
+use crate::causality::{Dot, Entry, Meta, Value};
 use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{
-    Amount, Cell, Content, DataType, Decimal, Run, RunState, Score, Subkey, parse_integer,
+    Amount, Cell, Content, DataType, Decimal, Run, RunState, Score, Subkey, base_of, parse_integer,
 };
 use crate::wire::{CommandError, CommandResult, Increment, ScoreConditions};
 
@@ -50,6 +50,17 @@ fn amount_of(
         Increment::Score(step) => return Ok(Amount::Score(step)),
     };
     before.checked_add(step).map(|_| Amount::Decimal(step)).ok_or(CommandError::Overflow)
+}
+
+/// The plain value on top of which a counter's increments count, or 0. If that value is gone, the
+/// runs still name it.
+fn base(cell: &Cell) -> u128 {
+    if cell.data_type != DataType::String {
+        return 0;
+    }
+    let newest = cell.values.iter().max_by_key(|(dot, value)| (value.meta.stamp, *dot));
+    let named = cell.runs.iter().filter_map(|run| Some(run.latest.as_ref()?.1.operation));
+    newest.map(|(dot, _)| base_of(*dot)).or(named.max()).unwrap_or(0)
 }
 
 impl<D: Disk> Execution<'_, D> {
@@ -118,7 +129,8 @@ impl<D: Disk> Execution<'_, D> {
                 )
             }
         };
-        let latest = Some(self.write(key, state.encode(), deadline, context));
+        let meta = Meta { operation: base(cell), ..self.meta(deadline, context) };
+        let latest = Some(self.write_with(key, Value { meta, bytes: state.encode() }));
         let run = Run { id, latest, state };
         match own {
             Some(at) => cell.runs[at] = run,

@@ -11,12 +11,12 @@
 //! that has all that its writer had seen.
 
 use super::{Execution, Hidden, Progress, Stop, Visible};
-use crate::causality::{Dot, Entry, Value, later};
+use crate::causality::{Dot, Entry, Meta, Value, later};
 use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{Section, Subkey, TtlRecord, TtlRecords};
+use crate::types::{DataType, Section, Subkey, TtlRecord, TtlRecords, base_of};
 
 impl<D: Disk> Execution<'_, D> {
     /// The key of the TTL record's entry, and its values.
@@ -125,11 +125,8 @@ impl<D: Disk> Execution<'_, D> {
         };
         let read = self.read(key, entry, needs_stamp)?;
         let deadline = |dot: Dot| {
-            let stamp = read
-                .iter()
-                .find(|(other, _)| *other == dot)
-                .map_or(0, |(_, value)| value.meta.stamp);
-            (dot, ttl_records.deadline_of(dot, stamp, self.expires(dot)))
+            let meta = read.iter().find(|(other, _)| *other == dot).map(|(_, value)| &value.meta);
+            (dot, ttl_records.deadline_of(dot, meta, self.expires(dot)))
         };
         Ok(entry.dots().filter(|dot| subkey.is_live(*dot)).map(deadline).collect())
     }
@@ -210,7 +207,13 @@ impl<D: Disk> Execution<'_, D> {
                 let record = TtlRecord::of_renewal(renewal);
                 let key = Subkey::ttl_record().key(self.key);
                 let bytes = TtlRecords::default().next(record.began);
-                self.write_at(record.began, key, bytes, record.deadline, record.seen);
+                let meta = Meta {
+                    operation: base_of(dot),
+                    stamp: record.began,
+                    ttl_ms: record.deadline.map(|at| at.saturating_sub(record.began)),
+                    ..self.meta(None, record.seen)
+                };
+                self.write_with(key, Value { meta, bytes });
                 break;
             }
         }
@@ -233,11 +236,12 @@ impl<D: Disk> Execution<'_, D> {
     /// expired is deleted already.
     fn repeat_outlived_ttl(&mut self) -> Result<(), Stop> {
         let beside_record = self.collection().filter(|it| it.has_ttl_record() && it.is_live());
-        let is_outlived = beside_record.is_some_and(|it| it.latest_deadline().is_none());
-        if !is_outlived || !holds(Rule::TtlAgain) {
+        let lacks_deadline = beside_record.is_some_and(|it| it.latest_deadline().is_none());
+        if !lacks_deadline || !holds(Rule::TtlAgain) {
             return Ok(());
         }
         let (key, records) = self.stored_ttl_records()?;
+        let counter = self.cell(DataType::String, b"")?;
         // Before that, the copy may have members of a new key without the delete of the record.
         let is_final = |(dot, value): &(Dot, Value)| {
             let record = TtlRecord::of_value(value);
@@ -245,7 +249,13 @@ impl<D: Disk> Execution<'_, D> {
                 && record.seen.is_within(self.clock())
                 && self.is_settled(*dot)
         };
-        let ttl_ms = records.iter().filter_map(|(_, value)| value.meta.ttl_ms).max().unwrap_or(0);
+        let is_outlived = |value: &&Value| {
+            let record = TtlRecord::of_value(value);
+            let mut increments = counter.runs.iter().filter_map(|run| run.latest.as_ref());
+            record.base == 0 || increments.any(|(_, meta)| record.is_about(meta))
+        };
+        let outlived = records.iter().map(|(_, value)| value).filter(is_outlived);
+        let ttl_ms = outlived.filter_map(|value| value.meta.ttl_ms).max().unwrap_or(0);
         if ttl_ms > 0 && records.iter().all(is_final) {
             let deadline = self.core.now.wall_ms.saturating_add(ttl_ms);
             let context = self.entry(&key).context(self.clock());
@@ -304,7 +314,8 @@ impl<D: Disk> Execution<'_, D> {
                 // It must still end the members that this copy lacks. Written again after its
                 // deadline it has a TTL of 0, which is never repeated.
                 let context = written_with(&[(dot, value.clone())]);
-                self.write(key.clone(), value.bytes, record.deadline, context);
+                let meta = Meta { operation: record.base, ..self.meta(record.deadline, context) };
+                self.write_with(key.clone(), Value { meta, bytes: value.bytes });
             }
         }
         Ok(())
