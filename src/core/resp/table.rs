@@ -301,7 +301,7 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
         Some(b"COUNT") => Reply::Number(COMMANDS.len() as i64),
         Some(b"LIST") => list(&arguments[2..])?,
         Some(b"GETKEYS") if arguments.len() < 4 => return Err(wrong_arity("command|getkeys")),
-        Some(b"GETKEYS") => keys_of(&arguments[2..].iter().cloned().collect())?,
+        Some(b"GETKEYS") => keys_of(&arguments[2..].to_vec())?,
         Some(b"HELP") if arguments.len() > 2 => return Err(wrong_arity("command|help")),
         Some(b"HELP") => Reply::Array(COMMAND_HELP.map(Reply::Simple).into()),
         // `redis-cli` requests the documentation at every start, and works without it.

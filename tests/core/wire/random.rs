@@ -363,6 +363,7 @@ fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
             limit,
             bytes,
             is_sparse: limit % 2 == 0,
+            began_ms: (limit % 3 == 0).then_some(limit.into()),
         },
     );
     let listed_slot =

@@ -122,7 +122,8 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
         // Expired values that are not deleted yet are no siblings, because no read shows them.
         if keeps_expired {
             let entry = core.local_entry(slot, key);
-            let unexpired = entry.values().len() - core.expired_in(Token::of(key), &entry).len();
+            let expired = core.expired_in(Token::of(key), &entry, core.now.wall_ms);
+            let unexpired = entry.values().len() - expired.len();
             siblings = u16::try_from(unexpired).unwrap_or(u16::MAX);
         }
         if siblings < 2 {

@@ -20,11 +20,7 @@ use crate::wire::{KeyInfo, KeyPage, KeyTypes, Level, ListedSlot, TypedKey, Typed
 
 impl PageDraft {
     /// The page as far as all answers reach, and the members that it lacks for a quorum.
-    pub(super) fn page(
-        &self,
-        config: &ShardConfig,
-        now_ms: u64,
-    ) -> (TypedKeyPage, BTreeSet<MemberNumber>) {
+    pub(super) fn page(&self, config: &ShardConfig) -> (TypedKeyPage, BTreeSet<MemberNumber>) {
         // Beyond the shortest answer, a key's absence would be mistaken for a delete.
         let ends = self.parts.iter().map(|part| part.listed.through);
         let through = ends.fold(self.through, Token::min);
@@ -34,7 +30,7 @@ impl PageDraft {
             copies.entry(copy.slot).or_default().push(copy);
         }
         let mut keys = Vec::new();
-        copies.values().for_each(|copies| add_live(copies, through, now_ms, &mut keys));
+        copies.values().for_each(|copies| add_live(copies, through, self.began_ms, &mut keys));
         let mut parts: BTreeMap<MemberNumber, Vec<&ReplicaList>> = BTreeMap::new();
         self.parts.iter().for_each(|part| parts.entry(part.member).or_default().push(part));
         // Within a partition and a class, slots differ only if a replica says that it does not

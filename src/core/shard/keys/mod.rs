@@ -6,7 +6,8 @@
 //! 3. The shard joins the answers (`join`), and the node merges the pages of its shards (`merge`).
 //!
 //! No value is read, because a key's dots and its slot's clock tell what a read would find. Each
-//! replica also sends the key's renewals, and names the values that have expired by its wall clock.
+//! replica also sends the key's renewals, and names the values that had expired when the page began.
+//! A later time would be wrong: a TTL may have been extended after the other replicas answered.
 //!
 //! A list of one bucket is *sparse* at first: the replicas skip the slots without a wanted key, so
 //! a small bucket costs little. If one has skipped a slot in which another lists a key, that key
@@ -73,6 +74,8 @@ pub(super) struct PageDraft {
     origin: Origin,
     asked: PageRequest,
     deadline: Duration,
+    /// The wall clock before the members were asked.
+    began_ms: u64,
     /// The ring under which all members are asked.
     ring: Arc<Ring>,
     /// The last token of the page, unless a member stops earlier.
@@ -130,13 +133,24 @@ impl Lists {
         // The members share one budget, so that a page's memory does not grow with the cluster.
         let bytes = core.config.list_bytes_max / members.len().max(1);
         let bytes = u32::try_from(bytes.max(ANSWER_BYTES_MIN)).unwrap_or(u32::MAX);
+        let began_ms = core.now.wall_ms;
         let (mut waiting, mut parts) = (BTreeSet::new(), Vec::new());
         for member in members {
             let is_me = member == view.me;
             let classes = if is_me { own_shards } else { classes(own_shards, &view, member) };
             for class in core.own_classes(classes) {
                 let PageRequest { wanted, from, limit, is_sparse } = asked.clone();
-                let list = List { class, classes, from, through, wanted, limit, bytes, is_sparse };
+                let list = List {
+                    class,
+                    classes,
+                    from,
+                    through,
+                    wanted,
+                    limit,
+                    bytes,
+                    is_sparse,
+                    began_ms: Some(began_ms),
+                };
                 if is_me {
                     let listed = scan::list_local_keys(core, hints, &view, &list);
                     parts.push(ReplicaList { member, class, classes, listed });
@@ -149,8 +163,17 @@ impl Lists {
         }
         let ring = Arc::clone(&view.ring);
         let other_ring = false;
-        let draft =
-            PageDraft { origin, asked, deadline, ring, through, waiting, parts, other_ring };
+        let draft = PageDraft {
+            origin,
+            asked,
+            deadline,
+            began_ms,
+            ring,
+            through,
+            waiting,
+            parts,
+            other_ring,
+        };
         let patience = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
         self.waiting.begin(id, (core.now.elapsed + patience).min(deadline), 0);
         self.advance(core, hints, id, draft);
@@ -215,7 +238,7 @@ impl Lists {
             let PageDraft { origin, asked, deadline, .. } = draft;
             return self.begin(core, hints, origin, asked, deadline);
         }
-        let (page, missing) = draft.page(&core.config, core.now.wall_ms);
+        let (page, missing) = draft.page(&core.config);
         // Without a quorum the late members are needed, so they get the rest of the timeout.
         if core.now.elapsed < draft.deadline && !missing.is_empty() {
             self.waiting.rearm(id, draft.deadline);
@@ -228,7 +251,7 @@ impl Lists {
         if !draft.waiting.is_empty() {
             return self.waiting.restore(id, draft);
         }
-        let (page, missing) = draft.page(&core.config, core.now.wall_ms);
+        let (page, missing) = draft.page(&core.config);
         // The rings will soon agree, so a retry is better than a page without a quorum.
         if draft.other_ring && !missing.is_empty() && core.now.elapsed < draft.deadline {
             let soon = core.now.elapsed + core.config.replica_set_retry;

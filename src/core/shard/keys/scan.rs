@@ -56,17 +56,19 @@ pub(super) fn list_local_keys<D: Disk>(
     list: &List,
 ) -> Listed {
     let mut listed = scan(core, hints, view, list);
+    let now_ms = list.began_ms.unwrap_or(core.now.wall_ms);
     for of_slot in &mut listed.slots {
-        of_slot.keys.retain(|(key, _)| !key.is_subkey() || !has_expired(core, &key.parent()));
+        of_slot
+            .keys
+            .retain(|(key, _)| !key.is_subkey() || !has_expired(core, &key.parent(), now_ms));
     }
     listed
 }
 
 /// Whether all members and increments of a key have expired, as far as this replica knows. In doubt
 /// they have not, because a list may have a key too many, but none too few.
-fn has_expired<D: Disk>(core: &mut Core<D>, key: &Key) -> bool {
+fn has_expired<D: Disk>(core: &mut Core<D>, key: &Key, now_ms: u64) -> bool {
     let token = Token::of(key);
-    let now_ms = core.now.wall_ms;
     let is_past = |deadline: Option<u64>| deadline.is_some_and(|at| at <= now_ms);
     match core.store.collection(token, key) {
         Some(collection) if !is_past(collection.expires_at()) => return false,
@@ -187,7 +189,7 @@ fn add_keys<D: Disk>(
             continue;
         }
         let mut entry = key.dots();
-        let expired = core.expired_in(key.token, &entry);
+        let expired = core.expired_in(key.token, &entry, list.began_ms.unwrap_or(core.now.wall_ms));
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * expired.len());
         if view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
             // Another replica may have a renewal that this one missed, so the requester decides.

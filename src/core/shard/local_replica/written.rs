@@ -24,22 +24,25 @@ pub(in crate::shard) fn written_with(values: &[(Dot, Value)]) -> DotSet {
 }
 
 impl<D: Disk> Core<D> {
-    /// Whether the index shows a local value as expired. The value itself is not read.
-    fn is_known_expired(&self, token: Token, dot: Dot) -> bool {
-        self.store.expires(token, dot).is_some_and(|at| at <= self.now.wall_ms)
-    }
-
-    /// Whether any expired value is still stored here. If not, key lists need not look at TTLs.
+    /// Whether any expired value is still stored here.
     pub(in crate::shard) fn keeps_expired(&self) -> bool {
         self.store.expiring(None).next().is_some_and(|(at, ..)| at <= self.now.wall_ms)
     }
 
-    /// The dots of an entry's values that the local index shows as expired.
-    pub(in crate::shard) fn expired_in<V>(&self, token: Token, entry: &Entry<V>) -> Vec<Dot> {
-        if !self.keeps_expired() {
+    /// The dots of an entry's values that the local index shows as expired at this time.
+    pub(in crate::shard) fn expired_in<V>(
+        &self,
+        token: Token,
+        entry: &Entry<V>,
+        now_ms: u64,
+    ) -> Vec<Dot> {
+        // Usually nothing has expired, and the TTLs of single values need not be looked up.
+        if self.store.expiring(None).next().is_none_or(|(at, ..)| at > now_ms) {
             return Vec::new();
         }
-        entry.dots().filter(|dot| self.is_known_expired(token, *dot)).collect()
+        let has_expired =
+            |dot: &Dot| self.store.expires(token, *dot).is_some_and(|at| at <= now_ms);
+        entry.dots().filter(has_expired).collect()
     }
 }
 

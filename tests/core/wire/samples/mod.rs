@@ -116,6 +116,7 @@ pub fn sample(kind: Kind) -> Sample {
             limit: 1000,
             bytes: 65_536,
             is_sparse: false,
+            began_ms: None,
         }))),
         Kind::Publish => Sample {
             spoken: Spoken::Payload(framed(Payload::Publish(Publish {

@@ -240,14 +240,15 @@ impl<D: Disk> Execution<'_, D> {
         if !lacks_deadline || !holds(Rule::TtlAgain) {
             return Ok(());
         }
+        // The renewal of a plain value counts too, and may say that the key does not expire.
+        if self.ttl_records()?.0.iter().any(|it| !it.has_ended(self.now_ms)) {
+            return Ok(());
+        }
         let (key, records) = self.stored_ttl_records()?;
         let counter = self.cell(DataType::String, b"")?;
         // Before that, the copy may have members of a new key without the delete of the record.
         let is_final = |(dot, value): &(Dot, Value)| {
-            let record = TtlRecord::of_value(value);
-            record.has_ended(self.now_ms)
-                && record.seen.is_within(self.clock())
-                && self.is_settled(*dot)
+            value.meta.context.is_within(self.clock()) && self.is_settled(*dot)
         };
         let is_outlived = |value: &&Value| {
             let record = TtlRecord::of_value(value);
