@@ -1,8 +1,56 @@
-//! The pages: how to use and operate Ringdove, what it promises, and how it works.
+//! The manual: how to use and operate Ringdove, what it promises, and how it works.
 //!
-//! The same files are linked from the README. Every command on them is run by a test
-//! (`tests/docs`), and every table of flags, variables and configuration keys is held against the
-//! binary.
+//! Read the pages in the repository, where the README links them. The copies here lack the charts,
+//! and their links to sections of other pages do not work. The commands on the pages are run by
+//! `tests/docs`, and the tables of flags, variables, configuration keys and metrics are checked
+//! against the binary.
+//!
+//! # Start
+//!
+//! - [Getting started](crate::docs::getting_started)
+//! - [Coming from Redis](crate::docs::from_redis)
+//! - [The console](crate::docs::console)
+//!
+//! # Concepts
+//!
+//! - [Guarantees](crate::docs::guarantees)
+//! - [Consistency levels](crate::docs::consistency)
+//! - [Conflicts](crate::docs::conflicts)
+//! - [Data types](crate::docs::data_types)
+//! - [Values that expire](crate::docs::expiry)
+//! - [Conditional writes](crate::docs::conditions)
+//! - [Leases](crate::docs::leases)
+//! - [Watches](crate::docs::watches)
+//!
+//! # Clients
+//!
+//! - [Redis clients](crate::docs::redis)
+//! - [Scripts](crate::docs::scripts)
+//! - [HTTP](crate::docs::http)
+//! - [The command line](crate::docs::command_line)
+//! - [The Rust client](crate::client)
+//!
+//! # Operations
+//!
+//! - [Operating](crate::docs::operating)
+//! - [Backup and restore](crate::docs::backup)
+//! - [Monitoring](crate::docs::monitoring)
+//! - [Members](crate::docs::members)
+//! - [Several sites](crate::docs::sites)
+//! - [Security](crate::docs::security)
+//!
+//! # Reference
+//!
+//! - [Settings](crate::docs::settings)
+//! - [Limits](crate::docs::limits)
+//! - [Performance](crate::docs::performance)
+//!
+//! # Internals
+//!
+//! - [Architecture](crate::docs::architecture)
+//! - [Formats](crate::docs::formats)
+//! - [Simulator](crate::docs::simulator)
+//! - [Failure detection](crate::docs::failure_detection)
 
 #[cfg(all(test, feature = "cli"))]
 mod tables;
@@ -23,27 +71,38 @@ macro_rules! pages {
 // Read for the documentation alone, so that an edit of a page rebuilds nothing else.
 #[cfg(doc)]
 pages! {
+    // Start
     getting_started: "getting-started.md",
-    consistency: "consistency.md",
-    conditions: "conditions.md",
-    leases: "leases.md",
-    conflicts: "conflicts.md",
+    from_redis: "from-redis.md",
     console: "console.md",
+    // Concepts
+    guarantees: "guarantees.md",
+    consistency: "consistency.md",
+    conflicts: "conflicts.md",
     data_types: "data-types.md",
     expiry: "expiry.md",
+    conditions: "conditions.md",
+    leases: "leases.md",
     watches: "watches.md",
-    http: "http.md",
+    // Clients
     redis: "redis.md",
     scripts: "scripts.md",
+    http: "http.md",
+    command_line: "command-line.md",
+    // Operations
     operating: "operating.md",
-    security: "security.md",
+    backup: "backup.md",
+    monitoring: "monitoring.md",
     members: "members.md",
     sites: "sites.md",
+    security: "security.md",
+    // Reference
     settings: "settings.md",
     limits: "limits.md",
-    formats: "formats.md",
     performance: "performance.md",
-    failure_detection: "failure-detection.md",
-    simulator: "simulator.md",
+    // Internals
     architecture: "architecture.md",
+    formats: "formats.md",
+    simulator: "simulator.md",
+    failure_detection: "failure-detection.md",
 }

@@ -4,6 +4,7 @@
 //! All of them run as real processes on free ports, and every process that is started is ended by
 //! its ID.
 
+mod metrics;
 mod pages;
 #[path = "../tools/mod.rs"]
 mod tools;
@@ -83,6 +84,9 @@ macro_rules! pages {
 pages! {
     the_readme_runs: "README.md",
     getting_started_runs: "src/docs/getting-started.md",
+    #[ignore = "needs redis-cli"]
+    from_redis_runs: "src/docs/from-redis.md",
+    guarantees_run: "src/docs/guarantees.md",
     consistency_runs: "src/docs/consistency.md",
     conflicts_runs: "src/docs/conflicts.md",
     console_runs: "src/docs/console.md",
@@ -100,7 +104,10 @@ pages! {
     http_runs: "src/docs/http.md",
     #[ignore = "needs redis-cli"]
     redis_runs: "src/docs/redis.md",
+    command_line_runs: "src/docs/command-line.md",
     operating_runs: "src/docs/operating.md",
+    backup_runs: "src/docs/backup.md",
+    monitoring_runs: "src/docs/monitoring.md",
     #[ignore = "needs curl and redis-cli"]
     security_runs: "src/docs/security.md",
     members_runs: "src/docs/members.md",
