@@ -4,25 +4,37 @@ use std::path::{Path, PathBuf};
 
 use crate::words::files;
 
-/// The files that a line links to, as `[text](target)` or `[text]: target`.
+/// The local targets that a line links to, as `[text](target)` or `[text]: target`.
 fn targets(line: &str) -> impl Iterator<Item = &str> {
     let inline = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     let defined = line.strip_prefix('[').and_then(|line| line.split("]: ").nth(1));
-    let local = inline.chain(defined).filter(|target| !target.contains(':'));
-    local.filter_map(|target| target.split('#').next())
+    inline.chain(defined).filter(|target| !target.contains(':'))
+}
+
+/// Whether a page has a heading to which GitHub gives this anchor.
+fn has_anchor(page: &Path, anchor: &str) -> bool {
+    let text = std::fs::read_to_string(page).expect("a page is text");
+    let prose = text.split("```").step_by(2).flat_map(str::lines);
+    prose.filter(|line| line.starts_with('#')).any(|line| {
+        let heading = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        heading.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "") == anchor
+    })
 }
 
 #[test]
-fn every_link_leads_to_a_file() {
+fn every_link_leads_to_a_file_and_to_its_section() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let all = ["README.md", ".github", "src/docs", "tools"].map(|path| files(&root.join(path)));
+    let all = ["README.md", "CHANGELOG.md", ".github", "src/docs", "tools"];
+    let all = all.map(|path| files(&root.join(path)));
     let pages = all.iter().flatten().filter(|file| file.extension().is_some_and(|end| end == "md"));
     let (mut links, mut broken) = (0, Vec::new());
     for page in pages {
         let text = std::fs::read_to_string(page).expect("a page is text");
         for target in text.lines().flat_map(targets) {
             links += 1;
-            if !page.with_file_name(target).exists() {
+            let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
+            let file = if name.is_empty() { page.clone() } else { page.with_file_name(name) };
+            if !file.exists() || !(anchor.is_empty() || has_anchor(&file, anchor)) {
                 broken.push(format!("{}: {target}", page.display()));
             }
         }
