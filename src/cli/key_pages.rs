@@ -8,18 +8,13 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::connection::wrong_answer;
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
 use super::words::list;
 use crate::cli::connection::Client;
-use crate::client::{InvalidRequest, RequestError};
 use crate::rt;
-use crate::wire::{
-    Answer, ClusterAnswer, ClusterRequest, KeyPage, KeyQuery, PROTOCOL_KEYS, Request, Response,
-    TypedKey, TypedKeyPage,
-};
+use crate::wire::{KeyPage, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
 
 /// The most keys in a page.
 pub(super) const PAGE_KEYS: u32 = 2_000;
@@ -75,19 +70,8 @@ impl KeyPages {
     async fn ask(&self, query: KeyQuery) -> Result<TypedKeyPage, CliError> {
         let mut pause = FIRST_BACKOFF;
         for attempt in 1.. {
-            let typed = Request::Cluster(ClusterRequest::Keys(query.clone()));
-            let answer = match self.client.execute(typed).await {
-                Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
-                    self.client.execute(Request::Question(query.clone().into())).await
-                }
-                answer => answer,
-            };
-            match answer {
-                Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => return Ok(page),
-                Ok(Response::Answer(Answer::Keys(page))) => {
-                    return Ok(TypedKeyPage::of_plain(page));
-                }
-                Ok(_) => return Err(wrong_answer()),
+            match self.client.unchecked_key_page(&query).await {
+                Ok(page) => return Ok(page),
                 Err(error) if error.retryable() && attempt < ATTEMPTS_MAX => rt::sleep(pause).await,
                 Err(error) => return Err(error.into()),
             }

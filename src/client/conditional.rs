@@ -59,8 +59,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
 /// | any other error | nothing was written |
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, ClientError, Key};
-/// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+/// # use ringdove::client::{Client, Key, RequestError};
+/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// // Compare and swap: append to the value, without losing a concurrent change.
 /// loop {
 ///     let read = client.get(&key).serial().await?;

@@ -2,12 +2,13 @@
 //! keys.
 //!
 //! ```no_run
-//! use ringdove::client::{Client, ClientError, ClientOptions, Key, Level};
+//! use ringdove::client::{Client, ClientOptions, Key, Level};
 //! use ringdove::rt;
 //!
 //! fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     rt::block_on(async {
-//!         let client = Client::connect(&["127.0.0.1:7400"], ClientOptions::default()).await?;
+//!         // A cluster with a secret needs `Some(credentials)`.
+//!         let client = Client::open(&["127.0.0.1:7400"], ClientOptions::default(), None).await?;
 //!         let key = Key::new("cart", b"ann")?;
 //!         client.put(&key, "tea").level(Level::All).await?;
 //!         let got = client.get(&key).await?;
@@ -28,8 +29,8 @@
 //! has siblings to resolve:
 //!
 //! ```no_run
-//! # use ringdove::client::{Client, Key};
-//! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+//! # use ringdove::client::{Client, Key, RequestError};
+//! # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
 //! let visits = client.counter(&Key::new("stats", b"visits")?).add(1).await?;
 //! let cart = client.map(&Key::new("cart", b"bob")?);
 //! cart.increment("tea", 2).await?;
@@ -44,8 +45,8 @@
 //! operations*: those on one key are linearizable. They need a majority of the key's replicas.
 //!
 //! ```no_run
-//! # use ringdove::client::{Client, Key};
-//! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+//! # use ringdove::client::{Client, Key, RequestError};
+//! # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
 //! let name = Key::new("users", b"ann")?;
 //! if !client.put(&name, "17").if_absent().await?.is_applied() {
 //!     println!("the name belongs to {:?}", client.get(&name).serial().await?.bytes());
@@ -53,6 +54,11 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Keys and status
+//!
+//! [`Client::keys`] lists the keys of a bucket, as a stream or page by page. A page that lacks a
+//! quorum is an error. [`Client::status`] returns the health of the cluster.
 //!
 //! # Waiting for changes
 //!
@@ -78,8 +84,8 @@
 //! Requests in flight end like this:
 //!
 //! - A read or a question is retried at another node until its timeout.
-//! - A write returns [`ClientError::Unknown`], because it may have happened.
-//! - A change of the ring returns [`ClientError::Undecided`].
+//! - A write returns [`RequestError::Unknown`], because it may have happened.
+//! - A change of the ring returns [`RequestError::Undecided`].
 //!
 //! A request that a node refuses because it is not ready is retried until its timeout. A write that
 //! a node refuses because its disk is full or has failed is retried at another node.
@@ -97,7 +103,7 @@
 //! # Typed errors
 //!
 //! A client from [`Client::open`] fails with [`RequestError`], which has the reason of a failure as
-//! fields, where [`ClientError`] has a code and English:
+//! fields. (One from [`Client::connect`] fails with [`ClientError`], which has a code and English.)
 //!
 //! ```no_run
 //! use ringdove::client::{Client, ClientOptions, FailureReason, Key, Level, RequestError};
@@ -128,6 +134,7 @@ mod error;
 mod failover;
 mod heartbeat;
 mod invalid;
+mod keys;
 mod lease;
 mod permits;
 mod policies;
@@ -142,6 +149,7 @@ mod serial;
 mod spares;
 mod stable;
 mod staggered;
+mod status;
 mod submit;
 #[cfg(test)]
 mod tests;
@@ -158,6 +166,7 @@ pub use client_error::{ClientError, EndpointError};
 pub use conditional::{ConditionalRequest, ConditionalResponse};
 pub use error::{DialFailure, NotStable, RequestError, Unknown};
 pub use invalid::InvalidRequest;
+pub use keys::{KeyStream, KeysRequest, ListError, ListedKey, ListedPage};
 pub use lease::{
     AcquireRequest, Acquisition, Lease, LeaseGrant, LeaseGuard, LeaseLoss, LeaseRenewal,
 };
@@ -229,8 +238,8 @@ impl Default for ClientOptions {
 
 /// A client of a cluster. Clones share their connections.
 ///
-/// `E` is the error type of its requests: [`ClientError`] after [`Client::connect`], and
-/// [`RequestError`] after [`Client::open`].
+/// `E` is the error type of its requests: [`RequestError`] after [`Client::open`], which new
+/// programs should use, and [`ClientError`] after [`Client::connect`].
 #[derive(Debug, Clone)]
 pub struct Client<E = ClientError> {
     pool: Arc<Pool>,
@@ -243,8 +252,8 @@ pub struct Client<E = ClientError> {
 }
 
 impl Client {
-    /// Connects to the first endpoint that accepts this client. An endpoint is `host:port`, with a
-    /// host name or an address. Nodes that are already serving are preferred.
+    /// Connects as [`Client::open`] does without credentials, but returns a client whose errors
+    /// have no typed reasons.
     pub async fn connect<E: AsRef<str>>(
         endpoints: &[E],
         options: ClientOptions,
@@ -252,8 +261,8 @@ impl Client {
         Ok(Client::open(endpoints, options, None).await?.with_error_type())
     }
 
-    /// Connects to a cluster that has a secret. All traffic is encrypted, and each node must prove
-    /// that it has the secret before the client sends it anything.
+    /// Connects as [`Client::open`] does with credentials, but returns a client whose errors have
+    /// no typed reasons.
     pub async fn connect_with<E: AsRef<str>>(
         endpoints: &[E],
         options: ClientOptions,
@@ -264,8 +273,11 @@ impl Client {
 }
 
 impl Client<RequestError> {
-    /// Connects as [`Client::connect`] does, or with `credentials` as [`Client::connect_with`]
-    /// does, and returns a client whose errors have typed reasons.
+    /// Connects to the first endpoint that accepts this client. An endpoint is `host:port`, with a
+    /// host name or an address. Nodes that are already serving are preferred.
+    ///
+    /// A cluster with a secret needs `credentials`. Then all traffic is encrypted, and each node
+    /// must prove that it has the secret before the client sends it anything.
     pub async fn open<S: AsRef<str>>(
         endpoints: &[S],
         options: ClientOptions,
@@ -365,7 +377,8 @@ impl<E: From<RequestError>> Client<E> {
     }
 
     /// Asks about the cluster or a key's history, or requests a change of the ring. A change is
-    /// sent only once. If no node reports its outcome, the error is [`ClientError::Undecided`].
+    /// sent only once. If no node reports its outcome, the error is
+    /// [`RequestError::Undecided`].
     pub async fn ask(&self, question: Question) -> Result<Answer, E> {
         match self.execute(Request::Question(question)).await? {
             Response::Answer(answer) => Ok(answer),

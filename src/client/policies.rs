@@ -18,9 +18,9 @@ impl<E: From<RequestError>> Client<E> {
     /// needs the admin role and a majority of the members, and is sent only once.
     ///
     /// ```no_run
-    /// use ringdove::client::{BucketPolicy, Client};
+    /// use ringdove::client::{BucketPolicy, Client, RequestError};
     ///
-    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut policy = BucketPolicy::default();
     /// policy.available = true;
     /// client.set_policy(&"carts*".parse()?, policy).await?;

@@ -18,10 +18,10 @@ impl<E: From<RequestError>> Client<E> {
     /// milliseconds on the clock of the coordinating node, and must be at least one millisecond.
     ///
     /// ```no_run
-    /// use ringdove::client::{Client, ClientError, Key, RenewResponse};
+    /// use ringdove::client::{Client, Key, RenewResponse, RequestError};
     /// use std::time::Duration;
     ///
-    /// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// match client.expire(&key, Duration::from_secs(1800)).if_later().await? {
     ///     RenewResponse::Renewed { .. } => println!("the session lasts another 30 minutes"),
     ///     RenewResponse::ConditionNotMet => println!("it lasts longer than that anyway"),

@@ -21,9 +21,9 @@ impl<E: From<RequestError>> Client<E> {
     /// Shows what changes would do, without making them.
     ///
     /// ```no_run
-    /// use ringdove::client::{Client, Copies};
+    /// use ringdove::client::{Client, Copies, RequestError};
     ///
-    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// let copies = Copies::from_words(&["east=3", "west=3"])?;
     /// let plan = client.plan(copies.clone()).await?;
     /// plan.warnings.iter().for_each(|warning| println!("{}", warning.text));
@@ -52,9 +52,9 @@ impl<E: From<RequestError>> Client<E> {
     /// the admin role and a majority of the members, and is sent only once.
     ///
     /// ```no_run
-    /// use ringdove::client::{Client, Copies};
+    /// use ringdove::client::{Client, Copies, RequestError};
     ///
-    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// client.apply(Copies::Total(5)).await?;
     /// client.apply(Copies::from_words(&["east=3", "west=3"])?).await?;
     /// # Ok(())

@@ -5,6 +5,7 @@
 mod actor_gc;
 mod backups;
 mod bursts;
+mod client_lists;
 mod continuity;
 mod coordination;
 mod disks;

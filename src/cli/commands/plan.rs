@@ -2,14 +2,14 @@
 
 use crate::cli::args::{Common, Format, PlanArgs, PlanChange};
 use crate::cli::connection::Client;
-use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::ring_change::parse::{copies, leaves, weights, zones};
 use crate::shell;
-use crate::wire::{Answer, ChangeSet, PlanInfo, ProposedChange, Question};
+use crate::wire::{ChangeSet, PlanInfo, ProposedChange};
 
 /// Asks for the plan of a change, and shows it.
 pub(crate) async fn plan(
@@ -39,10 +39,8 @@ pub(crate) async fn plan(
 /// The size of one copy of all data in bytes, as the members count it; `None` while there is no
 /// data. For a member that is down, another replica is counted.
 async fn data_bytes(client: &Client) -> Result<Option<u64>, CliError> {
-    match client.ask(Question::Status).await? {
-        Answer::Status(status) => Ok((status.bytes > 0).then_some(status.bytes)),
-        _ => Err(wrong_answer()),
-    }
+    let bytes = client.status().await?.bytes;
+    Ok((bytes > 0).then_some(bytes))
 }
 
 fn requested_changes(change: &PlanChange) -> Result<ChangeSet, CliError> {

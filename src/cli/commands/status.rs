@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use crate::cli::args::{Common, Format, StatusArgs};
-use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::rt;
-use crate::wire::{Answer, PlacementInfo, Question, Status};
+use crate::wire::{PlacementInfo, Status};
 
 /// The interval at which endpoints are asked while `status` waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -93,10 +93,7 @@ fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
 
 async fn ask_status(common: &Common) -> Result<Report, CliError> {
     let client = connect(common).await?;
-    match client.ask(Question::Status).await? {
-        Answer::Status(status) => Ok((status, client.placement().await?)),
-        _ => Err(wrong_answer()),
-    }
+    Ok((client.status().await?, client.placement().await?))
 }
 
 #[cfg(test)]

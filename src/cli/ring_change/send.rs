@@ -205,12 +205,8 @@ async fn placement_at_rest(client: &Client, epoch: u32) -> Option<Option<Placeme
 /// If the node that was asked has left the cluster, its status line, which says whether it can be
 /// stopped.
 async fn has_left(asked: &Client) -> Option<String> {
-    match asked.ask(Question::Status).await {
-        Ok(Answer::Status(status)) if status.cluster_id.is_empty() => {
-            Some(format!("{}: {}\n", status.node, status.waiting))
-        }
-        Ok(_) | Err(_) => None,
-    }
+    let status = asked.status().await.ok()?;
+    status.cluster_id.is_empty().then(|| format!("{}: {}\n", status.node, status.waiting))
 }
 
 /// Draws the progress bars over the previous ones. Returns the number of lines drawn.

@@ -43,10 +43,10 @@ impl<E: From<RequestError>> Client<E> {
 /// outcome is unknown is repeated until the timeout, which is safe.
 ///
 /// ```no_run
-/// # use ringdove::client::{Acquisition, Client, ClientError, Key};
+/// # use ringdove::client::{Acquisition, Client, Key, RequestError};
 /// # use std::time::Duration;
 /// # async fn work(fence: u64) {}
-/// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let (ttl, limit) = (Duration::from_secs(10), Duration::from_secs(60));
 /// match client.lease(&key).acquire(ttl).wait(limit).hold().await? {
 ///     Acquisition::Acquired(guard) => {

@@ -7,12 +7,13 @@ use crate::client::{ClientError, RequestError};
 use crate::types::{Contribution, DataType};
 use crate::wire::{Command, Increment};
 
-/// A number that any node can add to, also during a network split. Every increment counts once.
+/// A number that any node can add to. Every increment counts once. Both sides of a network split
+/// can add to it with `.available()`, or in a bucket with that policy.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, ClientError, Key};
+/// # use ringdove::client::{Client, Key, RequestError};
 /// # use std::time::Duration;
-/// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let requests = client.counter(&key);
 /// let so_far = requests.add(1).await?;
 /// requests.expire_if_no_ttl(Duration::from_secs(60)).await?;

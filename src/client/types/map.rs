@@ -11,8 +11,8 @@ use crate::wire::{Command, CommandResult, Increment};
 /// all kept. Of concurrent values for one field, the newest is shown.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, ClientError, Key, Level};
-/// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+/// # use ringdove::client::{Client, Key, Level, RequestError};
+/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let cart = client.map(&key);
 /// cart.set("note", "ring twice").level(Level::All).await?;
 /// cart.increment("tea", 2).await?;

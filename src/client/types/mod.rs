@@ -56,8 +56,8 @@ impl<E: From<RequestError>> Client<E> {
     /// not exist.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, ClientError, Key};
-    /// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+    /// # use ringdove::client::{Client, Key, RequestError};
+    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// if let Some(about) = client.describe(&key).await? {
     ///     println!("a {} with {} members", about.data_type, about.members);
     /// }

@@ -10,8 +10,8 @@ use crate::wire::{Command, CommandResult};
 /// A set of members. If one client adds a member while another removes it, the member stays.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, ClientError, Key};
-/// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+/// # use ringdove::client::{Client, Key, RequestError};
+/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let tags = client.set(&key);
 /// tags.add(["green", "organic"]).await?;
 /// tags.remove(["green"]).await?;
@@ -60,8 +60,8 @@ impl<'a, E: From<RequestError>> Set<'a, E> {
     /// in the set all the time is on exactly one page.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, ClientError, Key};
-    /// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+    /// # use ringdove::client::{Client, Key, RequestError};
+    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// let mut next = Some(0);
     /// while let Some(cursor) = next {
     ///     let page = client.set(&key).scan(cursor, 100).await?;

@@ -13,8 +13,8 @@ use crate::wire::{Command, CommandResult, Increment};
 /// for one member the newest is shown, and concurrent increments all count.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, ClientError, Key, Selection};
-/// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+/// # use ringdove::client::{Client, Key, RequestError, Selection};
+/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let board = client.sorted_set(&key);
 /// board.add([("ann", 12.0), ("bob", 7.5)]).await?;
 /// board.increment("bob", 5.0).await?;

@@ -23,8 +23,8 @@ impl<E: From<RequestError>> Client<E> {
     /// Builds a stream of the keys that change in a bucket.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, ClientError, FeedEvent};
-    /// # async fn example(client: Client) -> Result<(), ClientError> {
+    /// # use ringdove::client::{Client, FeedEvent, RequestError};
+    /// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
     /// let mut feed = client.changes("carts").prefix("shop-7:").stream();
     /// while let Some(event) = feed.next().await {
     ///     let event = event?;

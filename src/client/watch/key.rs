@@ -20,8 +20,8 @@ impl<E: From<RequestError>> Client<E> {
     /// Builds a stream of the states of a key: the present one, and then each new one.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, ClientError, Key};
-    /// # async fn example(client: Client, key: Key) -> Result<(), ClientError> {
+    /// # use ringdove::client::{Client, Key, RequestError};
+    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// let mut settings = client.watch(&key).stream();
     /// while let Some(state) = settings.next().await {
     ///     match state {
