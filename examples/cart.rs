@@ -1,9 +1,9 @@
 //! A shopping cart that two tills change at once, on two sides of a broken network.
 //!
 //! Three nodes in one process, with real sockets and disks. The link between them is cut, both
-//! sides go on selling, the link is repaired, and the cart shows both changes instead of losing
-//! one. The program merges them as a cart should be merged, and tells the store which changes the
-//! merge had seen.
+//! sides go on selling at level `one`, the link is repaired, and the cart shows both changes
+//! instead of losing one. The program merges them as a cart should be merged, and tells the store
+//! which changes the merge had seen.
 //!
 //! The nodes need a moment to reconnect after the repair, and until then a request at level `all`
 //! is refused. So the tills do what any client should: they retry as long as the error says that
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ringdove::client::{
-    Client, ClientError, ClientOptions, GetRequest, GetResponse, Level, PutRequest, PutResponse,
+    Client, ClientOptions, GetRequest, GetResponse, Level, PutRequest, PutResponse, RequestError,
 };
 use ringdove::key::Key;
 use ringdove::rt;
@@ -89,14 +89,14 @@ async fn sell(addrs: &[SocketAddr], links: &Links) -> Result<()> {
 }
 
 /// Reads, and retries while the level cannot be met yet.
-async fn read(request: GetRequest<'_>) -> Result<GetResponse> {
+async fn read(request: GetRequest<'_, RequestError>) -> Result<GetResponse> {
     patiently(async |_| request.clone().await).await
 }
 
 /// Writes, with retries. Every attempt has the operation ID of the first, so that the write never
 /// appears twice. Later attempts are marked as retries, so that the node first looks for the result
 /// of an earlier one.
-async fn written(request: PutRequest<'_>) -> Result<PutResponse> {
+async fn written(request: PutRequest<'_, RequestError>) -> Result<PutResponse> {
     patiently(async |first| match first {
         true => request.clone().await,
         false => request.clone().again().await,
@@ -106,7 +106,7 @@ async fn written(request: PutRequest<'_>) -> Result<PutResponse> {
 
 /// Retries after errors that the client reports as safe to retry, for at most half a minute.
 async fn patiently<T>(
-    mut ask: impl AsyncFnMut(bool) -> std::result::Result<T, ClientError>,
+    mut ask: impl AsyncFnMut(bool) -> std::result::Result<T, RequestError>,
 ) -> Result<T> {
     let end = Instant::now() + Duration::from_secs(30);
     let mut first = true;
@@ -121,9 +121,9 @@ async fn patiently<T>(
     }
 }
 
-async fn till(name: &str, addr: SocketAddr) -> Result<Client> {
+async fn till(name: &str, addr: SocketAddr) -> Result<Client<RequestError>> {
     let options = ClientOptions { name: name.to_owned(), ..ClientOptions::default() };
-    Ok(Client::connect(&[addr.to_string()], options).await?)
+    Ok(Client::open(&[addr.to_string()], options, None).await?)
 }
 
 fn union(conflict: &GetResponse) -> String {

@@ -28,7 +28,7 @@ use ringdove::ring::{Epoch, Token};
 use ringdove::rt;
 use ringdove::server::{Metrics, Node, NodeConfig, SyncMode};
 use ringdove::wire::{
-    self, Answer, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put, Question,
+    self, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put,
 };
 
 const KEYS: u64 = 100_000;
@@ -139,11 +139,9 @@ impl Cluster {
     fn wait(&self) -> Done<()> {
         let end = Instant::now() + Duration::from_secs(60);
         let endpoint = [self.nodes[0].addr().to_string()];
-        let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default()))?;
+        let client = rt::block_on(Client::open(&endpoint, ClientOptions::default(), None))?;
         while Instant::now() < end {
-            if let Answer::Status(status) = rt::block_on(client.ask(Question::Status))?
-                && status.health == "healthy"
-            {
+            if rt::block_on(client.status())?.health == "healthy" {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(10));

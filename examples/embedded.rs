@@ -20,11 +20,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::start(config)?;
 
     rt::block_on(async {
-        let client = Client::connect(&[node.addr().to_string()], ClientOptions::default()).await?;
+        let endpoints = [node.addr().to_string()];
+        let client = Client::open(&endpoints, ClientOptions::default(), None).await?;
         let greeting = Key::new(DEFAULT_BUCKET, b"greeting")?;
         client.put(&greeting, "hello from inside").await?;
         let got = client.get(&greeting).await?;
         println!("{}", String::from_utf8_lossy(got.bytes().ok_or("one value was written")?));
+
+        let mut keys = client.keys(DEFAULT_BUCKET).stream();
+        while let Some(listed) = keys.next().await {
+            println!("key: {}", String::from_utf8_lossy(listed?.key.key()));
+        }
+        println!("the cluster is {}", client.status().await?.health);
         Ok::<_, Box<dyn Error>>(())
     })?;
 

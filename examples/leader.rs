@@ -33,7 +33,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::start(NodeConfig { listen, pages, ..NodeConfig::new(data.path().join("n")) })?;
 
     rt::block_on(async {
-        let client = Client::connect(&[node.addr().to_string()], ClientOptions::default()).await?;
+        let endpoints = [node.addr().to_string()];
+        let client = Client::open(&endpoints, ClientOptions::default(), None).await?;
         let (lease, mut ledger) = (client.lease(&Key::new("jobs", b"leader")?), Ledger::default());
 
         // Ann does not renew her lease, as if a long pause had stopped her process.

@@ -1,6 +1,8 @@
-//! Ringdove is a leaderless, Dynamo-style key-value store: every node takes reads and writes, also
-//! while the network is split, and concurrent updates of one key are all kept. This crate is a
-//! node, a client, and the `ringdove` command. [`docs`] is the manual.
+//! Ringdove is a leaderless, Dynamo-style key-value store: any node takes any request, and
+//! concurrent updates of one key are all kept. By default a request needs a quorum. With
+//! [`available`](client::PutRequest::available), or in a bucket with that policy, every node also
+//! takes writes while the network is split. This crate is a node, a client, and the `ringdove`
+//! command. [`docs`] is the manual.
 //!
 //! ```toml
 //! [dependencies]
@@ -22,7 +24,8 @@
 //! let node = Node::start(config)?;
 //!
 //! rt::block_on(async {
-//!     let client = Client::connect(&[node.addr().to_string()], ClientOptions::default()).await?;
+//!     let endpoints = [node.addr().to_string()];
+//!     let client = Client::open(&endpoints, ClientOptions::default(), None).await?;
 //!     let cart = Key::new("carts", b"ann")?;
 //!     client.put(&cart, "tea").await?;
 //!
@@ -59,7 +62,8 @@
 //! #   let (data, pages) = (home.path().join("data"), Some(home.path().to_owned()));
 //! #   let config = NodeConfig { listen: ([127, 0, 0, 1], 0).into(), data, pages, ..config };
 //!     let node = spawn_blocking(|| Node::start(config)).await??;
-//!     let client = Client::connect(&[node.addr().to_string()], ClientOptions::default()).await?;
+//!     let endpoints = [node.addr().to_string()];
+//!     let client = Client::open(&endpoints, ClientOptions::default(), None).await?;
 //!
 //!     // A clone shares the connection, and can be moved into a task.
 //!     let writer = client.clone();
