@@ -17,6 +17,7 @@ mod data_types;
 mod descriptors;
 mod failover;
 mod files;
+mod help;
 mod interrupts;
 mod keys;
 #[cfg(target_os = "linux")]

@@ -11,6 +11,7 @@ mod bench;
 mod bucket;
 mod cluster;
 mod data;
+mod help;
 mod keys;
 mod lease;
 mod manual;
@@ -65,42 +66,15 @@ pub(crate) use watch::WatchArgs;
 /// The endpoint that commands connect to unless they are given another.
 pub(crate) const DEFAULT_ENDPOINT: &str = "127.0.0.1:7400";
 
-const ABOUT: &str = "A leaderless key-value store: every node takes reads and writes, also in a \
-split.\n\nConcurrent writes of one key are all kept, as siblings, and `explain` shows how they came to conflict.";
-
-const EXAMPLES: &str = "\
-Start here:
-  ringdove demo --web            five nodes in one process, and a console to break them
-  ringdove demo --tour           a conflict and its resolution, in the terminal
-  ringdove demo                  the same nodes, and a prompt
-
-A node of your own:
-  ringdove start                 listens on 127.0.0.1:7400, data in ./ringdove-data
-  ringdove put greeting hello    in another terminal
-  ringdove get greeting
-  ringdove status
-
-Exit codes:
-  0  ok                       5  level not met; may be partly written
-  1  error                    6  unreachable
-  2  usage                    7  refused
-  3  not found                8  degraded
-  4  conflicting values       9  condition not met
-                              10  lease lost
-                              130  interrupted
-
-Most flags can also be set by an environment variable: RINGDOVE_ENDPOINT for --endpoint, and so on.
-A flag takes precedence over its variable, and an empty variable counts as not set. Flags for a
-single call, like --context or --blind, have no variable.";
-
 /// The whole command line.
 #[derive(Debug, Parser)]
 #[command(
     name = "ringdove",
     version,
+    long_version = help::LONG_VERSION.as_str(),
     about = "A leaderless key-value store that keeps concurrent updates and explains them",
-    long_about = ABOUT,
-    after_help = EXAMPLES,
+    long_about = help::DESCRIPTION,
+    after_help = help::manual_text(),
     styles = styles(),
     subcommand_required = true,
     arg_required_else_help = true,
@@ -206,12 +180,12 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Everything that `ringdove` can do.
+/// Everything that `ringdove` can do. Each command also needs a place in a group of `help.rs`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a whole cluster in this process, to split, heal and kill its nodes
     Demo(DemoArgs),
-    /// Run a node
+    /// Run a node, which also serves the console, Redis clients and HTTP
     Start(StartArgs),
     /// Read a key: prints its value and nothing else
     Get(GetArgs),

@@ -16,9 +16,8 @@ use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches, Valu
 
 use super::serial::ignored_by_serial;
 use super::watch::ignored_by_feed;
-use super::{Cli, Format};
+use super::{Cli, Format, help};
 use crate::cli::terminal;
-use crate::cli::words::fitted;
 use crate::wire::Level;
 
 /// Commands that are suggested only for near misses of their names.
@@ -120,19 +119,15 @@ fn first_ignored_flag<'a>(
 
 /// Adapts clap's table of commands to the environment and to the width of the terminal.
 fn command_table(command: Command, width: usize) -> Command {
+    help::lay_out(without_empty_variables(command), width)
+}
+
+fn without_empty_variables(command: Command) -> Command {
     let unset = |arg: Arg| match arg.get_env().map(std::env::var_os) {
         Some(Some(value)) if value.is_empty() => arg.env(None::<&'static str>),
         _ => arg,
     };
-    let help = command.get_after_help().map(|help| fitted(&help.to_string(), width));
-    let command = match help {
-        Some(help) => command.after_help(help),
-        None => command,
-    };
-    command
-        .mut_args(unset)
-        .term_width(width.min(100))
-        .mut_subcommands(|sub| command_table(sub, width))
+    command.mut_args(unset).mut_subcommands(without_empty_variables)
 }
 
 /// Moves the key and value of `put` behind `--` if the value looks like a flag.
@@ -468,7 +463,7 @@ mod tests {
         for width in [80, 100] {
             let mut table = command_table(Cli::command(), width);
             let mut check = |command: &mut Command| {
-                let help = command.render_long_help().to_string();
+                let help = format!("{}{}", command.render_help(), command.render_long_help());
                 assert!(
                     !help.contains("[default: \"\"]") && !help.contains("[default: ]"),
                     "{help}"

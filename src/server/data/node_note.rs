@@ -21,7 +21,7 @@ pub(in crate::server) const CONTROL: &str = "control";
 /// such logs for damaged.
 pub(in crate::server) const FORMAT: u16 = 3;
 /// The newest format that this release opens.
-pub(in crate::server) const NEWEST_FORMAT: u16 = format_for(PROTOCOL_MAX);
+pub(crate) const NEWEST_FORMAT: u16 = format_for(PROTOCOL_MAX);
 
 /// The format of a directory that needs this protocol. Each protocol switch raises the format,
 /// because every release refuses a later format before it reads anything else.

@@ -1,6 +1,7 @@
 //! `start`: runs a node, and reports its state in sentences.
 
 mod addresses;
+mod fronts;
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -24,7 +25,6 @@ use crate::security::Credentials;
 use crate::server::{Links, Node, NodeConfig, NodeOptions, SECURE, StartError, SyncMode};
 use crate::shell;
 use crate::storage::StoreError;
-use crate::wire::{Answer, Question};
 
 /// The interval at which the node is polled until it serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -73,6 +73,12 @@ pub(crate) fn start(
         }
     };
     report_event(output, "listening", addr, &listening);
+    // These lines are for people. A program has the address from the event `listening`.
+    if output.format == Format::Table {
+        for line in fronts::describe(&settings, at) {
+            report_event(output, "front", addr, &line);
+        }
+    }
     if settings.secret_file.is_none() && !at.ip().is_loopback() {
         let sentence = format!(
             "warning: anyone who reaches {at} can read and change everything; to end that: {}",
@@ -283,7 +289,7 @@ async fn report_startup(
     let mut said = String::new();
     loop {
         if let Ok(client) = connect_with(&common, credentials()).await {
-            while let Ok(Answer::Status(status)) = client.ask(Question::Status).await {
+            while let Ok(status) = client.status().await {
                 let mut output = Output::standard(format);
                 if !status.cluster_id.is_empty() && status.waiting.is_empty() {
                     let sentence = format!(
