@@ -54,8 +54,8 @@ Examples:
   ringdove counter get visits
   ringdove explain visits           what was added through each node
 
-Every increment counts once, also on both sides of a split. `put` sets a counter, and `get`,
-`expire` and `delete` work as for any key.";
+Every increment counts once. With --available, both sides of a network split can add. `put` sets a
+counter, and `get`, `expire` and `delete` work as for any key.";
 
 /// The arguments of `counter`.
 #[derive(Debug, Clone, Args)]

@@ -76,9 +76,10 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
         ),
         step(
             format!(
-                "Both sides still take writes. The left side has one replica, {near}. The other left \
-                 node keeps the write as a hint for an unreachable replica, and that counts. The right \
-                 side has the other two replicas."
+                "A write needs a quorum of two nodes, and here each side has them. The left side has one \
+                 replica, {near}. The other left node keeps the write as a hint for an unreachable \
+                 replica, and that counts. The right side has the other two replicas. A node on its \
+                 own would need `--available` or `-w one`."
             ),
             &[
                 (format!("put {key} 'tea, milk' @{a}"), Exit::Ok),

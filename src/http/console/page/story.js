@@ -105,7 +105,7 @@ async function showMap() {
 /** @type {Step[]} */
 export const STEPS = [
   { label: 'Split the network', run: split, text: 'Ann has tea in her cart. Her phone uses the zone east, and her laptop the zone west. Cut all links between the two.' },
-  { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts stays available in both. Let the phone add milk, and the laptop bread.' },
+  { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts has the policy “available”, so both take writes. Let the phone add milk, and the laptop bread.' },
   { label: 'Heal the network', run: heal, text: 'Both writes were accepted. This is the view from the west, which knows nothing of the milk.' },
   { label: 'Resolve the conflict', run: resolve, text: 'Neither writer had seen the other, so both values were kept. The history shows why. Merge them into one cart.' },
   { label: 'See a cart that merged by itself', run: showMap, text: 'Ann has tea, milk and bread. Bob shopped in the same split, but his cart is a map of counters. His phone added a tea and milk, and his laptop two teas and bread.' },
