@@ -79,7 +79,8 @@ spec:
                     app.kubernetes.io/name: ringdove
       containers:
         - name: ringdove
-          image: localhost/ringdove:0.1.0
+          # Replace this with the name and tag of the image that you have pushed.
+          image: localhost/ringdove:VERSION
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
