@@ -16,8 +16,10 @@ use bytes::Bytes;
 use super::channels::subscriptions::push;
 use super::channels::{Broker, SubscriptionChanges};
 use super::chunks::Chunks;
+use super::commands::{
+    Footprint, begin, begin_all, can_share_request, check, load_early, supersedes,
+};
 use super::discovery::Topology;
-use super::keys::supersedes;
 use super::locks::Locks;
 use super::login::Login;
 use super::multi::Transaction;
@@ -25,9 +27,7 @@ use super::node_stats::NodeStats;
 use super::parse::{Arguments, ProtocolError, first_argument};
 use super::reply::{Reply, Version, length};
 use super::running::{Finished, Running, Sender, value_bytes};
-use super::scripts::load_early;
 use super::step::Settings;
-use super::table::{Footprint, begin, begin_all, can_share_request, check};
 use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::ring::{Feature, Token, View};
 use crate::wire::{self, Publish, Response};

@@ -1,0 +1,253 @@
+//! Commands about the connection and the node.
+
+use crate::resp::multi::Transaction;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::{Reply, Version};
+use crate::resp::step::{
+    Settings, Step, StepResult, number, refusal, syntax, unknown_subcommand, wrong_arity,
+};
+use crate::wire::{Answer, Response, Status};
+
+/// The Redis version that the node reports. Some clients choose their commands by it.
+pub(super) const COMPATIBLE: &str = "7.2.0";
+
+/// The maximum length of a client's name. It becomes the writer's name of its writes, and is short
+/// enough that `Write::check` accepts it beside any TTL.
+const CLIENT_NAME_BYTES: usize = 128;
+
+const CLIENT_HELP: [&str; 11] = [
+    "CLIENT <subcommand> [<arg> ...]. Subcommands are:",
+    "ID",
+    "    Return the number of this connection.",
+    "INFO",
+    "    Return the number, the name and the database of this connection.",
+    "SETNAME <name>",
+    "    Name this connection. The name is stored with the values that it writes.",
+    "GETNAME",
+    "    Return that name.",
+    "SETINFO <attribute> <value> | NO-EVICT ON|OFF | NO-TOUCH ON|OFF",
+    "    Accepted, and without effect.",
+];
+
+const CONFIG_HELP: [&str; 3] = [
+    "CONFIG <subcommand> [<arg> ...]. Settings are changed with `ringdove start`. Subcommands are:",
+    "GET <pattern> [<pattern> ...]",
+    "    Return the matching Redis settings, with values that describe Ringdove.",
+];
+
+/// `PING [message]`
+pub fn ping(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if arguments.len() > 2 {
+        return Err(wrong_arity("ping"));
+    }
+    let said = arguments.get(1).cloned().map(Reply::Bulk);
+    if settings.channels.subscriptions.restrict(settings.version) {
+        let said = said.unwrap_or_else(|| Reply::text(""));
+        return Ok(Step::Done(Reply::Array(vec![Reply::text("pong"), said])));
+    }
+    Ok(Step::Done(said.unwrap_or(Reply::Simple("PONG"))))
+}
+
+/// `ECHO message`
+pub fn echo(_: &mut Settings, arguments: &Arguments) -> StepResult {
+    Ok(Step::Done(Reply::Bulk(arguments[1].clone())))
+}
+
+/// `QUIT`
+pub fn quit(_: &mut Settings, _: &Arguments) -> StepResult {
+    Ok(Step::Close(Reply::OK))
+}
+
+/// `MULTI`
+pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
+    if settings.transaction.is_some() {
+        return Err(Reply::error("MULTI calls can not be nested"));
+    }
+    settings.transaction = Some(Transaction::default());
+    Ok(Step::Done(Reply::OK))
+}
+
+/// `DISCARD`
+pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
+    settings.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
+    settings.watch = None;
+    Ok(Step::Done(Reply::OK))
+}
+
+/// `RESET`
+pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
+    let (login, now_ms) = (settings.login.clone(), settings.now_ms);
+    let discovery = std::mem::take(&mut settings.discovery);
+    let mut channels = std::mem::take(&mut settings.channels);
+    channels.subscriptions.clear();
+    let (scripts, new) = (settings.scripts.take(), Settings::new(settings.id, settings.operation));
+    *settings = Settings { login, now_ms, discovery, channels, scripts, ..new };
+    Ok(Step::Done(Reply::Simple("RESET")))
+}
+
+/// `HELLO [version [AUTH name password] [SETNAME name]]`
+pub fn hello(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let version = match arguments.get(1).map(|version| number(version)) {
+        None => settings.version,
+        Some(Ok(2)) => Version::Two,
+        Some(Ok(3)) => Version::Three,
+        Some(Ok(_)) => return Err(Reply::Error("NOPROTO unsupported protocol version".to_owned())),
+        Some(Err(_)) => {
+            return Err(Reply::error("Protocol version is not an integer or out of range"));
+        }
+    };
+    let (mut rest, mut user, mut name) = (arguments.get(2..).unwrap_or_default(), None, None);
+    while let Some(option) = rest.first() {
+        rest = match (option.to_ascii_uppercase().as_slice(), rest) {
+            (b"AUTH", [_, given, _, rest @ ..]) => {
+                user = Some(&given[..]);
+                rest
+            }
+            (b"SETNAME", [_, given, rest @ ..]) => {
+                name = Some(client_name(given)?);
+                rest
+            }
+            _ => {
+                let option = String::from_utf8_lossy(option);
+                return Err(Reply::error(format!("Syntax error in HELLO option '{option}'")));
+            }
+        };
+    }
+    if user.is_some() {
+        settings.login.result(user)?;
+    }
+    if !settings.login.is_in() {
+        return Err(Reply::Error(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
+             HELLO AUTH <user> <pass> option can be used to authenticate the client and select the \
+             RESP protocol version at the same time"
+                .to_owned(),
+        ));
+    }
+    if let Some(name) = name {
+        settings.name = name;
+    }
+    settings.version = version;
+    let proto = if version == Version::Three { 3 } else { 2 };
+    Ok(Step::Done(Reply::map([
+        ("server", Reply::text("ringdove")),
+        ("version", Reply::text(COMPATIBLE)),
+        ("proto", Reply::Number(proto)),
+        ("id", Reply::Number(settings.id as i64)),
+        ("mode", Reply::text("standalone")),
+        ("role", Reply::text("master")),
+        ("modules", Reply::Array(Vec::new())),
+    ])))
+}
+
+/// `AUTH [name] password`
+pub fn auth(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if arguments.len() > 3 {
+        return Err(syntax());
+    }
+    let user = (arguments.len() == 3).then(|| &arguments[1][..]);
+    settings.login.result(user).map(|()| Step::Done(Reply::OK))
+}
+
+fn client_name(name: &[u8]) -> Result<String, Reply> {
+    // Redis has the same rule. It also keeps out the zero byte, by which `wire::legacy` would take
+    // the end of a name for a TTL.
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(Reply::error(
+            "Client names cannot contain spaces, newlines or special characters.",
+        ));
+    }
+    if name.len() > CLIENT_NAME_BYTES {
+        return Err(Reply::error(format!("a client's name has at most {CLIENT_NAME_BYTES} bytes")));
+    }
+    Ok(String::from_utf8_lossy(name).into_owned())
+}
+
+/// `CLIENT subcommand`
+pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
+    let reply = match (what.as_str(), &arguments[2..]) {
+        ("ID", []) => Reply::Number(settings.id as i64),
+        ("GETNAME", []) if settings.name.is_empty() => Reply::Null,
+        ("GETNAME", []) => Reply::text(settings.name.clone()),
+        ("SETNAME", [name]) => {
+            settings.name = client_name(name)?;
+            Reply::OK
+        }
+        // Client libraries send this after connecting. It is ignored, because only the name from
+        // `SETNAME` is stored with values.
+        ("SETINFO", [_, _]) => Reply::OK,
+        ("NO-EVICT" | "NO-TOUCH", [switch]) => match switch.to_ascii_uppercase().as_slice() {
+            b"ON" | b"OFF" => Reply::OK,
+            _ => return Err(syntax()),
+        },
+        ("INFO", []) => Reply::text(format!(
+            "id={} name={} db={}\n",
+            settings.id, settings.name, settings.database
+        )),
+        ("HELP", []) => Reply::Array(CLIENT_HELP.map(Reply::Simple).into()),
+        (
+            "HELP" | "ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO",
+            _,
+        ) => {
+            return Err(wrong_arity(&format!("client|{what}")));
+        }
+        _ => return Err(unknown_subcommand(arguments)),
+    };
+    Ok(Step::Done(reply))
+}
+
+/// The Redis settings that programs ask for, with values that describe Ringdove.
+const CONFIG: [(&str, &str); 9] = [
+    ("save", ""),
+    ("appendonly", "yes"),
+    ("appendfsync", "always"),
+    ("databases", "256"),
+    ("maxmemory", "0"),
+    ("maxmemory-policy", "noeviction"),
+    ("proto-max-bulk-len", "8388608"),
+    ("timeout", "0"),
+    ("notify-keyspace-events", ""),
+];
+
+/// `CONFIG GET pattern [pattern ...]`
+pub fn config(_: &mut Settings, arguments: &Arguments) -> StepResult {
+    match arguments[1].to_ascii_uppercase().as_slice() {
+        b"GET" if arguments.len() < 3 => return Err(wrong_arity("config|get")),
+        b"GET" => {}
+        b"HELP" if arguments.len() > 2 => return Err(wrong_arity("config|help")),
+        b"HELP" => return Ok(Step::Done(Reply::Array(CONFIG_HELP.map(Reply::Simple).into()))),
+        b"SET" | b"REWRITE" | b"RESETSTAT" => {
+            return Err(Reply::error(
+                "settings are changed where the node is started: see `ringdove start --help`",
+            ));
+        }
+        _ => return Err(unknown_subcommand(arguments)),
+    }
+    let wanted = |name: &str| {
+        arguments[2..].iter().any(|pattern| {
+            crate::resp::glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes())
+        })
+    };
+    let found = CONFIG.iter().filter(|(name, _)| wanted(name));
+    Ok(Step::Done(Reply::Map(
+        found.map(|(name, value)| (Reply::text(*name), Reply::text(*value))).collect(),
+    )))
+}
+
+/// `TIME`
+pub fn time(settings: &mut Settings, _: &Arguments) -> StepResult {
+    let (seconds, micros) = (settings.now_ms / 1000, settings.now_ms % 1000 * 1000);
+    Ok(Step::Done(Reply::Array(vec![
+        Reply::text(seconds.to_string()),
+        Reply::text(micros.to_string()),
+    ])))
+}
+
+/// Extracts the status from the answer to a status request.
+pub(super) fn status(answer: Response) -> Result<Status, Reply> {
+    match answer {
+        Response::Answer(Answer::Status(status)) => Ok(status),
+        other => Err(refusal(other)),
+    }
+}

@@ -1,0 +1,101 @@
+//! The numbered databases of Redis. Database `n` is the bucket `db<n>`, and database 0 is the
+//! default bucket.
+
+use bytes::Bytes;
+
+use super::connection::status;
+use super::key::delete_keys;
+use super::scan::{KEYS_PAGE, listed, page};
+use crate::key::DEFAULT_BUCKET;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::Reply;
+use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax};
+use crate::wire::{KeyPage, Question, Request};
+
+/// The number of databases. `CONFIG GET databases` tells it.
+const DATABASES: i64 = 256;
+
+/// The database that a bucket is, if any.
+pub fn database_of(bucket: &str) -> Option<i64> {
+    if bucket == DEFAULT_BUCKET {
+        return Some(0);
+    }
+    number(bucket.strip_prefix("db")?.as_bytes()).ok().filter(|it| (1..DATABASES).contains(it))
+}
+
+/// `SELECT index`
+pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let index = number(&arguments[1])?;
+    match index {
+        // Client libraries send this by themselves, so it does not undo `RD.BUCKET`.
+        0 if settings.database == 0 => {}
+        0 => settings.bucket = DEFAULT_BUCKET.to_owned(),
+        1..DATABASES => settings.bucket = format!("db{index}"),
+        _ if i32::try_from(index).is_err() => {
+            let range = format!("{} and {}", i32::MIN, i32::MAX);
+            return Err(Reply::error(format!("value is out of range, value must between {range}")));
+        }
+        _ => return Err(Reply::error("DB index is out of range")),
+    }
+    settings.database = index;
+    Ok(Step::Done(Reply::OK))
+}
+
+/// `DBSIZE`. In database 0 it is the count of all buckets, which needs no listing.
+pub fn dbsize(settings: &mut Settings, _: &Arguments) -> StepResult {
+    if settings.database != 0 {
+        return count_from(settings, String::new(), 0);
+    }
+    Ok(Step::Ask(
+        Request::Question(Question::Status),
+        Box::new(|answer, _| Ok(Step::Done(Reply::Number(status(answer)?.keys as i64)))),
+    ))
+}
+
+fn count_from(settings: &Settings, after: String, before: usize) -> StepResult {
+    Ok(Step::Ask(
+        page(settings, b"*", after, KEYS_PAGE),
+        Box::new(move |answer, settings| {
+            let KeyPage { keys, next, .. } = listed(answer, settings)?;
+            let count = before + keys.len();
+            if next.is_empty() {
+                Ok(Step::Done(Reply::Number(count as i64)))
+            } else {
+                count_from(settings, next, count)
+            }
+        }),
+    ))
+}
+
+/// `FLUSHDB [ASYNC | SYNC]`: deletes the keys of the connection's bucket, page by page.
+pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    match &arguments[1..] {
+        [] => {}
+        [mode] if mode.eq_ignore_ascii_case(b"ASYNC") || mode.eq_ignore_ascii_case(b"SYNC") => {}
+        _ => return Err(syntax()),
+    }
+    flush_from(settings, String::new(), false)
+}
+
+fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResult {
+    Ok(Step::Ask(
+        page(settings, b"*", after, KEYS_PAGE),
+        Box::new(move |answer, settings| {
+            let KeyPage { keys, next, .. } =
+                listed(answer, settings).map_err(|error| match error {
+                    Reply::Error(why) if has_deleted => {
+                        Reply::Error(format!("UNKNOWN only some keys were deleted: {why}"))
+                    }
+                    other => other,
+                })?;
+            let names = Vec::from_iter(keys.into_iter().map(|line| Bytes::from(line.key)));
+            let has_deleted = has_deleted || !names.is_empty();
+            let deleted = delete_keys(settings, &names);
+            and_then(deleted, settings, move |reply, settings| match reply {
+                Reply::Error(_) => Err(reply),
+                _ if next.is_empty() => Ok(Step::Done(Reply::OK)),
+                _ => flush_from(settings, next, has_deleted),
+            })
+        }),
+    ))
+}

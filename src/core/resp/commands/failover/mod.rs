@@ -1,0 +1,55 @@
+//! The commands of Redis Sentinel and Redis Cluster, by which clients find another node when theirs
+//! fails.
+//!
+//! Invariant: these commands send no request, and no other command is ever redirected. Not here:
+//! the choice of nodes (`discovery`).
+
+pub(super) mod cluster;
+pub(super) mod sentinel;
+#[cfg(test)]
+mod tests;
+
+use crate::resp::discovery::Topology;
+use crate::resp::reply::Reply;
+use crate::resp::step::{Settings, refusal};
+use crate::wire::{Denial, FailureReason, Response};
+
+/// Refuses a client whose token has expired since it logged in.
+fn check_token(settings: &Settings) -> Result<(), Reply> {
+    if settings.discovery.is_expired(settings.now_ms) {
+        return Err(refusal(Response::Failure(FailureReason::Forbidden(Denial::TokenExpired))));
+    }
+    Ok(())
+}
+
+/// The nodes to name. After an error from here, client libraries ask the next node that they know.
+fn topology(settings: &Settings) -> Result<&Topology, Reply> {
+    check_token(settings)?;
+    settings.discovery.check_not_left()?;
+    match settings.discovery.topology.as_deref() {
+        None => Err(Reply::Error(
+            "LOADING this node is not a member of a cluster, so it can name no primary; ask \
+             another node, and see `ringdove status`"
+                .to_owned(),
+        )),
+        Some(topology) if topology.is_cut_off => Err(Reply::Error(
+            "CLUSTERDOWN this node reaches too few members, so it names no primary; ask another \
+             node, or let it serve alone with `ringdove bucket set default --available`"
+                .to_owned(),
+        )),
+        Some(topology) => Ok(topology),
+    }
+}
+
+/// The reply to a subcommand that would change a Redis deployment.
+fn not_supported(command: &str, subcommand: &str) -> Reply {
+    Reply::error(format!(
+        "{command} {subcommand} is not supported: every node takes every key, and nodes are \
+         managed with the `ringdove` command; see `ringdove --help`"
+    ))
+}
+
+/// The reply to a `HELP` subcommand.
+fn help(lines: &[&'static str]) -> Reply {
+    Reply::Array(lines.iter().map(|line| Reply::Simple(line)).collect())
+}

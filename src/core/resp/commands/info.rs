@@ -1,0 +1,110 @@
+//! `INFO`: the node's state under the field names of Redis, for Redis tools and for monitoring.
+//!
+//! Invariant: a field either has the meaning that it has in Redis, or is left out.
+//! Not here: collecting the statistics (`server`), and counting keys (`keyspace`).
+
+use super::connection::{COMPATIBLE, status};
+use super::keyspace::Keyspace;
+use crate::resp::node_stats::NodeStats;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::Reply;
+use crate::resp::step::{Settings, Step, StepResult};
+use crate::wire::{Question, Request, Status};
+
+/// How many keys are listed unless the section `keyspace` is named. Libraries send a plain `INFO`
+/// for each connection, so it must be cheap.
+const SAMPLED_KEYS: u64 = 1_000;
+/// How many keys are listed for a client that names that section.
+const COUNTED_KEYS: u64 = 100_000;
+
+/// `INFO [section ...]`
+pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let lower = |section: &bytes::Bytes| String::from_utf8_lossy(section).to_ascii_lowercase();
+    let sections: Vec<String> = arguments[1..].iter().map(lower).collect();
+    let figures = settings.figures;
+    Ok(Step::Ask(
+        Request::Question(Question::Status),
+        Box::new(move |answer, _| {
+            let status = status(answer)?;
+            let mut texts = render(&status, figures, &sections);
+            let reply = |texts: Vec<String>| Ok(Step::Done(Reply::text(texts.join("\r\n"))));
+            if !is_wanted("Keyspace", &sections) {
+                return reply(texts);
+            }
+            let is_named = sections.iter().any(|section| section == "keyspace");
+            let most = if is_named { COUNTED_KEYS } else { SAMPLED_KEYS };
+            Keyspace::new(status.keys, most).count(move |lines| {
+                texts.push(format!("# Keyspace\r\n{lines}"));
+                reply(texts)
+            })
+        }),
+    ))
+}
+
+fn is_wanted(name: &str, wanted: &[String]) -> bool {
+    let names = [name, "all", "default", "everything"];
+    wanted.is_empty()
+        || wanted.iter().any(|it| names.iter().any(|name| it.eq_ignore_ascii_case(name)))
+}
+
+/// The wanted sections, except for the keyspace.
+fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> Vec<String> {
+    let NodeStats { uptime, memory, clients, connections, commands } = figures;
+    let health = status.health.clone();
+    let count = |number: u64| number.to_string();
+    let sections: [(&str, Vec<(&str, String)>); 7] = [
+        (
+            "Server",
+            vec![
+                ("redis_version", COMPATIBLE.to_owned()),
+                ("redis_mode", "standalone".to_owned()),
+                ("uptime_in_seconds", count(uptime.as_secs())),
+                ("uptime_in_days", count(uptime.as_secs() / 86_400)),
+                ("ringdove_version", env!("CARGO_PKG_VERSION").to_owned()),
+                ("ringdove_node", status.node.to_string()),
+            ],
+        ),
+        ("Clients", vec![("connected_clients", count(clients)), ("blocked_clients", count(0))]),
+        (
+            "Memory",
+            vec![
+                ("used_memory", count(memory)),
+                ("used_memory_human", format!("{:.2}M", memory as f64 / f64::from(1 << 20))),
+                ("used_memory_rss", count(memory)),
+                ("maxmemory", count(0)),
+                ("maxmemory_policy", "noeviction".to_owned()),
+            ],
+        ),
+        // Clients poll `loading` to wait until a server is ready.
+        (
+            "Persistence",
+            vec![
+                ("loading", count(u64::from(!status.waiting.is_empty()))),
+                ("aof_enabled", count(1)),
+            ],
+        ),
+        (
+            "Stats",
+            vec![
+                ("total_connections_received", count(connections)),
+                ("total_commands_processed", count(commands)),
+            ],
+        ),
+        ("Replication", vec![("role", "master".to_owned()), ("connected_slaves", count(0))]),
+        (
+            "Cluster",
+            vec![
+                ("cluster_enabled", count(0)),
+                ("ringdove_health", health),
+                ("ringdove_members", status.members.to_string()),
+                ("ringdove_members_up", status.members_up.to_string()),
+                ("ringdove_keys", count(status.keys)),
+            ],
+        ),
+    ];
+    let section = |(name, fields): (&str, Vec<(&str, String)>)| {
+        let lines = fields.into_iter().map(|(field, value)| format!("{field}:{value}\r\n"));
+        format!("# {name}\r\n{}", lines.collect::<String>())
+    };
+    sections.into_iter().filter(|(name, _)| is_wanted(name, wanted)).map(section).collect()
+}

@@ -1,0 +1,509 @@
+//! The table of commands: each one's name, arity, key positions and handler.
+
+use bytes::Bytes;
+
+use super::failover::{cluster, sentinel};
+use super::unsupported::reason;
+use super::{
+    collection, command_flags, connection, databases, expire, info, key, pubsub, rd, rename, scan,
+    scripts, set, sorted_set, string, transaction,
+};
+use crate::resp::multi::Transaction;
+use crate::resp::parse::Arguments;
+use crate::resp::plan::{self, Batch, Handlers, PlanResult};
+use crate::resp::reply::Reply;
+use crate::resp::running::REQUESTS_MAX;
+use crate::resp::step::{
+    EXCERPT_BYTES, Settings, Step, StepResult, Watch, excerpt, number, syntax, unknown_subcommand,
+    wrong_arity,
+};
+use crate::resp::{glob, step};
+use crate::ring::Token;
+use crate::types::MEMBER_BYTES_MAX;
+
+/// An entry of the command table.
+pub struct Command {
+    /// The command's name, in capitals.
+    pub name: &'static str,
+    /// The number of arguments, including the name. A negative number means at least that many.
+    arity: i64,
+    /// The positions of the first and the last key, and the step between keys. A last position of
+    /// -1 means the last argument.
+    keys: (i64, i64, i64),
+    kind: Kind,
+    /// Starts the command on its own. Without this, its plan is run.
+    begin: Option<Begin>,
+    /// Translates the command, so that it can travel with others for the same key.
+    pub plan: Option<Translate>,
+}
+
+type Begin = fn(&mut Settings, &Arguments) -> StepResult;
+type Translate = fn(&Settings, &Arguments) -> PlanResult;
+
+/// What a command does. A command that reads or writes but names no keys concerns all keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// Reads its keys.
+    Reads,
+    /// Waits for a change of its key. No memory is set aside for its answer, which may never have
+    /// a value.
+    Waits,
+    /// Writes its keys, and gets no values in its answers.
+    Writes,
+    /// Reads its keys and then writes them.
+    Changes,
+    /// Changes the TTL of its key, and reads the key first unless this node can renew it.
+    Renews,
+    /// Uses the connection's settings or the node's state, and therefore runs alone.
+    Connection,
+    /// Depends on no other command.
+    Other,
+}
+
+impl Command {
+    const fn new(
+        name: &'static str,
+        arity: i64,
+        keys: (i64, i64, i64),
+        kind: Kind,
+        begin: Begin,
+    ) -> Self {
+        Command { name, arity, keys, kind, begin: Some(begin), plan: None }
+    }
+
+    /// A command on a counter or a collection.
+    const fn typed(name: &'static str, arity: i64, kind: Kind, plan: Translate) -> Self {
+        Command { name, arity, keys: ONE, kind, begin: None, plan: Some(plan) }
+    }
+
+    /// A command that runs a script. Its arguments say whether it has a key.
+    const fn script(name: &'static str, kind: Kind) -> Self {
+        Command { name, arity: -3, keys: SCRIPT, kind, begin: None, plan: Some(scripts::eval) }
+    }
+
+    /// Whether the command takes this many arguments, including its name.
+    #[inline]
+    pub fn takes(&self, count: usize) -> bool {
+        if self.arity < 0 { count as i64 >= -self.arity } else { count as i64 == self.arity }
+    }
+
+    const fn or(self, plan: Translate) -> Self {
+        Command { plan: Some(plan), ..self }
+    }
+
+    /// The description of this command in the reply to `COMMAND`.
+    pub fn info(&self) -> Reply {
+        let mut flags = match self.kind {
+            Kind::Reads | Kind::Waits => vec![Reply::Simple("readonly")],
+            // Whether a script writes is not known before it runs.
+            _ if self.keys == SCRIPT => Vec::new(),
+            Kind::Writes | Kind::Changes | Kind::Renews => vec![Reply::Simple("write")],
+            Kind::Connection | Kind::Other => Vec::new(),
+        };
+        flags.extend(command_flags::of(self.name).map(Reply::Simple));
+        flags.extend((self.keys == SCRIPT).then_some(Reply::Simple("movablekeys")));
+        let (first, last, step) = if self.keys == SCRIPT { NONE } else { self.keys };
+        Reply::Array(vec![
+            Reply::text(self.name.to_lowercase()),
+            Reply::Number(self.arity),
+            Reply::Array(flags),
+            Reply::Number(first),
+            Reply::Number(last),
+            Reply::Number(step),
+            // Categories, tips, key specifications and subcommands, which RESP3 clients expect.
+            Reply::Array(Vec::new()),
+            Reply::Array(Vec::new()),
+            Reply::Array(Vec::new()),
+            Reply::Array(Vec::new()),
+        ])
+    }
+}
+
+const NONE: (i64, i64, i64) = (0, 0, 0);
+const ONE: (i64, i64, i64) = (1, 1, 1);
+const ALL: (i64, i64, i64) = (1, -1, 1);
+/// In a script without a key this is an argument, whose lock does no harm.
+const SCRIPT: (i64, i64, i64) = (3, 3, 1);
+
+/// All commands. The most frequent come first, because look-ups search linearly.
+pub static COMMANDS: &[Command] = &[
+    Command::new("GET", 2, ONE, Kind::Reads, step::get).or(string::get),
+    Command::new("SET", -3, ONE, Kind::Writes, key::set).or(string::set),
+    Command::typed("INCR", 2, Kind::Writes, string::incr),
+    Command::typed("HGET", 3, Kind::Reads, collection::get),
+    Command::typed("HSET", -4, Kind::Writes, collection::hset),
+    Command::typed("SADD", -3, Kind::Writes, collection::sadd),
+    Command::typed("HGETALL", 2, Kind::Reads, collection::all),
+    Command::new("MGET", -2, ALL, Kind::Reads, key::mget).or(string::mget),
+    Command::new("MSET", -3, (1, -1, 2), Kind::Writes, key::mset).or(string::mset),
+    Command::new("SETEX", 4, ONE, Kind::Writes, key::setex).or(string::setex),
+    Command::new("PSETEX", 4, ONE, Kind::Writes, key::setex).or(string::setex),
+    Command::new("GETSET", 3, ONE, Kind::Changes, key::getset).or(string::getset),
+    Command::new("GETDEL", 2, ONE, Kind::Changes, key::getdel).or(string::getdel),
+    Command::new("GETEX", -2, ONE, Kind::Changes, expire::getex).or(string::getex),
+    Command::new("DEL", -2, ALL, Kind::Changes, key::del).or(string::del),
+    Command::new("UNLINK", -2, ALL, Kind::Changes, key::del).or(string::del),
+    Command::new("EXISTS", -2, ALL, Kind::Reads, key::exists).or(string::exists),
+    Command::new("TOUCH", -2, ALL, Kind::Reads, key::exists).or(string::exists),
+    Command::new("STRLEN", 2, ONE, Kind::Reads, key::strlen).or(string::strlen),
+    Command::new("TYPE", 2, ONE, Kind::Reads, key::type_of).or(string::type_of),
+    Command::new("EXPIRE", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
+    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
+    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
+    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
+    Command::new("PERSIST", 2, ONE, Kind::Renews, expire::persist).or(string::persist),
+    Command::new("TTL", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
+    Command::new("PTTL", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
+    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
+    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
+    Command::new("MULTI", 1, NONE, Kind::Other, connection::multi),
+    Command::new("EXEC", 1, NONE, Kind::Connection, exec),
+    Command::new("DISCARD", 1, NONE, Kind::Other, connection::discard),
+    Command::new("WATCH", -2, ALL, Kind::Connection, transaction::watch),
+    Command::new("UNWATCH", 1, NONE, Kind::Connection, transaction::unwatch),
+    Command::typed("SETNX", 3, Kind::Changes, transaction::setnx),
+    Command::typed("HSETNX", 4, Kind::Changes, transaction::hsetnx),
+    Command::typed("DELIFEQ", 3, Kind::Changes, transaction::delifeq),
+    Command::typed("DELEX", -2, Kind::Changes, transaction::delex),
+    Command::typed("SPOP", -2, Kind::Changes, transaction::pop),
+    Command::typed("ZPOPMIN", -2, Kind::Changes, transaction::pop),
+    Command::typed("ZPOPMAX", -2, Kind::Changes, transaction::pop),
+    Command::typed("INCRBY", 3, Kind::Writes, string::incr),
+    Command::typed("DECR", 2, Kind::Writes, string::incr),
+    Command::typed("DECRBY", 3, Kind::Writes, string::incr),
+    Command::typed("INCRBYFLOAT", 3, Kind::Writes, string::incrbyfloat),
+    Command::typed("HMSET", -4, Kind::Writes, collection::hset),
+    Command::typed("HMGET", -3, Kind::Reads, collection::get_many),
+    Command::typed("HDEL", -3, Kind::Writes, collection::remove),
+    Command::typed("HINCRBY", 4, Kind::Writes, collection::hincrby),
+    Command::typed("HINCRBYFLOAT", 4, Kind::Writes, collection::hincrbyfloat),
+    Command::typed("HEXISTS", 3, Kind::Reads, collection::contains),
+    Command::typed("HLEN", 2, Kind::Reads, collection::count),
+    Command::typed("HSTRLEN", 3, Kind::Reads, collection::hstrlen),
+    Command::typed("HKEYS", 2, Kind::Reads, collection::all),
+    Command::typed("HVALS", 2, Kind::Reads, collection::all),
+    Command::typed("HRANDFIELD", -2, Kind::Reads, collection::sample),
+    Command::typed("HSCAN", -3, Kind::Reads, collection::scan),
+    Command::typed("SREM", -3, Kind::Writes, collection::remove),
+    Command::typed("SISMEMBER", 3, Kind::Reads, collection::contains),
+    Command::typed("SMISMEMBER", -3, Kind::Reads, collection::smismember),
+    Command::typed("SMEMBERS", 2, Kind::Reads, collection::all),
+    Command::typed("SCARD", 2, Kind::Reads, collection::count),
+    Command::typed("SRANDMEMBER", -2, Kind::Reads, collection::sample),
+    Command::typed("SSCAN", -3, Kind::Reads, collection::scan),
+    Command::typed("ZADD", -4, Kind::Writes, sorted_set::zadd),
+    Command::typed("ZINCRBY", 4, Kind::Writes, sorted_set::zadd),
+    Command::typed("ZREM", -3, Kind::Writes, collection::remove),
+    Command::typed("ZSCORE", 3, Kind::Reads, collection::get),
+    Command::typed("ZMSCORE", -3, Kind::Reads, collection::get_many),
+    Command::typed("ZCARD", 2, Kind::Reads, collection::count),
+    Command::typed("ZRANK", -3, Kind::Reads, sorted_set::zrank),
+    Command::typed("ZREVRANK", -3, Kind::Reads, sorted_set::zrank),
+    Command::typed("ZCOUNT", 4, Kind::Reads, sorted_set::zcount),
+    Command::typed("ZLEXCOUNT", 4, Kind::Reads, sorted_set::zcount),
+    Command::typed("ZRANGE", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("ZREVRANGE", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("ZRANGEBYSCORE", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("ZREVRANGEBYSCORE", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("ZRANGEBYLEX", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("ZREVRANGEBYLEX", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("ZREMRANGEBYRANK", 4, Kind::Writes, sorted_set::zremrange),
+    Command::typed("ZREMRANGEBYSCORE", 4, Kind::Writes, sorted_set::zremrange),
+    Command::typed("ZREMRANGEBYLEX", 4, Kind::Writes, sorted_set::zremrange),
+    Command::typed("ZRANDMEMBER", -2, Kind::Reads, collection::sample),
+    Command::typed("ZSCAN", -3, Kind::Reads, collection::scan),
+    Command::new("SINTER", -2, ALL, Kind::Reads, set::combine),
+    Command::new("SUNION", -2, ALL, Kind::Reads, set::combine),
+    Command::new("SDIFF", -2, ALL, Kind::Reads, set::combine),
+    Command::new("GETRANGE", 4, ONE, Kind::Reads, key::getrange).or(string::getrange),
+    Command::new("SUBSTR", 4, ONE, Kind::Reads, key::getrange).or(string::getrange),
+    Command::script("EVALSHA", Kind::Changes),
+    Command::script("EVAL", Kind::Changes),
+    Command::script("EVALSHA_RO", Kind::Reads),
+    Command::script("EVAL_RO", Kind::Reads),
+    Command::new("SCRIPT", -2, NONE, Kind::Connection, scripts::script),
+    Command::new("RENAME", 3, (1, 2, 1), Kind::Changes, rename::rename),
+    Command::new("FLUSHDB", -1, NONE, Kind::Writes, databases::flushdb),
+    Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
+    Command::new("KEYS", 2, NONE, Kind::Reads, scan::keys),
+    Command::new("DBSIZE", 1, NONE, Kind::Reads, databases::dbsize),
+    Command::new("RD.GET", -2, ONE, Kind::Reads, rd::get),
+    Command::new("RD.SET", -3, ONE, Kind::Writes, rd::set),
+    Command::new("RD.DEL", -2, ONE, Kind::Writes, rd::del),
+    Command::new("RD.WATCH", -2, ONE, Kind::Waits, rd::watch::watch),
+    Command::new("RD.LEASE", -3, (2, 2, 1), Kind::Writes, rd::leases::lease),
+    Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, rd::siblings),
+    Command::new("RD.LEVEL", -1, NONE, Kind::Connection, rd::levels),
+    Command::new("RD.BUCKET", -1, NONE, Kind::Connection, rd::bucket),
+    Command::new("PING", -1, NONE, Kind::Other, connection::ping),
+    Command::new("ECHO", 2, NONE, Kind::Other, connection::echo),
+    Command::new("HELLO", -1, NONE, Kind::Connection, connection::hello),
+    Command::new("AUTH", -2, NONE, Kind::Connection, connection::auth),
+    Command::new("CLIENT", -2, NONE, Kind::Connection, connection::client),
+    Command::new("COMMAND", -1, NONE, Kind::Other, command),
+    Command::new("CONFIG", -2, NONE, Kind::Other, connection::config),
+    Command::new("INFO", -1, NONE, Kind::Connection, info::info),
+    Command::new("SELECT", 2, NONE, Kind::Connection, databases::select),
+    Command::new("TIME", 1, NONE, Kind::Other, connection::time),
+    Command::new("RESET", 1, NONE, Kind::Connection, connection::reset),
+    Command::new("QUIT", -1, NONE, Kind::Other, connection::quit),
+    Command::new("SENTINEL", -2, NONE, Kind::Other, sentinel::sentinel),
+    Command::new("ROLE", 1, NONE, Kind::Other, sentinel::role),
+    Command::new("CLUSTER", -2, NONE, Kind::Other, cluster::cluster),
+    Command::new("READONLY", 1, NONE, Kind::Other, cluster::allow),
+    Command::new("READWRITE", 1, NONE, Kind::Other, cluster::allow),
+    Command::new("ASKING", 1, NONE, Kind::Other, cluster::allow),
+    // It runs alone, so that subscribers can read what the connection has written before.
+    Command::new("PUBLISH", 3, NONE, Kind::Connection, pubsub::publish),
+    Command::new("SUBSCRIBE", -2, NONE, Kind::Connection, pubsub::subscribe),
+    Command::new("PSUBSCRIBE", -2, NONE, Kind::Connection, pubsub::subscribe),
+    Command::new("UNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
+    Command::new("PUNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
+];
+
+const COMMAND_HELP: [&str; 11] = [
+    "COMMAND [<subcommand> [<arg> ...]]. By itself it describes all commands. Subcommands are:",
+    "COUNT",
+    "    Return the number of commands.",
+    "LIST [FILTERBY PATTERN <pattern>]",
+    "    Return the names of the commands.",
+    "INFO [<name> ...]",
+    "    Return the arity, the flags and the key positions of each command.",
+    "GETKEYS <command> <arg> [<arg> ...]",
+    "    Return the arguments that are keys.",
+    "DOCS",
+    "    Accepted, and returns nothing.",
+];
+
+/// `COMMAND [COUNT | DOCS | GETKEYS | HELP | INFO | LIST]`
+fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
+    let named = |arguments: &Arguments| -> Vec<Reply> {
+        let names = arguments[2..].iter().map(|name| name.to_ascii_uppercase());
+        names
+            .map(|name| {
+                COMMANDS
+                    .iter()
+                    .find(|it| it.name.as_bytes() == name)
+                    .map_or(Reply::Null, |it| it.info())
+            })
+            .collect()
+    };
+    let what = arguments.get(1).map(|what| what.to_ascii_uppercase());
+    let all = || COMMANDS.iter().map(|it| it.info()).collect();
+    Ok(Step::Done(match what.as_deref() {
+        None => Reply::Array(all()),
+        Some(b"INFO") if arguments.len() == 2 => Reply::Array(all()),
+        Some(b"INFO") => Reply::Array(named(arguments)),
+        Some(b"COUNT") if arguments.len() > 2 => return Err(wrong_arity("command|count")),
+        Some(b"COUNT") => Reply::Number(COMMANDS.len() as i64),
+        Some(b"LIST") => list(&arguments[2..])?,
+        Some(b"GETKEYS") if arguments.len() < 4 => return Err(wrong_arity("command|getkeys")),
+        Some(b"GETKEYS") => keys_of(&arguments[2..].to_vec())?,
+        Some(b"HELP") if arguments.len() > 2 => return Err(wrong_arity("command|help")),
+        Some(b"HELP") => Reply::Array(COMMAND_HELP.map(Reply::Simple).into()),
+        // `redis-cli` requests the documentation at every start, and works without it.
+        Some(b"DOCS") => Reply::Map(Vec::new()),
+        Some(_) => return Err(unknown_subcommand(arguments)),
+    }))
+}
+
+/// `COMMAND LIST [FILTERBY PATTERN pattern]`
+fn list(filter: &[Bytes]) -> Result<Reply, Reply> {
+    let words = Vec::from_iter(filter.iter().take(4).map(|word| word.to_ascii_lowercase()));
+    let pattern = match Vec::from_iter(words.iter().map(Vec::as_slice))[..] {
+        [] => &b"*"[..],
+        [b"filterby", b"pattern", pattern] => pattern,
+        [b"filterby", b"module" | b"aclcat", _] => {
+            return Err(Reply::error("commands have no modules or categories; filter by PATTERN"));
+        }
+        _ => return Err(syntax()),
+    };
+    let names = COMMANDS.iter().map(|it| it.name.to_lowercase());
+    Ok(Reply::Array(
+        names.filter(|it| glob::matches(pattern, it.as_bytes())).map(Reply::text).collect(),
+    ))
+}
+
+/// The reply to `COMMAND GETKEYS`, by which cluster clients route commands with `movablekeys`.
+fn keys_of(arguments: &Arguments) -> Result<Reply, Reply> {
+    let command = find(&arguments[0]).ok_or_else(|| Reply::error("Invalid command specified"))?;
+    if command.keys == NONE {
+        return Err(Reply::error("The command has no key arguments"));
+    }
+    if !command.takes(arguments.len()) {
+        return Err(Reply::error("Invalid number of arguments specified for command"));
+    }
+    let mut footprint = Footprint::of(arguments);
+    if command.keys == SCRIPT {
+        let count = number(&arguments[2]).ok().and_then(|count| usize::try_from(count).ok());
+        footprint.keys.1 = count.filter(|count| *count <= arguments.len() - 3).unwrap_or(0);
+    }
+    Ok(Reply::Array(footprint.keys(arguments).cloned().map(Reply::Bulk).collect()))
+}
+
+/// Spoils the open transaction after an invalid command that is never queued, such as `WATCH`
+/// without a key. An invalid `EXEC` ends it. Returns the reply.
+#[cold]
+fn reject(settings: &mut Settings, arguments: &Arguments, error: Reply) -> Reply {
+    if arguments.len() > 1 && arguments[0].eq_ignore_ascii_case(b"EXEC") && settings.login.is_in() {
+        settings.transaction = None;
+        settings.watch = None;
+        let why = "wrong number of arguments for 'exec' command";
+        return Reply::Error(format!("EXECABORT Transaction discarded because of: {why}"));
+    }
+    if let Some(transaction) =
+        settings.transaction.as_mut().filter(|_| !Transaction::queues(&arguments[0]))
+    {
+        transaction.fail();
+    }
+    error
+}
+
+/// Checks a command and calls its handler.
+pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let command = check(settings, arguments).map_err(|error| reject(settings, arguments, error))?;
+    match (command.begin, command.plan) {
+        // Only a plan can be serial, and only a batch can run one that has several keys.
+        (Some(_), Some(_)) if settings.reads_serially && command.kind == Kind::Reads => {
+            begin_all(settings, vec![arguments.clone()])
+        }
+        (Some(begin), _) => begin(settings, arguments),
+        (None, plan) => plan::start(plan.expect("a handler")(settings, arguments)?, settings),
+    }
+}
+
+/// How batches use this table. Their commands have been checked.
+const HANDLERS: Handlers = Handlers {
+    plan: |settings, arguments| Some(find(&arguments[0])?.plan?(settings, arguments)),
+    begin: |settings, arguments| step::unknown_if_partly_done(begin(settings, arguments), false),
+    compiles: scripts::is_script,
+    writes: |arguments| Footprint::of(arguments).writes,
+    has_keys: |arguments| {
+        find(&arguments[0]).is_some_and(|it| !matches!(it.kind, Kind::Connection | Kind::Other))
+    },
+};
+
+/// `EXEC`
+fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
+    let transaction =
+        settings.transaction.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
+    let watch = settings.watch.take();
+    let batch = Batch::new(transaction.into_commands()?, HANDLERS, true);
+    match watch {
+        None => batch.advance(settings),
+        Some(Watch::Key(key, version)) => batch.advance_if(key, version, settings),
+        Some(Watch::Failed | Watch::Lost) => Err(Reply::Error(
+            "EXECABORT Transaction discarded because WATCH has failed.".to_owned(),
+        )),
+    }
+}
+
+/// Starts pipelined commands together. [`can_share_request`] holds for each.
+pub fn begin_all(settings: &mut Settings, commands: Vec<Arguments>) -> StepResult {
+    Batch::new(commands, HANDLERS, false).advance(settings)
+}
+
+/// Whether a command is a valid write that can travel with others for its key. A request is refused
+/// as a whole, so no command may be in it that a limit or a token would refuse for itself.
+pub fn can_share_request(settings: &Settings, arguments: &Arguments) -> bool {
+    check(settings, arguments).is_ok_and(|it| it.begin.is_none() && it.kind == Kind::Writes)
+        && arguments.iter().map(|it| it.len()).sum::<usize>() <= MEMBER_BYTES_MAX
+}
+
+/// Checks a command's name, login and arity.
+#[inline]
+pub fn check(settings: &Settings, arguments: &Arguments) -> Result<&'static Command, Reply> {
+    let Some(command) = find(&arguments[0]) else {
+        settings.login.check("")?;
+        let name = String::from_utf8_lossy(&arguments[0]).to_ascii_uppercase();
+        return Err(reason(&name).unwrap_or_else(|| unknown(arguments)));
+    };
+    settings.login.check(command.name)?;
+    if !command.takes(arguments.len()) {
+        return Err(wrong_arity(command.name));
+    }
+    settings.channels.subscriptions.check(command.name, settings.version)?;
+    Ok(command)
+}
+
+/// What a command touches, which decides its order among the other commands of its connection.
+#[derive(Debug, Default)]
+pub struct Footprint {
+    /// Whether the answers to the command may contain values.
+    pub reads: bool,
+    /// Whether the command changes a TTL, which needs a read on some nodes.
+    pub renews: bool,
+    /// Whether the command may change its keys.
+    pub writes: bool,
+    /// Whether the command concerns all keys, or the connection.
+    is_global: bool,
+    /// The position of the first key, the number of keys, and the step between them.
+    keys: (usize, usize, usize),
+}
+
+impl Footprint {
+    /// The footprint of a command, which may be unknown or have invalid arguments.
+    pub fn of(arguments: &Arguments) -> Self {
+        let Some(command) = arguments.first().and_then(|name| find(name)) else {
+            return Footprint::default();
+        };
+        let (kind, (first, last, step)) = (command.kind, command.keys);
+        let count = arguments.len() as i64;
+        let last = if last < 0 { count + last } else { last.min(count - 1) };
+        let keys = if step == 0 || last < first { 0 } else { (last - first) / step + 1 };
+        Footprint {
+            reads: matches!(kind, Kind::Reads | Kind::Changes)
+                || command.name == "SET" && key::set_reads(arguments),
+            renews: kind == Kind::Renews,
+            writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Renews),
+            is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
+            keys: (first as usize, keys as usize, step as usize),
+        }
+    }
+
+    /// Whether the command waits for all earlier commands, and all later ones wait for it. A
+    /// command with very many keys keeps the connection busy by itself, so its keys are not worth
+    /// locking.
+    pub fn runs_alone(&self) -> bool {
+        self.is_global || self.key_count() > REQUESTS_MAX
+    }
+
+    /// The number of keys that the command names.
+    pub fn key_count(&self) -> usize {
+        self.keys.1
+    }
+
+    /// The keys that the command names.
+    pub fn keys<'a>(&self, arguments: &'a Arguments) -> impl Iterator<Item = &'a Bytes> + use<'a> {
+        let (first, count, step) = self.keys;
+        (0..count).map(move |key| &arguments[first + key * step])
+    }
+
+    /// The hashes of the command's distinct keys, or none if it runs alone.
+    pub fn tokens(&self, arguments: &Arguments) -> Vec<Token> {
+        let (first, count, step) = self.keys;
+        let places = (0..if self.runs_alone() { 0 } else { count }).map(|key| first + key * step);
+        let mut tokens: Vec<_> = places.map(|at| Token::of_bytes(&arguments[at])).collect();
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens
+    }
+}
+
+/// The command with this name, in any case.
+pub fn find(name: &[u8]) -> Option<&'static Command> {
+    COMMANDS.iter().find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+fn unknown(arguments: &Arguments) -> Reply {
+    let mut shown = Vec::new();
+    for argument in &arguments[1..] {
+        if shown.len() >= EXCERPT_BYTES {
+            break;
+        }
+        shown.extend([b"'", excerpt(argument, EXCERPT_BYTES - shown.len()), b"' "].concat());
+    }
+    let [name, shown] =
+        [excerpt(&arguments[0], EXCERPT_BYTES), &shown].map(String::from_utf8_lossy);
+    Reply::error(format!("unknown command '{name}', with args beginning with: {shown}"))
+}

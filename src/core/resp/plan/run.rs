@@ -1,0 +1,226 @@
+//! Sends the calls for one key, and asks again until all their results are complete.
+
+use std::collections::VecDeque;
+
+use super::call::{Call, Plan, PlanResult};
+use crate::key::Key;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::Reply;
+use crate::resp::step::{Settings, Step, StepResult, read, refusal};
+use crate::wire::{
+    Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
+    Response, Results, TRANSACTION_MEMBERS_MAX,
+};
+
+/// How long the node may take to remove many members, which it does in steps.
+const REMOVAL_TIMEOUT_MS: u32 = 60_000;
+
+/// The calls for one key, on their way.
+#[derive(Default)]
+pub(super) struct Run {
+    /// The complete calls, in order.
+    pub done: Vec<Call>,
+    pending: VecDeque<Call>,
+    /// The error that has ended the run, and the number of calls after `done` that it is about.
+    pub failure: Option<(Reply, usize)>,
+    /// Whether anything may have been written.
+    pub wrote: bool,
+    /// Whether all that the calls write must be replicated as one write.
+    is_transaction: bool,
+    /// The number of calls at the end that only read.
+    final_reads: usize,
+    /// The number of results in the latest answer, once there is one.
+    last_answered: Option<usize>,
+}
+
+impl Run {
+    pub fn of(calls: Vec<Call>) -> Self {
+        let final_reads = calls.iter().rev().take_while(|call| !call.command.writes()).count();
+        Run {
+            done: Vec::with_capacity(calls.len()),
+            pending: calls.into(),
+            final_reads,
+            ..Run::default()
+        }
+    }
+
+    /// The calls of a transaction. They are refused if several write and they need several
+    /// requests.
+    pub fn of_transaction(calls: Vec<Call>) -> Self {
+        let commands = || calls.iter().map(|call| &call.command);
+        // A write must not be separated from the version that it requires.
+        let must_share = |it: &&Command| it.writes() || matches!(it, Command::Require { .. });
+        let is_too_large = commands().filter(must_share).count() > 1
+            && commands().map(Command::size).sum::<usize>() > COMMANDS_BYTES_MAX;
+        let reason = FailureReason::TransactionTooLarge {
+            limit_members: TRANSACTION_MEMBERS_MAX,
+            limit_bytes: COMMANDS_BYTES_MAX,
+        };
+        let failure = is_too_large.then(|| (refusal(Response::Failure(reason)), calls.len()));
+        Run { failure, is_transaction: true, ..Run::of(calls) }
+    }
+
+    /// Runs the calls in order, and goes on with `then`.
+    pub fn then(
+        mut self,
+        settings: &mut Settings,
+        then: impl FnOnce(Run, &mut Settings) -> StepResult + Send + 'static,
+    ) -> StepResult {
+        let Some(first) = self.pending.front().filter(|_| self.failure.is_none()) else {
+            return then(self, settings);
+        };
+        let mut bytes = first.command.size();
+        let others =
+            self.pending.iter().take(self.calls_per_request()).skip(1).take_while(|call| {
+                bytes += call.command.size();
+                bytes <= COMMANDS_BYTES_MAX
+            });
+        let commands =
+            Vec::from_iter([first].into_iter().chain(others).map(|it| it.command.clone()));
+        let sent = commands.len();
+        let is_serial = self
+            .pending
+            .iter()
+            .take(sent)
+            .any(|call| call.is_serial || settings.reads_serially && !call.command.writes());
+        Ok(Step::Ask(
+            request_of(settings, first.key.clone(), commands, (self.is_transaction, is_serial)),
+            Box::new(move |answer, settings| {
+                self.wrote |= answer.spec().wrote;
+                match results(answer) {
+                    Ok(answer) => {
+                        self.last_answered = Some(answer.results.len());
+                        answer.results.into_iter().take(sent).for_each(|it| self.take(it, settings))
+                    }
+                    Err(error) => self.failure = Some((error, sent)),
+                }
+                self.then(settings, then)
+            }),
+        ))
+    }
+
+    /// The most calls in the next request.
+    fn calls_per_request(&self) -> usize {
+        // No later command may run before the first has looked up all its members.
+        if self.pending.front().is_some_and(|call| !call.held_back.is_empty()) {
+            return 1;
+        }
+        match self.last_answered {
+            // Sending all remaining reads again for each full answer would take quadratic time.
+            // Writes must stay together.
+            Some(answered) if self.pending.len() <= self.final_reads => 2 * answered,
+            _ => usize::MAX,
+        }
+    }
+
+    fn take(&mut self, result: CommandResult, settings: &mut Settings) {
+        let command = self.pending.front().map(|call| &call.command);
+        if matches!((command, &result), (Some(Command::Require { .. }), CommandResult::Unmet(_))) {
+            self.failure = Some((Reply::NullArray, self.pending.len()));
+            return;
+        }
+        let Some(call) = self.pending.front_mut() else { return };
+        let held_before = call.held;
+        let is_complete = call.take(result);
+        settings.held += call.held.saturating_sub(held_before);
+        if is_complete {
+            self.done.extend(self.pending.pop_front());
+        }
+    }
+}
+
+/// A request with commands for one key, at the connection's levels.
+pub fn request(settings: &Settings, key: Key, commands: Vec<Command>) -> Request {
+    request_of(settings, key, commands, (false, false))
+}
+
+fn request_of(
+    settings: &Settings,
+    key: Key,
+    commands: Vec<Command>,
+    (is_transaction, is_serial): (bool, bool),
+) -> Request {
+    let removes = commands.iter().any(|it| {
+        matches!(it, Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. })
+    });
+    let commands = Commands::new(commands, settings.read.unwrap_or_default(), settings.writer());
+    let commands =
+        Commands { is_transaction, is_serial: is_serial || commands.is_serial, ..commands };
+    // A serial operation does not go in steps.
+    let takes_long = removes && !commands.is_serial;
+    let operation = settings.operation(key, Action::Commands(commands));
+    Request::Operation(if takes_long {
+        operation.with_timeout_ms(REMOVAL_TIMEOUT_MS)
+    } else {
+        operation
+    })
+}
+
+/// Extracts the results of commands, or the error to reply with.
+pub fn results(answer: Response) -> Result<Results, Reply> {
+    match answer {
+        Response::Results(answer) if !answer.results.is_empty() => Ok(answer),
+        Response::PutReply(_) => Err(Reply::Error(
+            "UNKNOWN too few nodes confirmed the write in time; it may have happened, and may still spread; \
+             an increment that is repeated may count twice"
+                .to_owned(),
+        )),
+        other => Err(refusal(other)),
+    }
+}
+
+/// Whether a plain read has met a counter or a collection, which only a call can change.
+pub fn is_typed(answer: &Response) -> bool {
+    match answer {
+        Response::GetReply(got) => got.context.is_empty() && !got.values.is_empty(),
+        other => matches!(other, Response::Failure(FailureReason::WrongType { .. })),
+    }
+}
+
+/// Begins a command with a plain read of its key. It goes on with `plain`, or with its `plan` if
+/// the key is a counter or a collection.
+pub fn read_first(
+    settings: &Settings,
+    arguments: &Arguments,
+    plan: fn(&Settings, &Arguments) -> PlanResult,
+    plain: impl FnOnce(GetReply, &mut Settings) -> StepResult + Send + 'static,
+) -> StepResult {
+    let arguments = arguments.clone();
+    Ok(Step::Ask(
+        settings.get(&arguments[1])?,
+        Box::new(move |answer, settings| match is_typed(&answer) {
+            true => start(plan(settings, &arguments)?, settings),
+            false => plain(read(answer)?, settings),
+        }),
+    ))
+}
+
+/// Runs a command for one key on its own.
+pub fn start(plan: Plan, settings: &mut Settings) -> StepResult {
+    Run::of(plan.calls).then(settings, move |run, settings| {
+        if let Some((error, _)) = run.failure {
+            return Err(error);
+        }
+        let replies = run.done.into_iter().map(|call| call.into_reply(settings));
+        Ok(Step::Done(plan.combine.apply(replies.collect())))
+    })
+}
+
+/// Runs commands for one key, and passes their results to `then`. Any error becomes the reply.
+/// The caller adds what it keeps of the results to [`Settings::held`].
+pub fn fetch(
+    settings: &mut Settings,
+    key: &Key,
+    commands: Vec<Command>,
+    then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
+) -> StepResult {
+    let calls = commands.into_iter().map(|command| Call::standard(key.clone(), command));
+    let held_before = settings.held;
+    Run::of(calls.collect()).then(settings, move |mut run, settings| match run.failure {
+        Some((error, _)) => Err(error),
+        None => {
+            settings.held = held_before;
+            then(run.done.iter_mut().map(Call::result).collect::<Result<_, _>>()?, settings)
+        }
+    })
+}
