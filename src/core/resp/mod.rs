@@ -1,13 +1,13 @@
 //! The Redis protocol (RESP): turns commands into requests to the cluster, and answers into
 //! replies.
 //!
-//! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `table`
-//! finds its handler in `keys`, `expiry`, `types`, `multi`, `scan`, `databases`, `extensions`,
-//! `watch`, `connection` or `info`. `running` sends the handler's requests and collects the
-//! answers, and `reply` encodes the result.
-//! `failover` has the commands by which clients find another node, which `discovery` chooses.
-//! `pubsub` has the commands that publish and subscribe, and `channels` their state.
-//! `scripts` sends a script to a replica, where `script_calls` runs it with an `interpreter`.
+//! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `commands`
+//! has the table of commands and their handlers. A handler returns a `step`, or a `plan` that is
+//! run in steps. `running` sends the requests of each step and collects the answers, and `reply`
+//! encodes the result.
+//!
+//! The state that outlives a command is in `multi` for transactions, `channels` for publish and
+//! subscribe, `script_cache` for scripts, and `discovery` for the nodes that clients are told of.
 //!
 //! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
 //! rely on. A key with siblings reads as its newest value. The other values are kept until a write

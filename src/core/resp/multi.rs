@@ -1,7 +1,7 @@
 //! Collects the commands between `MULTI` and `EXEC`, which then run as a batch.
 //!
 //! Invariant: only the client ends a transaction, however long it takes to arrive, and none of its
-//! commands runs if one could not be queued. Not here: how the commands run (`types::batch`).
+//! commands runs if one could not be queued. Not here: how the commands run (`plan::batch`).
 
 use super::parse::{Arguments, COMMAND_BYTES_MAX};
 use super::reply::Reply;

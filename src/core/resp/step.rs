@@ -348,12 +348,6 @@ pub fn newest(reply: &GetReply) -> Result<Option<&(Dot, Value)>, Reply> {
     Ok(reply.values.iter().max_by_key(|(dot, value)| (value.meta.stamp, *dot)))
 }
 
-/// `GET key`
-pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let get = settings.get(&arguments[1])?;
-    Ok(Step::Ask(get, Box::new(|answer, _| Ok(Step::Done(value(&read(answer)?)?)))))
-}
-
 /// The newest value's bytes.
 pub fn value(got: &GetReply) -> Result<Reply, Reply> {
     Ok(newest(got)?.map_or(Reply::Null, |(_, value)| Reply::Bulk(value.bytes.clone())))

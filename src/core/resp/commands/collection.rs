@@ -1,16 +1,15 @@
-//! The plans for hashes and sets, and those that sorted sets share with them. The first letter of a
-//! command's name gives its type.
+//! The commands that hashes, sets and sorted sets share. The first letter of a command's name gives
+//! its type.
 
 use bytes::Bytes;
 
-use super::string::{decimal, integer, length};
 use crate::resp::glob::Glob;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Layout, List, Plan, PlanResult, content};
 use crate::resp::reply::Reply;
-use crate::resp::step::{Options, Settings, number, syntax, wrong_arity};
-use crate::types::{Content, DataType, Score};
-use crate::wire::{Command, CommandResult, Increment};
+use crate::resp::step::{Options, Settings, number, syntax};
+use crate::types::DataType;
+use crate::wire::{Command, CommandResult};
 
 /// The number of members in a page unless `COUNT` says otherwise.
 const SCAN_COUNT: u32 = 10;
@@ -21,49 +20,6 @@ fn type_of(arguments: &Arguments) -> DataType {
         b'S' => DataType::Set,
         _ => DataType::SortedSet,
     }
-}
-
-/// `HSET key field value [field value ...]` and `HMSET`
-pub fn hset(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let (pairs, []) = arguments[2..].as_chunks::<2>() else {
-        return Err(wrong_arity(&String::from_utf8_lossy(&arguments[0])));
-    };
-    let fields = pairs.iter().map(|[field, value]| (field.clone(), Content::Bytes(value.clone())));
-    let command = Command::put(DataType::Hash, fields.collect());
-    if arguments[0].eq_ignore_ascii_case(b"HMSET") {
-        return Plan::new(settings, &arguments[1], command, |_, _| Reply::OK);
-    }
-    Plan::standard(settings, &arguments[1], command)
-}
-
-/// `SADD key member [member ...]`
-pub fn sadd(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let members = arguments[2..].iter().map(|member| (member.clone(), Content::EMPTY));
-    Plan::standard(settings, &arguments[1], Command::put(DataType::Set, members.collect()))
-}
-
-/// `HINCRBY key field increment`
-pub fn hincrby(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let by = Increment::Integer(number(&arguments[3])?);
-    Plan::new(
-        settings,
-        &arguments[1],
-        Command::increment(DataType::Hash, arguments[2].clone(), by),
-        integer,
-    )
-}
-
-/// `HINCRBYFLOAT key field increment`
-pub fn hincrbyfloat(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    if Score::parse(&arguments[3]).is_some_and(|by| by.get().is_infinite()) {
-        return Err(Reply::error("value is NaN or Infinity"));
-    }
-    let by = decimal(&arguments[3])?;
-    Plan::standard(
-        settings,
-        &arguments[1],
-        Command::increment(DataType::Hash, arguments[2].clone(), by),
-    )
 }
 
 /// `HDEL key field [field ...]`, `SREM` and `ZREM`
@@ -77,7 +33,8 @@ pub fn count(settings: &Settings, arguments: &Arguments) -> PlanResult {
     Plan::standard(settings, &arguments[1], Command::Count { data_type: type_of(arguments) })
 }
 
-fn lookup(arguments: &Arguments, contents: bool) -> Command {
+/// The command that looks up the members that follow the key.
+pub(super) fn lookup(arguments: &Arguments, contents: bool) -> Command {
     Command::Lookup { data_type: type_of(arguments), members: arguments[2..].to_vec(), contents }
 }
 
@@ -93,25 +50,10 @@ pub fn get_many(settings: &Settings, arguments: &Arguments) -> PlanResult {
     Plan::standard(settings, &arguments[1], lookup(arguments, true))
 }
 
-/// `HSTRLEN key field`
-pub fn hstrlen(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    Plan::new(settings, &arguments[1], lookup(arguments, true), length)
-}
-
 /// `HEXISTS key field` and `SISMEMBER`
 pub fn contains(settings: &Settings, arguments: &Arguments) -> PlanResult {
     Plan::new(settings, &arguments[1], lookup(arguments, false), |result, _| {
         Reply::Number(content(result).is_some().into())
-    })
-}
-
-/// `SMISMEMBER key member [member ...]`
-pub fn smismember(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    Plan::new(settings, &arguments[1], lookup(arguments, false), |result, _| match result {
-        CommandResult::Contents(all) => {
-            Reply::Array(all.iter().map(|it| Reply::Number(it.is_some().into())).collect())
-        }
-        _ => Reply::misfit(),
     })
 }
 
@@ -227,4 +169,42 @@ fn scan_options(
         }
     }
     Ok((pattern, limit, contents))
+}
+
+/// `SPOP key [count]`, `ZPOPMIN key [count]` and `ZPOPMAX key [count]`. They are serial operations,
+/// and so need a majority of the key's replicas.
+pub fn pop(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let is_set = arguments[0].eq_ignore_ascii_case(b"SPOP");
+    let not_a_count = || Reply::error("value is out of range, must be positive");
+    let count = match &arguments[2..] {
+        [] => None,
+        [count] => {
+            Some(number(count).ok().and_then(|it| it.try_into().ok()).ok_or_else(not_a_count)?)
+        }
+        _ => return Err(syntax()),
+    };
+    if settings.asks_fewer_than_a_majority() {
+        return Err(Reply::error(
+            "a pop needs a majority of the key's replicas, and the level of this connection is lower; \
+             send RD.LEVEL READ quorum WRITE quorum, or read a member and then remove it",
+        ));
+    }
+    let command = Command::Pop {
+        data_type: if is_set { DataType::Set } else { DataType::SortedSet },
+        count: count.unwrap_or(1),
+        reverse: arguments[0].eq_ignore_ascii_case(b"ZPOPMAX"),
+    };
+    if count.is_some() {
+        let layout = if is_set { Layout::Set } else { Layout::Pairs };
+        return Plan::list(settings, &arguments[1], command, layout);
+    }
+    Plan::new(settings, &arguments[1], command, move |result, _| {
+        let CommandResult::Members { mut members, .. } = result else { return Reply::misfit() };
+        match members.pop() {
+            Some((name, _)) if is_set => Reply::Bulk(name),
+            Some((name, score)) => Reply::Array(vec![Reply::Bulk(name), score.into()]),
+            None if is_set => Reply::Null,
+            None => Reply::Array(Vec::new()),
+        }
+    })
 }

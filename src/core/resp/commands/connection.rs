@@ -1,6 +1,5 @@
 //! Commands about the connection and the node.
 
-use crate::resp::multi::Transaction;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::{Reply, Version};
 use crate::resp::step::{
@@ -56,22 +55,6 @@ pub fn echo(_: &mut Settings, arguments: &Arguments) -> StepResult {
 /// `QUIT`
 pub fn quit(_: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Close(Reply::OK))
-}
-
-/// `MULTI`
-pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
-    if settings.transaction.is_some() {
-        return Err(Reply::error("MULTI calls can not be nested"));
-    }
-    settings.transaction = Some(Transaction::default());
-    Ok(Step::Done(Reply::OK))
-}
-
-/// `DISCARD`
-pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
-    settings.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
-    settings.watch = None;
-    Ok(Step::Done(Reply::OK))
 }
 
 /// `RESET`

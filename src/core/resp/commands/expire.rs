@@ -4,21 +4,69 @@
 //! writing them. Until the cluster has switched on renewals, they write the values again instead,
 //! which can undo a concurrent `DEL` or `SET`.
 //!
-//! Not here: the syntax of times and conditions (`times`).
+//! Not here: the syntax of times and conditions (`times`), and `GETEX` (`string`).
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::string;
-use super::times::{Expiry, Unit, getex_option, signed};
+use super::times::{Expiry, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{PlanResult, read_first};
+use crate::resp::plan::{Plan, PlanResult, description, read_first};
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult, get, newest, value, written};
-use crate::wire::{Action, Basis, Conditions, GetReply, PutReply, Renew, Request, Ttl, Write};
+use crate::resp::step::{Settings, Step, StepResult, newest, written};
+use crate::wire::{
+    self, Action, Basis, Command, Conditions, GetReply, PutReply, Renew, Request, Ttl, Write,
+};
+
+/// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
+pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let unit = Unit::of_command(&arguments[0]);
+    read_first(settings, arguments, plan_ttl, move |got, settings| {
+        Ok(Step::Done(unit.reply(last_to_expire(&got)?.map(Meta::expires_at), settings.now_ms)))
+    })
+}
+
+/// The plan of [`ttl`].
+pub fn plan_ttl(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let unit = Unit::of_command(&arguments[0]);
+    Plan::new(settings, &arguments[1], Command::Describe, move |result, settings| {
+        unit.reply(description(&result).map(|about| about.expires_at), settings.now_ms)
+    })
+}
+
+/// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
+pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
+    let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
+    change(settings, arguments, plan_expire, expiry, conditions)
+}
+
+/// The plan of [`expire`].
+pub fn plan_expire(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
+    let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
+    let expiry = sent(expiry, settings);
+    Plan::standard(settings, &arguments[1], Command::Expire { expiry, conditions })
+}
+
+/// `PERSIST key`
+pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let conditions = Conditions { with_ttl: true, ..Conditions::default() };
+    change(settings, arguments, plan_persist, Expiry::Never, conditions)
+}
+
+/// The plan of [`persist`].
+pub fn plan_persist(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let conditions = Conditions { with_ttl: true, ..Conditions::default() };
+    Plan::standard(
+        settings,
+        &arguments[1],
+        Command::Expire { expiry: wire::Expiry::Never, conditions },
+    )
+}
 
 /// Gives a write its TTL. `old` is the metadata of the previous value, for `KEEPTTL`. A deadline in
 /// the past turns the write into a delete.
@@ -58,25 +106,16 @@ pub fn last_to_expire(got: &GetReply) -> Result<Option<&Meta>, Reply> {
     Ok(metas.max_by_key(|meta| (meta.ttl_ms.is_none(), meta.expires_at())))
 }
 
-/// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
-pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let unit = Unit::of_command(&arguments[0]);
-    read_first(settings, arguments, string::ttl, move |got, settings| {
-        Ok(Step::Done(unit.reply(last_to_expire(&got)?.map(Meta::expires_at), settings.now_ms)))
-    })
-}
-
-/// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
-pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
-    let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
-    change(settings, arguments, string::expire, expiry, conditions)
-}
-
-/// `PERSIST key`
-pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let conditions = Conditions { with_ttl: true, ..Conditions::default() };
-    change(settings, arguments, string::persist, Expiry::Never, conditions)
+/// An expiry as a plan sends it. A deadline that has passed on this node becomes 0, so that it
+/// has passed on every node, whatever its clock says.
+pub(super) fn sent(expiry: Expiry, settings: &Settings) -> wire::Expiry {
+    match expiry {
+        _ if expiry.is_past(settings.now_ms) => wire::Expiry::At(0),
+        Expiry::Never => wire::Expiry::Never,
+        Expiry::Kept => wire::Expiry::Kept,
+        Expiry::At(at) => wire::Expiry::At(at.unsigned_abs()),
+        Expiry::After(at) => wire::Expiry::In(at.unsigned_abs() - settings.now_ms),
+    }
 }
 
 /// The deadline for a renewal. A deadline that has passed on this node becomes 0, so that it has
@@ -90,7 +129,7 @@ fn deadline(expiry: Expiry, now_ms: u64) -> Option<u64> {
 }
 
 /// The unconditional renewal that gives values this expiry.
-fn renewal(expiry: Expiry, settings: &Settings) -> Renew {
+pub(super) fn renewal(expiry: Expiry, settings: &Settings) -> Renew {
     let read = settings.read.unwrap_or_default();
     match expiry {
         Expiry::After(at) if !expiry.is_past(settings.now_ms) => {
@@ -132,7 +171,7 @@ fn change(
 }
 
 /// Requests a renewal, and builds the reply from its answer with `reply`.
-fn ask_for(
+pub(super) fn ask_for(
     renew: Renew,
     settings: &mut Settings,
     key: Key,
@@ -143,7 +182,7 @@ fn ask_for(
 }
 
 /// The deadline of each value of a key.
-fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply> {
+pub(super) fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply> {
     // This refuses an answer that leaves values out.
     newest(got)?;
     Ok(got.values.iter().map(|(_, value)| value.meta.expires_at()))
@@ -154,7 +193,7 @@ fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply>
 ///
 /// The newest value is written last, and replaces all that were read. So it stays the newest, and
 /// no sibling is lost if the command fails halfway.
-fn rewrite(
+pub(super) fn rewrite(
     settings: &mut Settings,
     key: Key,
     got: GetReply,
@@ -183,28 +222,4 @@ fn rewrite(
             Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
         }),
     ))
-}
-
-/// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
-pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let Some(chosen) = getex_option(arguments)? else { return get(settings, arguments) };
-    // Redis reports an invalid time only if the key exists, so hold the error back.
-    let expiry = chosen.expiry(&arguments[0], settings.now_ms);
-    let key = settings.key(&arguments[1])?;
-    read_first(settings, arguments, string::getex, move |got, settings| {
-        let reply = value(&got)?;
-        if got.values.is_empty() {
-            return Ok(Step::Done(reply));
-        }
-        let expiry = expiry?;
-        if expiry == Expiry::Never && deadlines(&got)?.all(|at| at.is_none()) {
-            return Ok(Step::Done(reply));
-        }
-        if settings.switched_ring.is_none() {
-            return rewrite(settings, key, got, expiry, reply);
-        }
-        // A value that was written after the read keeps its own TTL.
-        let renew = Renew { only: got.context, ..renewal(expiry, settings) };
-        ask_for(renew, settings, key, |_| reply)
-    })
 }

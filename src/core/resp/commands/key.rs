@@ -1,190 +1,24 @@
-//! The commands that read and write keys.
+//! The commands for a key of any type: `DEL`, `EXISTS`, `TYPE` and `RENAME`.
 //!
-//! A write replaces all values that its coordinator can see, so the next write resolves any
-//! siblings. A command whose reply reports the previous value reads first, and then replaces
-//! exactly what it has read.
+//! Invariant: `RENAME` deletes the source only after the copy is acknowledged, and what was written
+//! to the source after it was read stays there. Not here: TTLs (`expire`), and listing keys
+//! (`scan`).
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use foldhash::HashSet;
 
-use super::expire::{last_to_expire, with_expiry};
 use super::key_pages::in_pages;
-use super::string;
-use super::times::{Expiry, SetOptions, Unit, set_options};
 use crate::key::Key;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{self, is_typed, read_first};
+use crate::resp::plan::{self, Call, Combine, Plan, PlanResult, description, fetch, is_typed};
 use crate::resp::reply::Reply;
-use crate::resp::step::{
-    self, Settings, Step, StepResult, newest, read, value, written, wrong_arity,
-};
+use crate::resp::step::{self, Settings, Step, StepResult, and_then, read, written};
 use crate::types::DataType;
 use crate::wire::{
-    Basis, Command, CommandResult, FailureReason, GetReply, Request, Response, Write,
+    Basis, COMMANDS_BYTES_MAX, Command, CommandResult, Expiry, GetReply, Member, Request, Response,
+    Write,
 };
-
-/// `MGET key [key ...]`
-pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    in_pages(settings, &arguments[1..], 1, get_values)
-}
-
-fn get_values(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
-    let gets = gets(settings, keys)?;
-    let then = |answers: Vec<Response>| {
-        let values = answers.into_iter().map(|answer| match answer {
-            Response::Failure(FailureReason::WrongType { .. }) => Ok(Reply::Null),
-            answer => value(&read(answer)?),
-        });
-        values.collect::<Result<Vec<_>, _>>().map(Reply::Array)
-    };
-    Ok(Step::AskAll(gets, Box::new(move |answers, _| Ok(Step::Done(then(answers)?)))))
-}
-
-fn gets(settings: &Settings, keys: &[Bytes]) -> Result<Vec<Request>, Reply> {
-    keys.iter().map(|key| settings.get(key)).collect()
-}
-
-/// `STRLEN key`
-pub fn strlen(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let get = settings.get(&arguments[1])?;
-    let len = |got: &GetReply| {
-        Ok::<_, Reply>(newest(got)?.map_or(0, |(_, value)| value.bytes.len() as i64))
-    };
-    Ok(Step::Ask(
-        get,
-        Box::new(move |answer, _| Ok(Step::Done(Reply::Number(len(&read(answer)?)?)))),
-    ))
-}
-
-/// `TYPE key`
-pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let get = settings.get(&arguments[1])?;
-    Ok(Step::Ask(
-        get,
-        Box::new(|answer, _| {
-            Ok(Step::Done(Reply::Simple(step::type_of(answer)?.map_or("none", |it| it.name()))))
-        }),
-    ))
-}
-
-/// `EXISTS key [key ...]`; a key that is named twice counts twice.
-pub fn exists(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    in_pages(settings, &arguments[1..], 1, count_existing)
-}
-
-fn count_existing(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
-    let gets = gets(settings, keys)?;
-    Ok(Step::Inspect(
-        gets,
-        Box::new(|answers, _| {
-            let types = answers.into_iter().map(step::type_of).collect::<Result<Vec<_>, _>>()?;
-            Ok(Step::Done(Reply::Number(types.iter().flatten().count() as i64)))
-        }),
-    ))
-}
-
-/// `SET key value [NX | XX | IFEQ value | IFNE value] [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
-pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let SetOptions { expiry, get, condition } = set_options(arguments, settings.now_ms)?;
-    if condition.is_some() {
-        return plan::start(string::set(settings, arguments)?, settings);
-    }
-    let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
-    if !get && expiry != Expiry::Kept {
-        let put = settings.put(key, Some(value), Basis::Overwrite);
-        return Ok(Step::Ask(
-            with_expiry(put, expiry, None, settings.now_ms)?,
-            Box::new(|answer, _| ok(answer)),
-        ));
-    }
-    // Read first, because `GET` needs the previous value and `KEEPTTL` its deadline.
-    read_first(settings, arguments, string::set, move |got, settings| {
-        let reply = if get { step::value(&got)? } else { Reply::OK };
-        let old = last_to_expire(&got)?;
-        // With `GET`, replace only what was read: a value that the reply does not report must
-        // not be lost.
-        let basis = if get { seen(&got) } else { Basis::Overwrite };
-        let put = settings.put(key, Some(value), basis);
-        let put = with_expiry(put, expiry, old, settings.now_ms)?;
-        Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
-    })
-}
-
-/// Whether this `SET` reads before it writes.
-pub fn set_reads(arguments: &[Bytes]) -> bool {
-    let options = arguments.get(3..).unwrap_or_default();
-    let reading = ["GET", "KEEPTTL", "NX", "XX", "IFEQ", "IFNE"];
-    options.iter().any(|option| reading.iter().any(|it| option.eq_ignore_ascii_case(it.as_bytes())))
-}
-
-/// Whether `later` makes `earlier` redundant, because both are plain writes that differ at most in
-/// their value. They then have the same reply.
-pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
-    let is = |name: &str| later[0].eq_ignore_ascii_case(name.as_bytes());
-    let value = match () {
-        () if is("SET") && !set_reads(later) => 2,
-        () if is("SETEX") || is("PSETEX") => 3,
-        () => return false,
-    };
-    let mut pairs = later.iter().zip(earlier).enumerate();
-    later.len() == earlier.len() && pairs.all(|(at, (one, other))| at == value || one == other)
-}
-
-/// The `OK` or the error that answers a write.
-pub fn ok(answer: Response) -> StepResult {
-    written(answer).map(|_| Step::Done(Reply::OK))
-}
-
-/// `SETEX key seconds value` and `PSETEX key milliseconds value`
-pub fn setex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let name = &arguments[0];
-    let expiry = Unit::of_command(name).expiry(&arguments[2], name, settings.now_ms)?;
-    let key = settings.key(&arguments[1])?;
-    let put = settings.put(key, Some(arguments[3].clone()), Basis::Overwrite);
-    Ok(Step::Ask(
-        with_expiry(put, expiry, None, settings.now_ms)?,
-        Box::new(|answer, _| ok(answer)),
-    ))
-}
-
-/// `GETSET key value`
-pub fn getset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    if string::is_exclusive_getset(settings, arguments) {
-        return plan::start(string::getset(settings, arguments)?, settings);
-    }
-    let mut as_set = arguments.clone();
-    as_set.push(Bytes::from_static(b"GET"));
-    set(settings, &as_set)
-}
-
-/// `MSET key value [key value ...]`. This is not atomic: each key is a separate write, and after
-/// `UNKNOWN` some may be written.
-pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let pairs = arguments[1..].chunks_exact(2);
-    if !pairs.remainder().is_empty() {
-        return Err(wrong_arity("mset"));
-    }
-    // Concurrent writes of one key have no order, so only the last one is sent.
-    let mut seen = HashSet::default();
-    let latest = Vec::from_iter(pairs.rev().filter(|pair| seen.insert(&pair[0])));
-    let distinct = Vec::from_iter(latest.into_iter().rev().flatten().cloned());
-    in_pages(settings, &distinct, 2, set_values)
-}
-
-fn set_values(settings: &mut Settings, keys_and_values: &[Bytes]) -> StepResult {
-    let mut puts = Vec::new();
-    for pair in keys_and_values.chunks_exact(2) {
-        let key = settings.key(&pair[0])?;
-        puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
-    }
-    Ok(Step::AskAll(
-        puts,
-        Box::new(|answers, _| {
-            answers.into_iter().try_for_each(|answer| written(answer).map(drop))?;
-            Ok(Step::Done(Reply::OK))
-        }),
-    ))
-}
 
 /// `DEL key [key ...]` and `UNLINK`. The reply counts the keys that had a value.
 pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
@@ -193,6 +27,13 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     names.sort_unstable();
     names.dedup();
     in_pages(settings, &names, 1, |settings, page| delete_keys(settings, page))
+}
+
+/// The plan of [`del`].
+pub fn plan_del(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::each_key(settings, &arguments[1..], Combine::Sum, |key| {
+        Call::standard(key, Command::Delete)
+    })
 }
 
 /// Deletes distinct keys. The reply counts those that existed.
@@ -262,43 +103,162 @@ fn deleted(answer: Response) -> Result<i64, Reply> {
 }
 
 /// A delete of the values that were read.
-fn delete(settings: &mut Settings, key: Key, got: &GetReply) -> Write {
+pub(super) fn delete(settings: &mut Settings, key: Key, got: &GetReply) -> Write {
     settings.put(key, None, seen(got))
 }
 
 /// The basis of a write that replaces the values that were read, or all values if they did not fit
 /// into one answer.
-fn seen(got: &GetReply) -> Basis {
+pub(super) fn seen(got: &GetReply) -> Basis {
     match got.omitted {
         0 => Basis::Context(got.context.clone()),
         _ => Basis::Overwrite,
     }
 }
 
-/// `GETDEL key`
-pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    if settings.takes_exclusively() {
-        return plan::start(string::getdel(settings, arguments)?, settings);
-    }
-    let key = settings.key(&arguments[1])?;
-    read_first(settings, arguments, string::getdel, move |got, settings| {
-        let reply = value(&got)?;
-        if reply == Reply::Null {
-            return Ok(Step::Done(reply));
-        }
-        let put = Request::Put(delete(settings, key, &got));
-        Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+/// A plain read of each key.
+pub(super) fn gets(settings: &Settings, keys: &[Bytes]) -> Result<Vec<Request>, Reply> {
+    keys.iter().map(|key| settings.get(key)).collect()
+}
+
+/// `EXISTS key [key ...]`; a key that is named twice counts twice.
+pub fn exists(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    in_pages(settings, &arguments[1..], 1, count_existing)
+}
+
+/// The plan of [`exists`].
+pub fn plan_exists(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::each_key(settings, &arguments[1..], Combine::Sum, |key| {
+        Call::new(key, Command::Describe, |result, _| {
+            Reply::Number(description(&result).is_some().into())
+        })
     })
 }
 
-/// `GETRANGE key start end`
-pub fn getrange(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (start, end) = (step::number(&arguments[2])?, step::number(&arguments[3])?);
-    Ok(Step::Ask(
-        settings.get(&arguments[1])?,
-        Box::new(move |answer, _| {
-            let part = newest(&read(answer)?)?.map(|(_, it)| string::slice(&it.bytes, start, end));
-            Ok(Step::Done(Reply::Bulk(part.unwrap_or_default())))
+fn count_existing(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
+    let gets = gets(settings, keys)?;
+    Ok(Step::Inspect(
+        gets,
+        Box::new(|answers, _| {
+            let types = answers.into_iter().map(step::type_of).collect::<Result<Vec<_>, _>>()?;
+            Ok(Step::Done(Reply::Number(types.iter().flatten().count() as i64)))
         }),
     ))
+}
+
+/// `TYPE key`
+pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let get = settings.get(&arguments[1])?;
+    Ok(Step::Ask(
+        get,
+        Box::new(|answer, _| {
+            Ok(Step::Done(Reply::Simple(step::type_of(answer)?.map_or("none", |it| it.name()))))
+        }),
+    ))
+}
+
+/// The plan of [`type_of`].
+pub fn plan_type_of(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::new(settings, &arguments[1], Command::Describe, |result, _| {
+        Reply::Simple(description(&result).map_or("none", |about| about.data_type.name()))
+    })
+}
+
+/// `RENAME key newkey` copies the key, and then deletes what it has copied. The two names have
+/// different replicas, so this is not atomic.
+pub fn rename(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let (source, destination) = (settings.key(&arguments[1])?, settings.key(&arguments[2])?);
+    // Concurrent writes may have given the key several types, and all of them move.
+    let types = DataType::ALL.into_iter().filter(|_| source != destination);
+    let pages = types.map(|data_type| Command::Snapshot { data_type, cursor: 0 }).collect();
+    Rename { source, destination, members: BTreeMap::new(), bytes: 0, deletes: Vec::new() }
+        .read(pages, settings)
+}
+
+/// A `RENAME` in progress.
+struct Rename {
+    source: Key,
+    destination: Key,
+    /// What has been read of each type. A string is one member without a name.
+    members: BTreeMap<DataType, Vec<Member>>,
+    /// The size of `members` in a request.
+    bytes: usize,
+    /// The commands that delete what has been read.
+    deletes: Vec<Command>,
+}
+
+impl Rename {
+    fn read(mut self, mut pages: Vec<Command>, settings: &mut Settings) -> StepResult {
+        // The deadline is read with the contents, or it could be that of an earlier value.
+        pages.push(Command::Describe);
+        fetch(settings, &self.source.clone(), pages, move |mut results, settings| {
+            let about = results.pop().as_ref().and_then(description).ok_or_else(no_such_key)?;
+            if self.source == self.destination {
+                return Ok(Step::Done(Reply::OK));
+            }
+            let mut rest = Vec::new();
+            for page in results {
+                settings.held += page.data_size();
+                rest.extend(self.add(page)?);
+            }
+            if rest.is_empty() {
+                self.copy(about.expires_at.map_or(Expiry::Never, Expiry::At), settings)
+            } else {
+                self.read(rest, settings)
+            }
+        })
+    }
+
+    /// Takes a page. Returns the command that reads the next one, if there is one.
+    fn add(&mut self, page: CommandResult) -> Result<Option<Command>, Reply> {
+        let bytes = page.size();
+        let CommandResult::Snapshot { members, receipt } = page else {
+            return Err(Reply::misfit());
+        };
+        let data_type = receipt.data_type;
+        let next = receipt.next.map(|cursor| Command::Snapshot { data_type, cursor });
+        if members.is_empty() {
+            return Ok(next);
+        }
+        self.bytes += bytes - receipt.size();
+        if self.bytes > COMMANDS_BYTES_MAX - (1 << 10) {
+            return Err(Reply::error(format!(
+                "RENAME copies the key, and this one has more than {} MiB; keep the name of the current key in \
+                 another key instead",
+                COMMANDS_BYTES_MAX >> 20
+            )));
+        }
+        self.members.entry(data_type).or_default().extend(members);
+        self.deletes.push(Command::DeleteSeen { receipt });
+        Ok(next)
+    }
+
+    fn copy(self, expiry: Expiry, settings: &mut Settings) -> StepResult {
+        let Rename { source, destination, mut members, deletes, .. } = self;
+        if members.is_empty() {
+            return Err(no_such_key());
+        }
+        let string = members.remove(&DataType::String).and_then(|mut all| all.pop());
+        let mut commands = vec![string.map_or(Command::Delete, |(_, value)| Command::Set {
+            value: value.into_bytes(),
+            expiry,
+            get: false,
+        })];
+        commands.extend(members.into_iter().map(|(of, members)| Command::put_beside(of, members)));
+        // This also takes away the default TTL of the bucket, if the source had none.
+        commands.push(Command::Expire { expiry, conditions: Default::default() });
+        fetch(settings, &destination, commands, move |_, settings| {
+            let deleted = fetch(settings, &source, deletes, |_, _| Ok(Step::Done(Reply::OK)));
+            and_then(deleted, settings, |reply, _| match reply {
+                Reply::Error(why) => Err(Reply::Error(format!(
+                    "UNKNOWN the key was copied, and may still have its old name, too: {why}"
+                ))),
+                reply => Ok(Step::Done(reply)),
+            })
+        })
+    }
+}
+
+fn no_such_key() -> Reply {
+    Reply::error("no such key")
 }

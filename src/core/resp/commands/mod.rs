@@ -1,4 +1,24 @@
-//! The table of commands, and their handlers.
+//! The `table` of commands, and their handlers, filed by the command groups of Redis.
+//!
+//! | module | commands |
+//! |---|---|
+//! | `string` | strings and counters |
+//! | `key`, `expire` | keys of any type, and their TTLs |
+//! | `hash`, `set`, `sorted_set` | one type each; `collection` has the handlers that they share |
+//! | `transaction` | `MULTI`, `EXEC` and `WATCH` |
+//! | `scripts` | `EVAL`, which sends a script to a replica, where `script_calls` runs it |
+//! | `scan`, `databases` | listing keys, and the numbered databases |
+//! | `pubsub` | publish and subscribe |
+//! | `connection`, `info` | the connection and the node |
+//! | `failover` | Sentinel and Cluster, by which clients find another node |
+//! | `rd` | Ringdove's own commands |
+//!
+//! A handler either returns the first `Step` of its command, or a `Plan`. Only a plan can run in a
+//! script, or share a request with other commands of a transaction. A command that has both keeps
+//! them next to each other, as `set` and `plan_set`.
+//!
+//! Invariant: a command's two handlers give the same reply, and leave the same values and
+//! deadlines. `tests/server/redis/handlers.rs` compares them.
 
 mod collection;
 mod command_flags;
@@ -6,13 +26,13 @@ mod connection;
 mod databases;
 mod expire;
 mod failover;
+mod hash;
 mod info;
 mod key;
 mod key_pages;
 mod keyspace;
 mod pubsub;
 mod rd;
-mod rename;
 mod scan;
 mod script_calls;
 mod scripts;
@@ -24,6 +44,6 @@ mod times;
 mod transaction;
 mod unsupported;
 
-pub use key::supersedes;
 pub use scripts::{is_script, load_early};
+pub use string::supersedes;
 pub use table::{Footprint, begin, begin_all, can_share_request, check};

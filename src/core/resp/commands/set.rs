@@ -1,13 +1,14 @@
-//! `SINTER`, `SDIFF` and `SUNION`. The sets have different replicas, so the connection's node reads
-//! them page by page and combines them. The result is not a snapshot.
+//! The commands that only sets have. Not here: those that hashes or sorted sets have too, such as
+//! `SREM`, `SMEMBERS`, `SISMEMBER`, `SCARD` and `SPOP` (`collection`).
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::collection::lookup;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{Layout, List, fetch, request, results};
+use crate::resp::plan::{Layout, List, Plan, PlanResult, fetch, request, results};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, wrong_type};
 use crate::types::DataType::Set;
@@ -19,27 +20,24 @@ const PAGE: u32 = 1_000;
 /// The memory of a pending member besides its bytes.
 const PENDING_OVERHEAD: usize = size_of::<(u64, Bytes)>();
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Operation {
-    Intersection,
-    Difference,
-    Union,
+/// `SADD key member [member ...]`
+pub fn sadd(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let members = arguments[2..].iter().map(|member| (member.clone(), Content::EMPTY));
+    Plan::standard(settings, &arguments[1], Command::put(Set, members.collect()))
 }
 
-/// A command in progress.
-struct Combination {
-    operation: Operation,
-    /// The sets that are still to be listed, each after its cursor.
-    sources: BTreeSet<(u64, Key)>,
-    /// The sets in which the members of each page are looked up.
-    filters: Vec<Key>,
-    /// The members that another source may still bring, each after its hash. Sets are read in the
-    /// order of these hashes, so a union needs to remember only a page of each.
-    pending: BTreeSet<(u64, Bytes)>,
-    list: List,
+/// `SMISMEMBER key member [member ...]`
+pub fn smismember(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::new(settings, &arguments[1], lookup(arguments, false), |result, _| match result {
+        CommandResult::Contents(all) => {
+            Reply::Array(all.iter().map(|it| Reply::Number(it.is_some().into())).collect())
+        }
+        _ => Reply::misfit(),
+    })
 }
 
-/// `SINTER key [key ...]`, `SDIFF` and `SUNION`
+/// `SINTER key [key ...]`, `SDIFF` and `SUNION`. The sets have different replicas, so the
+/// connection's node reads them page by page and combines them. The result is not a snapshot.
 pub fn combine(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let operation = match arguments[0][1].to_ascii_uppercase() {
         b'I' => Operation::Intersection,
@@ -74,6 +72,26 @@ pub fn combine(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             Combination { operation, sources, filters, pending, list }.read_page(settings)
         }),
     ))
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    Intersection,
+    Difference,
+    Union,
+}
+
+/// An `SINTER`, `SDIFF` or `SUNION` in progress.
+struct Combination {
+    operation: Operation,
+    /// The sets that are still to be listed, each after its cursor.
+    sources: BTreeSet<(u64, Key)>,
+    /// The sets in which the members of each page are looked up.
+    filters: Vec<Key>,
+    /// The members that another source may still bring, each after its hash. Sets are read in the
+    /// order of these hashes, so a union needs to remember only a page of each.
+    pending: BTreeSet<(u64, Bytes)>,
+    list: List,
 }
 
 impl Combination {

@@ -1,4 +1,5 @@
-//! The plans for the commands of sorted sets that concern scores and ranks.
+//! The commands of sorted sets that concern scores and ranks. Not here: those that hashes or sets
+//! have too, such as `ZSCORE`, `ZREM`, `ZCARD` and `ZPOPMIN` (`collection`).
 
 use bytes::Bytes;
 

@@ -1,20 +1,369 @@
-//! The plans for counters, and for the commands on strings and whole keys.
+//! The commands on strings and counters.
 //!
-//! The latter usually run as plain reads and writes (`keys`, `expiry`). Their plans are for keys
-//! that turn out to be counters or collections, and for transactions.
+//! Most have two handlers. The first, such as [`set`], sends plain reads and writes, which take the
+//! fast path. The second, such as [`plan_set`], serves transactions, scripts, serial operations and
+//! keys that turn out to be counters or collections. Increments and conditional writes have only a
+//! plan.
+//!
+//! A write replaces all values that its coordinator can see, so the next write resolves any
+//! siblings. A command whose reply reports the previous value reads first, and then replaces
+//! exactly what it has read.
 
 use bytes::Bytes;
+use foldhash::HashSet;
 
+use super::expire::{ask_for, deadlines, last_to_expire, renewal, rewrite, sent, with_expiry};
+use super::key::{delete, gets, seen};
+use super::key_pages::in_pages;
 use super::times::{Expiry, SetOptions, Unit, getex_option, set_options};
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{Call, Combine, Plan, PlanResult, content, standard};
+use crate::resp::plan::{
+    self, Call, Combine, Plan, PlanResult, content, integer, length, read_first, standard,
+    whether_met,
+};
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, number, wrong_arity};
-use crate::types::{Content, DataType, Decimal, Score, parse_integer};
-use crate::wire::{self, Command, CommandResult, Conditions, Description, Increment};
+use crate::resp::step::{
+    self, Settings, Step, StepResult, newest, number, read, syntax, value, written, wrong_arity,
+};
+use crate::types::{Content, DataType, Decimal, Score};
+use crate::wire::{
+    self, Basis, Command, CommandResult, Condition, FailureReason, GetReply, Increment, Renew,
+    Request, Response,
+};
 
 /// The largest value that `GETSET` writes in a serial operation, which must hold more besides.
 const EXCLUSIVE_BYTES_MAX: usize = 4 << 20;
+
+/// `GET key`
+pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let get = settings.get(&arguments[1])?;
+    Ok(Step::Ask(get, Box::new(|answer, _| Ok(Step::Done(value(&read(answer)?)?)))))
+}
+
+/// The plan of [`get`].
+pub fn plan_get(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::standard(settings, &arguments[1], Command::GET)
+}
+
+/// `SET key value [NX | XX | IFEQ value | IFNE value] [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
+pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let SetOptions { expiry, get, condition } = set_options(arguments, settings.now_ms)?;
+    if condition.is_some() {
+        return plan::start(plan_set(settings, arguments)?, settings);
+    }
+    let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
+    if !get && expiry != Expiry::Kept {
+        let put = settings.put(key, Some(value), Basis::Overwrite);
+        return Ok(Step::Ask(
+            with_expiry(put, expiry, None, settings.now_ms)?,
+            Box::new(|answer, _| ok(answer)),
+        ));
+    }
+    // Read first, because `GET` needs the previous value and `KEEPTTL` its deadline.
+    read_first(settings, arguments, plan_set, move |got, settings| {
+        let reply = if get { step::value(&got)? } else { Reply::OK };
+        let old = last_to_expire(&got)?;
+        // With `GET`, replace only what was read: a value that the reply does not report must
+        // not be lost.
+        let basis = if get { seen(&got) } else { Basis::Overwrite };
+        let put = settings.put(key, Some(value), basis);
+        let put = with_expiry(put, expiry, old, settings.now_ms)?;
+        Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+    })
+}
+
+/// The plan of [`set`].
+pub fn plan_set(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let SetOptions { expiry, get, condition } = set_options(arguments, settings.now_ms)?;
+    let Some(condition) = condition else {
+        return set_one(settings, [&arguments[1], &arguments[2]], expiry, get);
+    };
+    let (value, expiry) = (arguments[2].clone(), sent(expiry, settings));
+    let command = Command::SetIf { condition, value, expiry, get };
+    Plan::new(settings, &arguments[1], command, move |result, _| match result {
+        CommandResult::Unmet(string) => string.map_or(Reply::Null, Reply::from),
+        result if get => standard(result),
+        _ => Reply::OK,
+    })
+}
+
+fn set_one(settings: &Settings, pair: [&Bytes; 2], expiry: Expiry, get: bool) -> PlanResult {
+    Ok(Plan { calls: vec![set_call(settings, pair, expiry, get)?], combine: Combine::Same })
+}
+
+fn set_call(
+    settings: &Settings,
+    pair: [&Bytes; 2],
+    expiry: Expiry,
+    get: bool,
+) -> Result<Call, Reply> {
+    let command = Command::Set { value: pair[1].clone(), expiry: sent(expiry, settings), get };
+    let format = move |result, _: &Settings| if get { standard(result) } else { Reply::OK };
+    Ok(Call::new(settings.key(pair[0])?, command, format))
+}
+
+/// The `OK` or the error that answers a write.
+fn ok(answer: Response) -> StepResult {
+    written(answer).map(|_| Step::Done(Reply::OK))
+}
+
+/// Whether this `SET` reads before it writes.
+pub fn set_reads(arguments: &[Bytes]) -> bool {
+    let options = arguments.get(3..).unwrap_or_default();
+    let reading = ["GET", "KEEPTTL", "NX", "XX", "IFEQ", "IFNE"];
+    options.iter().any(|option| reading.iter().any(|it| option.eq_ignore_ascii_case(it.as_bytes())))
+}
+
+/// Whether `later` makes `earlier` redundant, because both are plain writes that differ at most in
+/// their value. They then have the same reply.
+pub fn supersedes(later: &Arguments, earlier: &Arguments) -> bool {
+    let is = |name: &str| later[0].eq_ignore_ascii_case(name.as_bytes());
+    let value = match () {
+        () if is("SET") && !set_reads(later) => 2,
+        () if is("SETEX") || is("PSETEX") => 3,
+        () => return false,
+    };
+    let mut pairs = later.iter().zip(earlier).enumerate();
+    later.len() == earlier.len() && pairs.all(|(at, (one, other))| at == value || one == other)
+}
+
+/// `SETEX key seconds value` and `PSETEX key milliseconds value`
+pub fn setex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let name = &arguments[0];
+    let expiry = Unit::of_command(name).expiry(&arguments[2], name, settings.now_ms)?;
+    let key = settings.key(&arguments[1])?;
+    let put = settings.put(key, Some(arguments[3].clone()), Basis::Overwrite);
+    Ok(Step::Ask(
+        with_expiry(put, expiry, None, settings.now_ms)?,
+        Box::new(|answer, _| ok(answer)),
+    ))
+}
+
+/// The plan of [`setex`].
+pub fn plan_setex(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let name = &arguments[0];
+    let expiry = Unit::of_command(name).expiry(&arguments[2], name, settings.now_ms)?;
+    set_one(settings, [&arguments[1], &arguments[3]], expiry, false)
+}
+
+/// `SETNX key value`
+pub fn setnx(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let (condition, value) = (Condition::Absent, arguments[2].clone());
+    let command = Command::SetIf { condition, value, expiry: wire::Expiry::Never, get: false };
+    Plan::new(settings, &arguments[1], command, whether_met)
+}
+
+/// `MGET key [key ...]`
+pub fn mget(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    in_pages(settings, &arguments[1..], 1, get_values)
+}
+
+/// The plan of [`mget`].
+pub fn plan_mget(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::each_key(settings, &arguments[1..], Combine::Values, |key| {
+        Call::standard(key, Command::GET)
+    })
+}
+
+fn get_values(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
+    let gets = gets(settings, keys)?;
+    let then = |answers: Vec<Response>| {
+        let values = answers.into_iter().map(|answer| match answer {
+            Response::Failure(FailureReason::WrongType { .. }) => Ok(Reply::Null),
+            answer => value(&read(answer)?),
+        });
+        values.collect::<Result<Vec<_>, _>>().map(Reply::Array)
+    };
+    Ok(Step::AskAll(gets, Box::new(move |answers, _| Ok(Step::Done(then(answers)?)))))
+}
+
+/// `MSET key value [key value ...]`. This is not atomic: each key is a separate write, and after
+/// `UNKNOWN` some may be written.
+pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let pairs = arguments[1..].chunks_exact(2);
+    if !pairs.remainder().is_empty() {
+        return Err(wrong_arity("mset"));
+    }
+    // Concurrent writes of one key have no order, so only the last one is sent.
+    let mut seen = HashSet::default();
+    let latest = Vec::from_iter(pairs.rev().filter(|pair| seen.insert(&pair[0])));
+    let distinct = Vec::from_iter(latest.into_iter().rev().flatten().cloned());
+    in_pages(settings, &distinct, 2, set_values)
+}
+
+/// The plan of [`mset`].
+pub fn plan_mset(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(wrong_arity("mset")) };
+    let calls = pairs.iter().map(|pair| set_call(settings, pair.each_ref(), Expiry::Never, false));
+    Ok(Plan { calls: calls.collect::<Result<_, _>>()?, combine: Combine::Same })
+}
+
+fn set_values(settings: &mut Settings, keys_and_values: &[Bytes]) -> StepResult {
+    let mut puts = Vec::new();
+    for pair in keys_and_values.chunks_exact(2) {
+        let key = settings.key(&pair[0])?;
+        puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
+    }
+    Ok(Step::AskAll(
+        puts,
+        Box::new(|answers, _| {
+            answers.into_iter().try_for_each(|answer| written(answer).map(drop))?;
+            Ok(Step::Done(Reply::OK))
+        }),
+    ))
+}
+
+/// `GETSET key value`
+pub fn getset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if is_exclusive_getset(settings, arguments) {
+        return plan::start(plan_getset(settings, arguments)?, settings);
+    }
+    let mut as_set = arguments.clone();
+    as_set.push(Bytes::from_static(b"GET"));
+    set(settings, &as_set)
+}
+
+/// The plan of [`getset`].
+pub fn plan_getset(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let plan = set_one(settings, [&arguments[1], &arguments[2]], Expiry::Never, true)?;
+    Ok(plan.serial_if(is_exclusive_getset(settings, arguments)))
+}
+
+/// Whether this `GETSET` is a serial operation.
+fn is_exclusive_getset(settings: &Settings, arguments: &Arguments) -> bool {
+    settings.takes_exclusively() && arguments[2].len() <= EXCLUSIVE_BYTES_MAX
+}
+
+/// `GETDEL key`
+pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if settings.takes_exclusively() {
+        return plan::start(plan_getdel(settings, arguments)?, settings);
+    }
+    let key = settings.key(&arguments[1])?;
+    read_first(settings, arguments, plan_getdel, move |got, settings| {
+        let reply = value(&got)?;
+        if reply == Reply::Null {
+            return Ok(Step::Done(reply));
+        }
+        let put = Request::Put(delete(settings, key, &got));
+        Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
+    })
+}
+
+/// The plan of [`getdel`].
+pub fn plan_getdel(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let plan =
+        Plan::standard(settings, &arguments[1], Command::Get { expiry: wire::Expiry::At(0) })?;
+    Ok(plan.serial_if(settings.takes_exclusively()))
+}
+
+/// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
+pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let Some(chosen) = getex_option(arguments)? else { return get(settings, arguments) };
+    // Redis reports an invalid time only if the key exists, so hold the error back.
+    let expiry = chosen.expiry(&arguments[0], settings.now_ms);
+    let key = settings.key(&arguments[1])?;
+    read_first(settings, arguments, plan_getex, move |got, settings| {
+        let reply = value(&got)?;
+        if got.values.is_empty() {
+            return Ok(Step::Done(reply));
+        }
+        let expiry = expiry?;
+        if expiry == Expiry::Never && deadlines(&got)?.all(|at| at.is_none()) {
+            return Ok(Step::Done(reply));
+        }
+        if settings.switched_ring.is_none() {
+            return rewrite(settings, key, got, expiry, reply);
+        }
+        // A value that was written after the read keeps its own TTL.
+        let renew = Renew { only: got.context, ..renewal(expiry, settings) };
+        ask_for(renew, settings, key, |_| reply)
+    })
+}
+
+/// The plan of [`getex`].
+pub fn plan_getex(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let Some(chosen) = getex_option(arguments)? else { return plan_get(settings, arguments) };
+    match chosen.expiry(&arguments[0], settings.now_ms) {
+        Ok(expiry) => {
+            Plan::standard(settings, &arguments[1], Command::Get { expiry: sent(expiry, settings) })
+        }
+        // Redis reports an invalid time only if the key exists.
+        Err(error) => Plan::new(settings, &arguments[1], Command::GET, |result, _| {
+            content(result).map_or(Reply::Null, |_| error)
+        }),
+    }
+}
+
+/// `DELIFEQ key value`
+pub fn delifeq(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let condition = Condition::Equals(arguments[2].clone());
+    Plan::new(settings, &arguments[1], Command::DeleteIf { condition }, whether_met)
+}
+
+/// `DELEX key [IFEQ value | IFNE value]`
+pub fn delex(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let condition = match &arguments[2..] {
+        [] => Condition::Present,
+        [how, value] if how.eq_ignore_ascii_case(b"IFEQ") => Condition::Equals(value.clone()),
+        [how, value] if how.eq_ignore_ascii_case(b"IFNE") => Condition::Differs(value.clone()),
+        _ => return Err(syntax()),
+    };
+    Plan::new(settings, &arguments[1], Command::DeleteIf { condition }, whether_met)
+}
+
+/// `STRLEN key`
+pub fn strlen(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let get = settings.get(&arguments[1])?;
+    let len = |got: &GetReply| {
+        Ok::<_, Reply>(newest(got)?.map_or(0, |(_, value)| value.bytes.len() as i64))
+    };
+    Ok(Step::Ask(
+        get,
+        Box::new(move |answer, _| Ok(Step::Done(Reply::Number(len(&read(answer)?)?)))),
+    ))
+}
+
+/// The plan of [`strlen`].
+pub fn plan_strlen(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    Plan::new(settings, &arguments[1], Command::GET, length)
+}
+
+/// `GETRANGE key start end`
+pub fn getrange(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let (start, end) = (step::number(&arguments[2])?, step::number(&arguments[3])?);
+    Ok(Step::Ask(
+        settings.get(&arguments[1])?,
+        Box::new(move |answer, _| {
+            let part = newest(&read(answer)?)?.map(|(_, it)| slice(&it.bytes, start, end));
+            Ok(Step::Done(Reply::Bulk(part.unwrap_or_default())))
+        }),
+    ))
+}
+
+/// The plan of [`getrange`].
+pub fn plan_getrange(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let (start, end) = (number(&arguments[2])?, number(&arguments[3])?);
+    Plan::new(settings, &arguments[1], Command::GET, move |result, _| {
+        Reply::Bulk(slice(
+            &content(result).map(Content::into_bytes).unwrap_or_default(),
+            start,
+            end,
+        ))
+    })
+}
+
+/// The bytes from one offset to another, both included. Negative offsets count from the end.
+fn slice(bytes: &Bytes, start: i64, end: i64) -> Bytes {
+    let len = bytes.len() as i64;
+    let offset = |given: i64| if given < 0 { (given + len).max(0) } else { given };
+    let (first, last) = (offset(start), offset(end).min(len - 1));
+    if first > last || start < 0 && end < 0 && start > end {
+        return Bytes::new();
+    }
+    // A slice would keep the whole value in memory until the end of a transaction.
+    Bytes::copy_from_slice(&bytes[first as usize..=last as usize])
+}
 
 /// `INCR key`, `DECR key`, `INCRBY key increment` and `DECRBY key decrement`
 pub fn incr(settings: &Settings, arguments: &Arguments) -> PlanResult {
@@ -24,12 +373,6 @@ pub fn incr(settings: &Settings, arguments: &Arguments) -> PlanResult {
     }
     let command = Command::increment(DataType::String, Bytes::new(), Increment::Integer(by));
     Plan::new(settings, &arguments[1], command, integer)
-}
-
-/// The reply to an increment by an integer.
-pub(super) fn integer(result: CommandResult, _: &Settings) -> Reply {
-    let sum = content(result).and_then(|it| parse_integer(&it.into_bytes()));
-    sum.map_or_else(Reply::misfit, Reply::Number)
 }
 
 /// `INCRBYFLOAT key increment`
@@ -54,198 +397,4 @@ pub(super) fn decimal(argument: &[u8]) -> Result<Increment, Reply> {
             Some(_) => "increment or decrement would overflow",
         })
     })
-}
-
-/// `GET key`
-pub fn get(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    Plan::standard(settings, &arguments[1], Command::GET)
-}
-
-/// `STRLEN key`
-pub fn strlen(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    Plan::new(settings, &arguments[1], Command::GET, length)
-}
-
-/// The reply that gives the length of a content.
-pub(super) fn length(result: CommandResult, _: &Settings) -> Reply {
-    Reply::Number(content(result).map_or(0, |it| it.into_bytes().len() as i64))
-}
-
-/// `GETRANGE key start end`
-pub fn getrange(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let (start, end) = (number(&arguments[2])?, number(&arguments[3])?);
-    Plan::new(settings, &arguments[1], Command::GET, move |result, _| {
-        Reply::Bulk(slice(
-            &content(result).map(Content::into_bytes).unwrap_or_default(),
-            start,
-            end,
-        ))
-    })
-}
-
-/// The bytes from one offset to another, both included. Negative offsets count from the end.
-pub fn slice(bytes: &Bytes, start: i64, end: i64) -> Bytes {
-    let len = bytes.len() as i64;
-    let offset = |given: i64| if given < 0 { (given + len).max(0) } else { given };
-    let (first, last) = (offset(start), offset(end).min(len - 1));
-    if first > last || start < 0 && end < 0 && start > end {
-        return Bytes::new();
-    }
-    // A slice would keep the whole value in memory until the end of a transaction.
-    Bytes::copy_from_slice(&bytes[first as usize..=last as usize])
-}
-
-fn each_key(
-    settings: &Settings,
-    keys: &[Bytes],
-    combine: Combine,
-    call: impl Fn(crate::key::Key) -> Call,
-) -> PlanResult {
-    let calls = keys.iter().map(|key| settings.key(key).map(&call)).collect::<Result<_, _>>()?;
-    Ok(Plan { calls, combine })
-}
-
-/// `MGET key [key ...]`
-pub fn mget(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    each_key(settings, &arguments[1..], Combine::Values, |key| Call::standard(key, Command::GET))
-}
-
-/// `DEL key [key ...]` and `UNLINK`
-pub fn del(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    each_key(settings, &arguments[1..], Combine::Sum, |key| Call::standard(key, Command::Delete))
-}
-
-/// The key that a result describes, if it exists.
-pub(super) fn description(result: &CommandResult) -> Option<Description> {
-    if let CommandResult::Description(about) = result { *about } else { None }
-}
-
-/// `EXISTS key [key ...]` and `TOUCH`
-pub fn exists(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    each_key(settings, &arguments[1..], Combine::Sum, |key| {
-        Call::new(key, Command::Describe, |result, _| {
-            Reply::Number(description(&result).is_some().into())
-        })
-    })
-}
-
-/// `TYPE key`
-pub fn type_of(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    Plan::new(settings, &arguments[1], Command::Describe, |result, _| {
-        Reply::Simple(description(&result).map_or("none", |about| about.data_type.name()))
-    })
-}
-
-/// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
-pub fn ttl(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let unit = Unit::of_command(&arguments[0]);
-    Plan::new(settings, &arguments[1], Command::Describe, move |result, settings| {
-        unit.reply(description(&result).map(|about| about.expires_at), settings.now_ms)
-    })
-}
-
-/// An expiry as it is sent. A deadline that has passed on this node becomes 0, so that it has
-/// passed on every node, whatever its clock says.
-fn sent(expiry: Expiry, settings: &Settings) -> wire::Expiry {
-    match expiry {
-        _ if expiry.is_past(settings.now_ms) => wire::Expiry::At(0),
-        Expiry::Never => wire::Expiry::Never,
-        Expiry::Kept => wire::Expiry::Kept,
-        Expiry::At(at) => wire::Expiry::At(at.unsigned_abs()),
-        Expiry::After(at) => wire::Expiry::In(at.unsigned_abs() - settings.now_ms),
-    }
-}
-
-/// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
-pub fn expire(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
-    let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
-    let expiry = sent(expiry, settings);
-    Plan::standard(settings, &arguments[1], Command::Expire { expiry, conditions })
-}
-
-/// `PERSIST key`
-pub fn persist(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let conditions = Conditions { with_ttl: true, ..Conditions::default() };
-    Plan::standard(
-        settings,
-        &arguments[1],
-        Command::Expire { expiry: wire::Expiry::Never, conditions },
-    )
-}
-
-/// `GETDEL key`
-pub fn getdel(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let plan =
-        Plan::standard(settings, &arguments[1], Command::Get { expiry: wire::Expiry::At(0) })?;
-    Ok(plan.serial_if(settings.takes_exclusively()))
-}
-
-/// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
-pub fn getex(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let Some(chosen) = getex_option(arguments)? else { return get(settings, arguments) };
-    match chosen.expiry(&arguments[0], settings.now_ms) {
-        Ok(expiry) => {
-            Plan::standard(settings, &arguments[1], Command::Get { expiry: sent(expiry, settings) })
-        }
-        // Redis reports an invalid time only if the key exists.
-        Err(error) => Plan::new(settings, &arguments[1], Command::GET, |result, _| {
-            content(result).map_or(Reply::Null, |_| error)
-        }),
-    }
-}
-
-fn set_call(
-    settings: &Settings,
-    pair: [&Bytes; 2],
-    expiry: Expiry,
-    get: bool,
-) -> Result<Call, Reply> {
-    let command = Command::Set { value: pair[1].clone(), expiry: sent(expiry, settings), get };
-    let format = move |result, _: &Settings| if get { standard(result) } else { Reply::OK };
-    Ok(Call::new(settings.key(pair[0])?, command, format))
-}
-
-fn set_one(settings: &Settings, pair: [&Bytes; 2], expiry: Expiry, get: bool) -> PlanResult {
-    Ok(Plan { calls: vec![set_call(settings, pair, expiry, get)?], combine: Combine::Same })
-}
-
-/// `SET key value [NX | XX | IFEQ value | IFNE value] [EX | PX | EXAT | PXAT time | KEEPTTL] [GET]`
-pub fn set(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let SetOptions { expiry, get, condition } = set_options(arguments, settings.now_ms)?;
-    let Some(condition) = condition else {
-        return set_one(settings, [&arguments[1], &arguments[2]], expiry, get);
-    };
-    let (value, expiry) = (arguments[2].clone(), sent(expiry, settings));
-    let command = Command::SetIf { condition, value, expiry, get };
-    Plan::new(settings, &arguments[1], command, move |result, _| match result {
-        CommandResult::Unmet(string) => string.map_or(Reply::Null, Reply::from),
-        result if get => standard(result),
-        _ => Reply::OK,
-    })
-}
-
-/// `GETSET key value`
-pub fn getset(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let plan = set_one(settings, [&arguments[1], &arguments[2]], Expiry::Never, true)?;
-    Ok(plan.serial_if(is_exclusive_getset(settings, arguments)))
-}
-
-/// Whether this `GETSET` is a serial operation.
-pub fn is_exclusive_getset(settings: &Settings, arguments: &Arguments) -> bool {
-    settings.takes_exclusively() && arguments[2].len() <= EXCLUSIVE_BYTES_MAX
-}
-
-/// `SETEX key seconds value` and `PSETEX key milliseconds value`
-pub fn setex(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let name = &arguments[0];
-    let expiry = Unit::of_command(name).expiry(&arguments[2], name, settings.now_ms)?;
-    set_one(settings, [&arguments[1], &arguments[3]], expiry, false)
-}
-
-/// `MSET key value [key value ...]`
-pub fn mset(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(wrong_arity("mset")) };
-    let calls = pairs.iter().map(|pair| set_call(settings, pair.each_ref(), Expiry::Never, false));
-    Ok(Plan { calls: calls.collect::<Result<_, _>>()?, combine: Combine::Same })
 }

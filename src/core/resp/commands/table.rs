@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::failover::{cluster, sentinel};
 use super::unsupported::reason;
 use super::{
-    collection, command_flags, connection, databases, expire, info, key, pubsub, rd, rename, scan,
+    collection, command_flags, connection, databases, expire, hash, info, key, pubsub, rd, scan,
     scripts, set, sorted_set, string, transaction,
 };
 use crate::resp::multi::Transaction;
@@ -14,7 +14,7 @@ use crate::resp::plan::{self, Batch, Handlers, PlanResult};
 use crate::resp::reply::Reply;
 use crate::resp::running::REQUESTS_MAX;
 use crate::resp::step::{
-    EXCERPT_BYTES, Settings, Step, StepResult, Watch, excerpt, number, syntax, unknown_subcommand,
+    EXCERPT_BYTES, Settings, Step, StepResult, excerpt, number, syntax, unknown_subcommand,
     wrong_arity,
 };
 use crate::resp::{glob, step};
@@ -127,66 +127,66 @@ const SCRIPT: (i64, i64, i64) = (3, 3, 1);
 
 /// All commands. The most frequent come first, because look-ups search linearly.
 pub static COMMANDS: &[Command] = &[
-    Command::new("GET", 2, ONE, Kind::Reads, step::get).or(string::get),
-    Command::new("SET", -3, ONE, Kind::Writes, key::set).or(string::set),
+    Command::new("GET", 2, ONE, Kind::Reads, string::get).or(string::plan_get),
+    Command::new("SET", -3, ONE, Kind::Writes, string::set).or(string::plan_set),
     Command::typed("INCR", 2, Kind::Writes, string::incr),
     Command::typed("HGET", 3, Kind::Reads, collection::get),
-    Command::typed("HSET", -4, Kind::Writes, collection::hset),
-    Command::typed("SADD", -3, Kind::Writes, collection::sadd),
+    Command::typed("HSET", -4, Kind::Writes, hash::hset),
+    Command::typed("SADD", -3, Kind::Writes, set::sadd),
     Command::typed("HGETALL", 2, Kind::Reads, collection::all),
-    Command::new("MGET", -2, ALL, Kind::Reads, key::mget).or(string::mget),
-    Command::new("MSET", -3, (1, -1, 2), Kind::Writes, key::mset).or(string::mset),
-    Command::new("SETEX", 4, ONE, Kind::Writes, key::setex).or(string::setex),
-    Command::new("PSETEX", 4, ONE, Kind::Writes, key::setex).or(string::setex),
-    Command::new("GETSET", 3, ONE, Kind::Changes, key::getset).or(string::getset),
-    Command::new("GETDEL", 2, ONE, Kind::Changes, key::getdel).or(string::getdel),
-    Command::new("GETEX", -2, ONE, Kind::Changes, expire::getex).or(string::getex),
-    Command::new("DEL", -2, ALL, Kind::Changes, key::del).or(string::del),
-    Command::new("UNLINK", -2, ALL, Kind::Changes, key::del).or(string::del),
-    Command::new("EXISTS", -2, ALL, Kind::Reads, key::exists).or(string::exists),
-    Command::new("TOUCH", -2, ALL, Kind::Reads, key::exists).or(string::exists),
-    Command::new("STRLEN", 2, ONE, Kind::Reads, key::strlen).or(string::strlen),
-    Command::new("TYPE", 2, ONE, Kind::Reads, key::type_of).or(string::type_of),
-    Command::new("EXPIRE", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
-    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
-    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
-    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(string::expire),
-    Command::new("PERSIST", 2, ONE, Kind::Renews, expire::persist).or(string::persist),
-    Command::new("TTL", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
-    Command::new("PTTL", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
-    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
-    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(string::ttl),
-    Command::new("MULTI", 1, NONE, Kind::Other, connection::multi),
+    Command::new("MGET", -2, ALL, Kind::Reads, string::mget).or(string::plan_mget),
+    Command::new("MSET", -3, (1, -1, 2), Kind::Writes, string::mset).or(string::plan_mset),
+    Command::new("SETEX", 4, ONE, Kind::Writes, string::setex).or(string::plan_setex),
+    Command::new("PSETEX", 4, ONE, Kind::Writes, string::setex).or(string::plan_setex),
+    Command::new("GETSET", 3, ONE, Kind::Changes, string::getset).or(string::plan_getset),
+    Command::new("GETDEL", 2, ONE, Kind::Changes, string::getdel).or(string::plan_getdel),
+    Command::new("GETEX", -2, ONE, Kind::Changes, string::getex).or(string::plan_getex),
+    Command::new("DEL", -2, ALL, Kind::Changes, key::del).or(key::plan_del),
+    Command::new("UNLINK", -2, ALL, Kind::Changes, key::del).or(key::plan_del),
+    Command::new("EXISTS", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists),
+    Command::new("TOUCH", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists),
+    Command::new("STRLEN", 2, ONE, Kind::Reads, string::strlen).or(string::plan_strlen),
+    Command::new("TYPE", 2, ONE, Kind::Reads, key::type_of).or(key::plan_type_of),
+    Command::new("EXPIRE", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
+    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
+    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
+    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
+    Command::new("PERSIST", 2, ONE, Kind::Renews, expire::persist).or(expire::plan_persist),
+    Command::new("TTL", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
+    Command::new("PTTL", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
+    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
+    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
+    Command::new("MULTI", 1, NONE, Kind::Other, transaction::multi),
     Command::new("EXEC", 1, NONE, Kind::Connection, exec),
-    Command::new("DISCARD", 1, NONE, Kind::Other, connection::discard),
+    Command::new("DISCARD", 1, NONE, Kind::Other, transaction::discard),
     Command::new("WATCH", -2, ALL, Kind::Connection, transaction::watch),
     Command::new("UNWATCH", 1, NONE, Kind::Connection, transaction::unwatch),
-    Command::typed("SETNX", 3, Kind::Changes, transaction::setnx),
-    Command::typed("HSETNX", 4, Kind::Changes, transaction::hsetnx),
-    Command::typed("DELIFEQ", 3, Kind::Changes, transaction::delifeq),
-    Command::typed("DELEX", -2, Kind::Changes, transaction::delex),
-    Command::typed("SPOP", -2, Kind::Changes, transaction::pop),
-    Command::typed("ZPOPMIN", -2, Kind::Changes, transaction::pop),
-    Command::typed("ZPOPMAX", -2, Kind::Changes, transaction::pop),
+    Command::typed("SETNX", 3, Kind::Changes, string::setnx),
+    Command::typed("HSETNX", 4, Kind::Changes, hash::hsetnx),
+    Command::typed("DELIFEQ", 3, Kind::Changes, string::delifeq),
+    Command::typed("DELEX", -2, Kind::Changes, string::delex),
+    Command::typed("SPOP", -2, Kind::Changes, collection::pop),
+    Command::typed("ZPOPMIN", -2, Kind::Changes, collection::pop),
+    Command::typed("ZPOPMAX", -2, Kind::Changes, collection::pop),
     Command::typed("INCRBY", 3, Kind::Writes, string::incr),
     Command::typed("DECR", 2, Kind::Writes, string::incr),
     Command::typed("DECRBY", 3, Kind::Writes, string::incr),
     Command::typed("INCRBYFLOAT", 3, Kind::Writes, string::incrbyfloat),
-    Command::typed("HMSET", -4, Kind::Writes, collection::hset),
+    Command::typed("HMSET", -4, Kind::Writes, hash::hset),
     Command::typed("HMGET", -3, Kind::Reads, collection::get_many),
     Command::typed("HDEL", -3, Kind::Writes, collection::remove),
-    Command::typed("HINCRBY", 4, Kind::Writes, collection::hincrby),
-    Command::typed("HINCRBYFLOAT", 4, Kind::Writes, collection::hincrbyfloat),
+    Command::typed("HINCRBY", 4, Kind::Writes, hash::hincrby),
+    Command::typed("HINCRBYFLOAT", 4, Kind::Writes, hash::hincrbyfloat),
     Command::typed("HEXISTS", 3, Kind::Reads, collection::contains),
     Command::typed("HLEN", 2, Kind::Reads, collection::count),
-    Command::typed("HSTRLEN", 3, Kind::Reads, collection::hstrlen),
+    Command::typed("HSTRLEN", 3, Kind::Reads, hash::hstrlen),
     Command::typed("HKEYS", 2, Kind::Reads, collection::all),
     Command::typed("HVALS", 2, Kind::Reads, collection::all),
     Command::typed("HRANDFIELD", -2, Kind::Reads, collection::sample),
     Command::typed("HSCAN", -3, Kind::Reads, collection::scan),
     Command::typed("SREM", -3, Kind::Writes, collection::remove),
     Command::typed("SISMEMBER", 3, Kind::Reads, collection::contains),
-    Command::typed("SMISMEMBER", -3, Kind::Reads, collection::smismember),
+    Command::typed("SMISMEMBER", -3, Kind::Reads, set::smismember),
     Command::typed("SMEMBERS", 2, Kind::Reads, collection::all),
     Command::typed("SCARD", 2, Kind::Reads, collection::count),
     Command::typed("SRANDMEMBER", -2, Kind::Reads, collection::sample),
@@ -215,14 +215,14 @@ pub static COMMANDS: &[Command] = &[
     Command::new("SINTER", -2, ALL, Kind::Reads, set::combine),
     Command::new("SUNION", -2, ALL, Kind::Reads, set::combine),
     Command::new("SDIFF", -2, ALL, Kind::Reads, set::combine),
-    Command::new("GETRANGE", 4, ONE, Kind::Reads, key::getrange).or(string::getrange),
-    Command::new("SUBSTR", 4, ONE, Kind::Reads, key::getrange).or(string::getrange),
+    Command::new("GETRANGE", 4, ONE, Kind::Reads, string::getrange).or(string::plan_getrange),
+    Command::new("SUBSTR", 4, ONE, Kind::Reads, string::getrange).or(string::plan_getrange),
     Command::script("EVALSHA", Kind::Changes),
     Command::script("EVAL", Kind::Changes),
     Command::script("EVALSHA_RO", Kind::Reads),
     Command::script("EVAL_RO", Kind::Reads),
     Command::new("SCRIPT", -2, NONE, Kind::Connection, scripts::script),
-    Command::new("RENAME", 3, (1, 2, 1), Kind::Changes, rename::rename),
+    Command::new("RENAME", 3, (1, 2, 1), Kind::Changes, key::rename),
     Command::new("FLUSHDB", -1, NONE, Kind::Writes, databases::flushdb),
     Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
     Command::new("KEYS", 2, NONE, Kind::Reads, scan::keys),
@@ -383,19 +383,9 @@ const HANDLERS: Handlers = Handlers {
     },
 };
 
-/// `EXEC`
+/// `EXEC`. Its handler cannot name this table, which names the handler.
 fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
-    let transaction =
-        settings.transaction.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
-    let watch = settings.watch.take();
-    let batch = Batch::new(transaction.into_commands()?, HANDLERS, true);
-    match watch {
-        None => batch.advance(settings),
-        Some(Watch::Key(key, version)) => batch.advance_if(key, version, settings),
-        Some(Watch::Failed | Watch::Lost) => Err(Reply::Error(
-            "EXECABORT Transaction discarded because WATCH has failed.".to_owned(),
-        )),
-    }
+    transaction::exec(settings, HANDLERS)
 }
 
 /// Starts pipelined commands together. [`can_share_request`] holds for each.
@@ -453,7 +443,7 @@ impl Footprint {
         let keys = if step == 0 || last < first { 0 } else { (last - first) / step + 1 };
         Footprint {
             reads: matches!(kind, Kind::Reads | Kind::Changes)
-                || command.name == "SET" && key::set_reads(arguments),
+                || command.name == "SET" && string::set_reads(arguments),
             renews: kind == Kind::Renews,
             writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Renews),
             is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a TTL is sent as a TTL, and counts from when a replica applies it. As a deadline it
 //! could pass while the command waits, which would turn the command into a delete. Not here: how a
-//! deadline is stored (`expiry`).
+//! deadline is stored (`expire`).
 
 use bytes::Bytes;
 

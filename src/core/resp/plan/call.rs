@@ -8,9 +8,9 @@ use super::paged_reply::{Layout, List};
 use crate::key::Key;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, wrong_type};
-use crate::types::{Content, DataType};
+use crate::types::{Content, DataType, parse_integer};
 use crate::wire::{
-    Command, CommandError, CommandResult, Commands, Level, RunCommand, ScriptFailure,
+    Command, CommandError, CommandResult, Commands, Description, Level, RunCommand, ScriptFailure,
 };
 
 /// The translation of one Redis command.
@@ -72,6 +72,18 @@ impl Plan {
     ) -> PlanResult {
         let calls = vec![Call::new(settings.key(key)?, command, format)];
         Ok(Plan { calls, combine: Combine::Same })
+    }
+
+    /// One call for each of these keys.
+    pub fn each_key(
+        settings: &Settings,
+        keys: &[Bytes],
+        combine: Combine,
+        call: impl Fn(Key) -> Call,
+    ) -> PlanResult {
+        let calls =
+            keys.iter().map(|key| settings.key(key).map(&call)).collect::<Result<_, _>>()?;
+        Ok(Plan { calls, combine })
     }
 
     /// The same plan, as a serial operation if `is_serial`.
@@ -217,6 +229,27 @@ pub fn content(result: CommandResult) -> Option<Content> {
         CommandResult::Contents(mut contents) => contents.pop().flatten(),
         _ => None,
     }
+}
+
+/// The key that a result describes, if it exists.
+pub fn description(result: &CommandResult) -> Option<Description> {
+    if let CommandResult::Description(about) = result { *about } else { None }
+}
+
+/// The reply to an increment by an integer.
+pub fn integer(result: CommandResult, _: &Settings) -> Reply {
+    let sum = content(result).and_then(|it| parse_integer(&it.into_bytes()));
+    sum.map_or_else(Reply::misfit, Reply::Number)
+}
+
+/// The reply that gives the length of a content.
+pub fn length(result: CommandResult, _: &Settings) -> Reply {
+    Reply::Number(content(result).map_or(0, |it| it.into_bytes().len() as i64))
+}
+
+/// 1 if the condition was met, and otherwise 0.
+pub fn whether_met(result: CommandResult, _: &Settings) -> Reply {
+    Reply::Number((!matches!(result, CommandResult::Unmet(_) | CommandResult::Count(0))).into())
 }
 
 fn error_reply(error: CommandError, command: &Command) -> Reply {

@@ -1,10 +1,12 @@
-//! The commands on counters, hashes, sets and sorted sets.
+//! Runs plans. A [`Plan`] is the translation of a Redis command: it has the commands for the
+//! cluster, and says how their results become the reply.
 //!
-//! Each handler only translates: it returns a [`Plan`], which has the commands for the cluster and
-//! says how their results become the reply. So one handler serves a command on its own (`run`),
-//! and in a transaction or a pipeline, where the commands for a key travel together (`batch`).
+//! So one plan serves a command on its own (`run`), in a script (`call`), and in a transaction or a
+//! pipeline, where the commands for a key travel together (`batch`). `paged_reply` encodes the
+//! members of a collection as they arrive.
 //!
-//! Not here: what the commands do (`shard::types`).
+//! Not here: the plan of any Redis command (`commands`), and what the cluster does with it
+//! (`shard`).
 
 mod batch;
 mod call;
@@ -12,6 +14,8 @@ mod paged_reply;
 mod run;
 
 pub use batch::{Batch, Handlers};
-pub use call::{Call, Combine, Plan, PlanResult, content, standard};
+pub use call::{
+    Call, Combine, Plan, PlanResult, content, description, integer, length, standard, whether_met,
+};
 pub use paged_reply::{Layout, List};
 pub use run::{fetch, is_typed, read_first, request, results, start};

@@ -1,5 +1,5 @@
 //! `SENTINEL` and `ROLE`: every node acts as a sentinel, and as a primary. Not here: the events
-//! (`subscribe`).
+//! (`discovery::switches`).
 
 use super::{help, not_supported, topology};
 use crate::resp::discovery::topology::{Endpoint, Service, Topology};

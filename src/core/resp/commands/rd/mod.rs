@@ -1,5 +1,5 @@
 //! The `RD.` commands, which expose what Redis lacks: siblings, causal contexts, consistency levels
-//! and buckets.
+//! and buckets. `RD.WATCH` is in `watch`, and `RD.LEASE` in `leases`.
 
 pub mod leases;
 pub mod watch;

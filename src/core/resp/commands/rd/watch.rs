@@ -1,7 +1,7 @@
 //! `RD.WATCH`, which waits until a key has another version.
 //!
 //! Invariant: the client holds all state, so its next command can go to any node. Not here:
-//! `WATCH`, which guards a transaction (`types::exclusive`).
+//! `WATCH`, which guards a transaction (`transaction`).
 
 use data_encoding::BASE64URL_NOPAD;
 
