@@ -3,6 +3,8 @@
 mod differential;
 mod discovery;
 mod extremes;
+#[cfg(feature = "lua")]
+mod handlers;
 mod leases;
 mod limits;
 mod long_replies;
