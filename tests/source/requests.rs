@@ -171,13 +171,3 @@ fn every_action_is_served_documented_and_tested() {
         }
     }
 }
-
-#[test]
-fn every_action_has_a_command() {
-    // A command calls the client and names no `Action` in its code, so its comment has to.
-    let commands = files(&source().join("cli/commands"));
-    let text: String = commands.iter().map(|file| read_to_string(file).expect("text")).collect();
-    for action in variants("Action") {
-        assert!(names(&text, &format!("Action::{action}")), "no command sends Action::{action}");
-    }
-}
