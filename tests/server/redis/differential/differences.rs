@@ -24,7 +24,7 @@ pub const NEWER_COMMANDS: [&str; 4] = ["DELIFEQ", "DELEX", "RD.LEASE", "RD.WATCH
 
 /// The commands by which clients find a live node. A standalone Redis refuses them or means
 /// something else by them, so they are not compared. `discovery.rs` and the tests of
-/// `resp::failover` cover them, and `pubsub.rs` covers subscriptions.
+/// `resp::commands::failover` cover them, and `pubsub.rs` covers subscriptions.
 pub const FAILOVER_COMMANDS: [&str; 10] = [
     "SENTINEL",
     "ROLE",
