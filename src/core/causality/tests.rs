@@ -1,6 +1,6 @@
 //! Property tests of the laws of joins, and one readable script for each rule.
 //!
-//! The scripts are in `scripts/causality`. A script that guards a rule names it in its first line,
+//! The scripts are in `causality/testscripts`. A script that guards a rule names it in its first line,
 //! and runs a second time with that rule broken. It must then give another result, or it guards
 //! nothing.
 
@@ -223,7 +223,7 @@ impl goldenscript::Runner for ScriptRunner {
 }
 
 fn script(name: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/causality").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("causality/testscripts").join(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -246,7 +246,7 @@ const GUARDED: [(Rule, &str); 7] = [
 
 #[test]
 fn every_script_matches_its_golden_output() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/causality");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("causality/testscripts");
     let mut count = 0;
     for file in std::fs::read_dir(&dir).expect("the folder is there") {
         let path = file.expect("readable").path();

@@ -28,7 +28,7 @@
 //!
 //! Invariant: a request has exactly the same effects on both paths, in the same order. A test runs
 //! the same histories on both. Not here: the work itself (`put::fast_path`, `get::fast_path`,
-//! `forward::fast_path`, `replica_write`, `relay`, `get::fetch`, `types::replica`).
+//! `forward::fast_path`, `replica_write`, `relay`, `get::fetch`, `commands::replica`).
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@
 //! A *cell* is one member, or the string itself, together with its runs.
 //!
 //! Invariant: what a key shows depends only on its entries and the time, so replicas with equal
-//! entries agree. Not here: the commands (`wire::commands`), and running them (`shard::types`).
+//! entries agree. Not here: the commands (`wire::commands`), and running them (`shard::commands`).
 
 mod amount;
 mod cell;

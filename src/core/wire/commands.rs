@@ -2,7 +2,7 @@
 //!
 //! Several commands for one key travel as one [`Operation`](super::Operation), and are applied
 //! together. Not here: how the types are stored (`types`), and running the commands
-//! (`shard::types`).
+//! (`shard::commands`).
 
 mod rest;
 

@@ -1,7 +1,7 @@
 //! Leases: locks that end by themselves, and whose fencing numbers only grow.
 //!
 //! A lease is a string with a TTL, so it is replicated, moved and restored like any other key. Not
-//! here: running the commands (`shard::types::execution`).
+//! here: running the commands (`shard::execution`).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

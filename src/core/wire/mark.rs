@@ -1,7 +1,7 @@
 //! Marks: the claims and proposals of serial operations. They are stored as ordinary values under
 //! one subkey of their slot, so they are replicated, moved and restored like any other data.
 //!
-//! Not here: their bytes (`body`), and the protocol (`shard::types::serial`).
+//! Not here: their bytes (`body`), and the protocol (`shard::commands::paxos`).
 
 use crate::causality::{Delta, Dot, Resolve, RetiredActors, Unresolved, Value};
 use crate::key::Key;

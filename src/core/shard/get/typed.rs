@@ -3,7 +3,7 @@
 //! A survey only collects the replicas' clocks. Any other read that finds subkeys on a replica is
 //! handed over as well, because its plain values alone would be a wrong answer.
 //!
-//! Not here: the commands (`shard::types`).
+//! Not here: the commands (`shard::commands`).
 
 use bytes::Bytes;
 

@@ -1,7 +1,7 @@
 //! Requests on their way to the part that runs commands on counters and collections.
 //!
 //! Plain reads, overwrites and renewals become such requests when they meet a key with subkeys.
-//! Not here: running them (`shard::types`).
+//! Not here: running them (`shard::commands`).
 
 use std::time::Duration;
 

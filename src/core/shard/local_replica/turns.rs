@@ -2,7 +2,7 @@
 //! dots that this shard has used for them, and knows whether it may vote.
 //!
 //! Invariant: a turn enters the clock after all of its deltas. Not here: how a turn is decided
-//! (`types::serial`).
+//! (`commands::paxos`).
 
 use rand::RngExt;
 

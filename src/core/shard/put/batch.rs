@@ -1,7 +1,7 @@
 //! Replicates the batch of a typed request like any other write, and hands overwrites of typed keys
 //! over to the commands.
 //!
-//! Not here: making the batch (`shard::types`).
+//! Not here: making the batch (`shard::commands`).
 
 use bytes::Bytes;
 

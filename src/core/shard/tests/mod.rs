@@ -1,7 +1,7 @@
 //! Tests of shards in a small in-process cluster: golden scripts, and tests that scripts cannot
 //! express well.
 //!
-//! The scripts are in `scripts/shard`, and each begins with a comment that says what it shows. A
+//! The scripts are in `shard/testscripts`, and each begins with a comment that says what it shows. A
 //! script that guards a rule is run a second time with that rule broken. It must then end
 //! differently, or it guards nothing.
 
@@ -31,7 +31,7 @@ use crate::rules::{Rule, without};
 use script::ScriptRunner;
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/shard")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("shard/testscripts")
 }
 
 fn matches_golden(name: &str) -> bool {

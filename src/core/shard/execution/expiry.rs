@@ -94,7 +94,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Whether the key may have something to delete before commands run.
-    pub(in crate::shard::types) fn has_expired(&mut self) -> Result<bool, Stop> {
+    pub(in crate::shard) fn has_expired(&mut self) -> Result<bool, Stop> {
         let has_only_ttl_record =
             self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
         Ok(has_only_ttl_record && !self.unused_ttl_records()?.is_empty()
@@ -103,7 +103,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Whether a value, member or increment has expired by what this copy knows.
-    pub(in crate::shard::types) fn seems_expired(mut self) -> Result<bool, Stop> {
+    pub(in crate::shard) fn seems_expired(mut self) -> Result<bool, Stop> {
         self.hide_expired()?;
         Ok(self.hides_any())
     }
@@ -155,10 +155,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Deletes all that has expired.
-    pub(in crate::shard::types) fn delete_expired(
-        &mut self,
-        progress: &mut Progress,
-    ) -> Result<(), Stop> {
+    pub(in crate::shard) fn delete_expired(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         if let Some(ttl_records) = self.ttl_records_if_due()? {
             if progress.cursor.is_some() {
                 self.shorten_step();
@@ -324,7 +321,7 @@ impl<D: Disk> Execution<'_, D> {
 
     /// Hides all that has expired from the commands that follow. A key with more entries than one
     /// step can visit is hidden whole, which is nearly always right.
-    pub(in crate::shard::types) fn hide_expired(&mut self) -> Result<(), Stop> {
+    pub(in crate::shard) fn hide_expired(&mut self) -> Result<(), Stop> {
         let mut hidden =
             Hidden { dots: self.expired_plain_values().into_iter().collect(), rest: None };
         if let Some(ttl_records) = self.ttl_records_if_due()? {

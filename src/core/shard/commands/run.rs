@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use super::execution::{Draft, Execution, Stop};
 use super::group::{Group, Job, Stage};
 use crate::causality::DotSet;
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
+use crate::shard::execution::{Draft, Execution, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;

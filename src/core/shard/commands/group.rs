@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::execution::Progress;
 use super::turn::TurnState;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
+use crate::shard::execution::Progress;
 use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
 use crate::wire::CommandResult;
 

@@ -240,7 +240,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Deletes those of these runs that are still void, and that no other replica can continue.
-    pub(in crate::shard::types) fn delete_void_runs(&mut self, keys: &[Key]) {
+    pub(in crate::shard) fn delete_void_runs(&mut self, keys: &[Key]) {
         for key in keys {
             let (subkey, entry) = (Subkey::of(key).expect("the subkey of a run"), self.entry(key));
             let has_ended =

@@ -1,4 +1,4 @@
-//! The rounds in which a group decides a turn. `serial` describes the protocol.
+//! The rounds in which a group decides a turn. `paxos` describes the protocol.
 //!
 //! Invariant: a request is refused only while no proposal has its writes, or after that proposal is
 //! known to have lost. Otherwise its outcome is unknown, so it never takes effect twice.
@@ -13,13 +13,13 @@ use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
+use crate::shard::commands::group::{Group, Job, Stage};
+use crate::shard::commands::run::STEP_PAUSE;
+use crate::shard::commands::turn::Phase;
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
-use crate::shard::types::group::{Group, Job, Stage};
-use crate::shard::types::run::STEP_PAUSE;
-use crate::shard::types::turn::Phase;
 use crate::storage::Disk;
 use crate::wire::{Ballot, Command, FailureReason, Level, Mark, Options, StoreReason, WriteBatch};
 
@@ -75,13 +75,13 @@ impl<D: Disk> Shard<D> {
 
     /// Continues a group whose round or pause has ended. The local copy has all that the replicas
     /// had when they acknowledged that round.
-    pub(in crate::shard::types) fn continue_turn(&mut self, id: u64, group: Group) {
+    pub(in crate::shard::commands) fn continue_turn(&mut self, id: u64, group: Group) {
         self.types.behind.remove(&(group.slot(), id));
         self.in_turn(id, group, Self::next_step);
     }
 
     /// Asks a majority again, because the group cannot catch up with the one that has answered.
-    pub(in crate::shard::types) fn repeat_round(&mut self, id: u64, mut group: Group) {
+    pub(in crate::shard::commands) fn repeat_round(&mut self, id: u64, mut group: Group) {
         let phase = std::mem::take(&mut group.state().phase);
         if let Err(failed) = self.read(id, group, phase) {
             self.fail_group(id, failed.0, &failed.1);

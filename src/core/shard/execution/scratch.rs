@@ -183,7 +183,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Makes changes again that an earlier scratch copy had.
-    pub(in crate::shard::types) fn replay(&mut self, deltas: Vec<(Key, Delta<Value>)>) {
+    pub(in crate::shard) fn replay(&mut self, deltas: Vec<(Key, Delta<Value>)>) {
         for (key, delta) in deltas {
             delta.dots().for_each(|_| _ = self.mint());
             self.apply(key, delta);

@@ -8,24 +8,23 @@
 //!    clocks.
 //! 2. If one of them is ahead, the coordinator waits for the writes in flight, or pulls the slot
 //!    (`catch_up`).
-//! 3. The commands run on the local copy, which gives their results (`execution`).
+//! 3. The commands run on the local copy, which gives their results (`shard::execution`).
 //! 4. All that they have written is replicated as one batch (`replica`).
 //!
 //! The requests for a key that arrive during a survey form a *group*, which shares the next survey
 //! and one batch. So a hot key costs two round trips and one fsync for many requests.
 //!
-//! Serial requests form groups too, but agree with a majority on what they write (`serial`).
+//! Serial requests form groups too, but agree with a majority on what they write (`paxos`).
 //!
 //! Invariant: a request's survey begins after the request has arrived, and once a request has
 //! written anything it is never refused. Not here: how the types are stored (`crate::types`).
 
 mod answers;
 mod catch_up;
-mod execution;
 mod group;
+mod paxos;
 mod replica;
 mod run;
-mod serial;
 mod survey;
 mod sweep;
 mod turn;

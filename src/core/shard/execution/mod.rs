@@ -7,7 +7,7 @@
 //! The commands of a serial request run on a scratch copy instead (`scratch`), and all at once.
 //!
 //! Invariant: a command that fails has written nothing. Not here: bringing the copy up to date
-//! before, and replicating the batch afterwards (`types`).
+//! before, and replicating the batch afterwards (`commands`).
 
 mod cells;
 mod counters;

@@ -11,7 +11,7 @@ use crate::wire::{Command, CommandError, CommandResult, Condition, Expiry, Score
 impl<D: Disk> Execution<'_, D> {
     /// Runs all commands of a serial request at once, after deleting what has expired. It pauses
     /// only to build an order, and must then begin again.
-    pub(in crate::shard::types) fn run_serially(&mut self) -> Result<Vec<CommandResult>, Stop> {
+    pub(in crate::shard) fn run_serially(&mut self) -> Result<Vec<CommandResult>, Stop> {
         self.steps_given = self.core.config.members_per_transaction;
         self.steps = self.steps_given;
         self.run_whole().map_err(|stop| match stop {

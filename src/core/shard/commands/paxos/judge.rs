@@ -5,8 +5,8 @@
 use crate::causality::{Actor, Delta, Value};
 use crate::key::Key;
 use crate::shard::Shard;
-use crate::shard::types::execution::{Draft, Execution, Stop};
-use crate::shard::types::group::{Group, Job};
+use crate::shard::commands::group::{Group, Job};
+use crate::shard::execution::{Draft, Execution, Stop};
 use crate::storage::Disk;
 use crate::wire::{Command, FailureReason};
 

@@ -1,6 +1,6 @@
 //! How far a group of serial requests has got with the turn that it wants to decide.
 //!
-//! Not here: the protocol (`serial`).
+//! Not here: the protocol (`paxos`).
 
 use std::time::Duration;
 
