@@ -2,7 +2,7 @@
 //! become HTTP responses.
 //!
 //! ```text
-//! head ─▶ guard ─▶ route ─▶ reads, writes, batch_lines, changes ─▶ the node ─▶ response
+//! head ─▶ guard ─▶ route ─▶ reads, writes, batch_lines, … ─▶ the node ─▶ response
 //! ```
 //!
 //! | file | holds |
@@ -21,7 +21,7 @@
 //! | `renewals` | changes of a key's TTL |
 //! | `typed` | counters, maps, sets and sorted sets |
 //! | `batch_lines` | requests in a batch, one per line |
-//! | `changes` | plans and changes of the ring |
+//! | `ring_changes` | plans and changes of the ring |
 //! | `policies` | changes of bucket policies |
 //! | `console` | the files of the browser console |
 //! | `problem` | the common form of all errors |
@@ -33,7 +33,6 @@
 //! (`server`), and the JSON of answers (`render`).
 
 pub(crate) mod batch_lines;
-pub(crate) mod changes;
 pub(crate) mod conditional;
 pub(crate) mod console;
 pub(crate) mod content;
@@ -52,6 +51,7 @@ pub(crate) mod problem;
 pub(crate) mod query;
 pub(crate) mod reads;
 pub(crate) mod renewals;
+pub(crate) mod ring_changes;
 pub(crate) mod route;
 pub(crate) mod typed;
 pub(crate) mod writes;

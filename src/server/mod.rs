@@ -21,6 +21,8 @@ mod cluster;
 mod console_proxy;
 mod data;
 mod drivers;
+#[cfg(feature = "http")]
+mod http;
 mod listener;
 mod metrics;
 mod network;

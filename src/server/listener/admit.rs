@@ -114,7 +114,9 @@ impl Caller {
                 let context = Arc::clone(context);
                 rt::spawn(async move {
                     let (stream, access) = (self.stream, self.access);
-                    if let Err(error) = super::http::serve(stream, access, context, permit).await {
+                    if let Err(error) =
+                        crate::server::http::serve(stream, access, context, permit).await
+                    {
                         log::debug!("an HTTP connection ended: {error}");
                     }
                 })

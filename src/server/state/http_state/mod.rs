@@ -1,6 +1,6 @@
 //! The state that all connections of the HTTP front share.
 //!
-//! Not here: serving the connections (`listener/http`).
+//! Not here: serving the connections (`server/http`).
 
 mod body_budget;
 

@@ -2,7 +2,7 @@
 
 use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
-use crate::http::{FullResponse, changes, json, policies};
+use crate::http::{FullResponse, json, policies, ring_changes};
 use crate::render;
 use crate::ring::steps::SettingChange;
 use crate::wire::{Answer, ClusterRequest, Request, Response};
@@ -25,7 +25,7 @@ pub(super) async fn change(
         Ok(Response::Answer(Answer::Changed(changed))) => Ok(json(render::json_line(&changed))),
         Ok(Response::Answer(Answer::Undecided(why))) => Err(policies::undecided(why)),
         Ok(_) => Err(Problem::wrong_answer()),
-        Err(Some(problem)) => Err(changes::refused(problem)),
+        Err(Some(problem)) => Err(ring_changes::refused(problem)),
         Err(None) => {
             Err(policies::undecided("this node stopped before it could answer".to_owned()))
         }

@@ -2,7 +2,7 @@
 # Measures a join: how long it takes without data, and how it delays requests with data and load.
 # With two binaries, their clusters are measured in turns.
 #
-#   tools/join.sh NODES BINARY [SECOND_BINARY]
+#   tools/bench/join.sh NODES BINARY [SECOND_BINARY]
 #
 # ROUNDS   how often each is measured; the tables have the medians (3)
 # KEYS     the keys of 100 bytes in the join under load; 0 skips that join (100000)
@@ -18,7 +18,7 @@ export LC_ALL=C
 fail() { echo "error: $*" >&2; exit 1; }
 
 if [ $# -lt 2 ] || [ $# -gt 3 ] || ! [[ $1 =~ ^[1-9][0-9]*$ ]]; then
-    echo "usage: tools/join.sh NODES BINARY [SECOND_BINARY]" >&2
+    echo "usage: tools/bench/join.sh NODES BINARY [SECOND_BINARY]" >&2
     exit 2
 fi
 count=$1

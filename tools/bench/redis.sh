@@ -2,13 +2,13 @@
 # Redis with two replicas beside three nodes of Ringdove, measured in turns by redis-benchmark,
 # which treats both alike.
 #
-#   tools/redis.sh [REQUESTS] [ROUNDS]             200000 3
-#   tools/redis.sh pipeline [REQUESTS] [ROUNDS]    only Ringdove: other commands beside SET, pipelined on one connection
+#   tools/bench/redis.sh [REQUESTS] [ROUNDS]             200000 3
+#   tools/bench/redis.sh pipeline [REQUESTS] [ROUNDS]    only Ringdove: other commands beside SET, pipelined on one connection
 #
 # Needs the package redis-server. RINGDOVE names the binary; an optimised one is built when it is
 # unset.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 MODE=beside
 if [ "${1:-}" = pipeline ]; then
     MODE=pipeline

@@ -23,8 +23,8 @@ use crate::http::reads::{self, Form, KeyRead};
 use crate::http::route::{Route, View};
 use crate::http::writes::{self, WriteSummary};
 use crate::http::{
-    self, FullResponse, changes, conditional, console, content, guard, json, leases, negotiation,
-    openapi, renewals,
+    self, FullResponse, conditional, console, content, guard, json, leases, negotiation, openapi,
+    renewals, ring_changes,
 };
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, Volume};
@@ -361,12 +361,12 @@ async fn cluster(
 }
 
 async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
-    let changes = changes::plan(body)?;
+    let changes = ring_changes::plan(body)?;
     let request = wire::Request::Cluster(ClusterRequest::Plan(changes.clone()));
     let plan = match ask(context, request).await {
         Ok(wire::Response::ClusterAnswer(ClusterAnswer::Plan(plan))) => plan,
         Ok(_) => return Err(Problem::wrong_answer()),
-        Err(problem) => return Err(problem.map_or_else(Problem::stopping, changes::refused)),
+        Err(problem) => return Err(problem.map_or_else(Problem::stopping, ring_changes::refused)),
     };
     let bytes = match question(context, Question::Status).await? {
         Answer::Status(status) => (status.bytes > 0).then_some(status.bytes),
@@ -377,14 +377,16 @@ async fn plan(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Pro
 }
 
 async fn apply(context: &RequestContext, body: &[u8]) -> Result<FullResponse, Problem> {
-    match ask(context, changes::apply(body)?).await {
+    match ask(context, ring_changes::apply(body)?).await {
         Ok(wire::Response::Answer(Answer::Changed(changed))) => {
             Ok(json(render::json_line(&changed)))
         }
-        Ok(wire::Response::Answer(Answer::Undecided(why))) => Err(changes::undecided(why)),
+        Ok(wire::Response::Answer(Answer::Undecided(why))) => Err(ring_changes::undecided(why)),
         Ok(_) => Err(Problem::wrong_answer()),
-        Err(Some(problem)) => Err(changes::refused(problem)),
-        Err(None) => Err(changes::undecided("this node stopped before it could answer".to_owned())),
+        Err(Some(problem)) => Err(ring_changes::refused(problem)),
+        Err(None) => {
+            Err(ring_changes::undecided("this node stopped before it could answer".to_owned()))
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 # How long requests take while nodes stop, are slow, come back and join, and when there are too many
 # requests.
 #
-#   tools/stress.sh [SECONDS] [ROUNDS]      5 3
+#   tools/bench/stress.sh [SECONDS] [ROUNDS]      5 3
 #
 # Three nodes, and a fourth that joins. Each round first measures how many requests the nodes can
 # take, and then has an open loop with half as many. For the overload the nodes get a quarter of one
@@ -13,7 +13,7 @@
 # CLIENT     the binary that measures (the same)
 # PORTS      four free ports on loopback
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 LENGTH=${1:-5}
 ROUNDS=${2:-3}
 if [ -z "${RINGDOVE:-}" ]; then

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
-use crate::http::changes;
 use crate::http::problem::Problem;
+use crate::http::ring_changes;
 use crate::http::typed::errors::wrong_type;
 use crate::http::writes;
 use crate::key::Key;
@@ -112,7 +112,7 @@ impl Deadline {
                 writes::stalled(operation, repeatable)
             }
             SideEffect::Ring => {
-                changes::undecided("a thread of this node does not answer".to_owned())
+                ring_changes::undecided("a thread of this node does not answer".to_owned())
             }
         })
     }

@@ -2,12 +2,12 @@
 # Compares the cost of a request in two builds of Ringdove: three nodes of each, measured in turns
 # with 64 connections.
 #
-#   tools/builds.sh FIRST_BINARY SECOND_BINARY [ROUNDS] [SECONDS]      9 2
+#   tools/bench/builds.sh FIRST_BINARY SECOND_BINARY [ROUNDS] [SECONDS]      9 2
 #
 # PORT   the first of six free ports on loopback
 set -euo pipefail
-[ $# -ge 2 ] || { echo "usage: tools/builds.sh FIRST_BINARY SECOND_BINARY [ROUNDS] [SECONDS]" >&2; exit 2; }
-# shellcheck source=tools/turns.sh
+[ $# -ge 2 ] || { echo "usage: tools/bench/builds.sh FIRST_BINARY SECOND_BINARY [ROUNDS] [SECONDS]" >&2; exit 2; }
+# shellcheck source=tools/bench/turns.sh
 source "$(dirname "$0")/turns.sh"
 
 # One client for both, so that only the nodes differ.
