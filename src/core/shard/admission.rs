@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Shard;
 use super::event::Now;
 use super::get::Purpose;
-use super::in_flight::typed::{ReplyForm, TypedRequest, timeout_ms};
+use super::in_flight::typed::{ReplyForm, TypedRequest};
 use super::metrics::Metrics;
 use super::replies::{Head, ReplyTo};
 use super::watch::WatchTerms;
@@ -145,19 +145,6 @@ impl<D: Disk> Shard<D> {
         forwards.forward(&mut self.core, reply_to, token, request);
     }
 
-    /// Passes on a request that has had no effect, because a new ring has taken its key from this
-    /// node. The request keeps its `deadline`.
-    pub(super) fn pass_on(&mut self, reply_to: ReplyTo, mut request: Request, deadline: Duration) {
-        let token = Token::of(request.spec().keyed().expect("a request about a key").key);
-        // A member that has forwarded the request tries the next replica by itself.
-        if !matches!(reply_to, ReplyTo::Client(_)) {
-            return self.core.refuse(reply_to, token, FailureReason::NotAReplicaAfterRead);
-        }
-        let hop = request.hop_mut().expect("a request about a key");
-        *hop.timeout_ms = timeout_ms(self.core.now.elapsed, deadline);
-        self.forward(reply_to, token, request);
-    }
-
     /// Refuses a request that this shard has no room for, or that no replica would accept. Returns
     /// the dots that the answer to a read must cover; for other requests the set is empty.
     fn check_request(
@@ -233,6 +220,7 @@ impl<D: Disk> Shard<D> {
                 {
                     let deadline = core.now.elapsed + core.config.timeout(*timeout_ms);
                     return self
+                        .coordinator()
                         .begin_typed(TypedRequest::overwrite(reply_to, write, deadline), None);
                 }
                 self.puts.coordinate(core, &mut self.hints, reply_to, write);
@@ -258,7 +246,7 @@ impl<D: Disk> Shard<D> {
                     Action::Commands(commands) => {
                         let deadline = core.now.elapsed + core.config.timeout(operation.timeout_ms);
                         let to = (reply_to, ReplyForm::Results);
-                        self.begin_typed(
+                        self.coordinator().begin_typed(
                             TypedRequest::writing(to, write, commands, deadline),
                             None,
                         );

@@ -111,7 +111,11 @@ impl<D: Disk> Shard<D> {
         self.core.slow_peers.on_message(sender);
         self.newest_ring_of(sender, slot, epoch);
         let scope = Options::from_flags(header.flags).scope();
-        let taken = self.on_batch_fast(sender, Head { slot, token, request, epoch, scope }, &batch);
+        let taken = self.coordinator().on_batch_fast(
+            sender,
+            Head { slot, token, request, epoch, scope },
+            &batch,
+        );
         if taken {
             self.core.metrics.fast += 1;
             self.run_ready();

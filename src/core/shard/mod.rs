@@ -30,7 +30,8 @@
 //! - `relay` passes a write from another zone on to the replicas of this one.
 //! - `forward` passes a request on to a replica of its key.
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
-//! - `types` runs the commands on counters, hashes, sets and sorted sets, and serial operations.
+//! - `commands` coordinates the commands on data types and the serial operations, and `execution`
+//!   says what each of them does.
 //! - `read_repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
 //! - `handoff` keeps outgoing slots until their new replicas have the data.
 //! - `actor_gc` retires actor IDs that are out of use.
@@ -103,7 +104,7 @@ use crate::wire::{HintStats, LogStats, ScriptEngine};
 use self::core::Core;
 use actor_gc::ActorVotes;
 use anti_entropy::AntiEntropy;
-use commands::Types;
+use commands::Coordinator;
 use compactor::Compactor;
 use expiry::Removals;
 use feed::Feeds;
@@ -158,8 +159,8 @@ pub struct Shard<D: Disk> {
     compactor: Compactor,
     /// The removal of expired values.
     removals: Removals,
-    /// The commands on counters and collections.
-    types: Types,
+    /// The commands on data types, and the serial operations.
+    commands: commands::State,
     /// The watches that this shard coordinates.
     watches: Watches,
     /// The watches that were forwarded to a replica. They are no load, unlike other forwards.
@@ -187,11 +188,24 @@ impl<D: Disk> Shard<D> {
             actor_votes: ActorVotes::default(),
             compactor: Compactor::default(),
             removals: Removals::default(),
-            types: Types::default(),
+            commands: commands::State::default(),
             watches: Watches::default(),
             forwarded_watches: Forwards::default(),
             feeds: Feeds::default(),
             core: Core::new(store, config),
+        }
+    }
+
+    /// The coordinator of commands, with the parts that it uses.
+    fn coordinator(&mut self) -> Coordinator<'_, D> {
+        Coordinator {
+            state: &mut self.commands,
+            core: &mut self.core,
+            gets: &mut self.gets,
+            puts: &mut self.puts,
+            hints: &mut self.hints,
+            forwards: &mut self.forwards,
+            anti_entropy: &mut self.anti_entropy,
         }
     }
 
@@ -230,11 +244,10 @@ impl<D: Disk> Shard<D> {
         let wake = self.next_wake().map(|(wake, _)| wake);
         let compaction = self.compactor.next_deadline(&self.core);
         let removal = self.removals.next_deadline(&self.core);
-        let sweep = self.types.sweeper.next_deadline(&self.core);
+        let sweep = self.commands.next_deadline(&self.core);
         let next = [
             wake,
             sweep,
-            self.next_sweep_of_marks(),
             self.next_fast_path_timer(),
             self.next_wait_timer(),
             round,

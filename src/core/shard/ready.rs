@@ -48,11 +48,13 @@ impl<D: Disk> Shard<D> {
                     self.note_copying();
                 }
                 Ready::Renew(renewing) => self.write_renewal(*renewing),
-                Ready::Typed(typed) => self.begin_typed(typed.0, typed.1),
-                Ready::Surveyed(id, survey) => self.on_surveyed(id, survey),
-                Ready::Voted(id, clocks) => self.on_voted(id, clocks),
-                Ready::GroupAnswered(id, response) => self.on_group_answered(id, *response),
-                Ready::NextInQueue(slot) => self.start_queued(slot),
+                Ready::Typed(typed) => self.coordinator().begin_typed(typed.0, typed.1),
+                Ready::Surveyed(id, survey) => self.coordinator().on_surveyed(id, survey),
+                Ready::Voted(id, clocks) => self.coordinator().on_voted(id, clocks),
+                Ready::GroupAnswered(id, response) => {
+                    self.coordinator().on_group_answered(id, *response)
+                }
+                Ready::NextInQueue(slot) => self.coordinator().start_queued(slot),
                 Ready::KeyChanged(token) => self.on_key_changed(token),
                 Ready::WatchRead(id, response) => self.on_watch_read(id, *response),
                 Ready::JournalChanged => self.feeds.on_journal_changed(&mut self.core),

@@ -69,7 +69,12 @@ impl<D: Disk> Shard<D> {
             let operation = Operation::new(put.key, Action::Renew(renew))
                 .with_level(put.level, put.strict)
                 .with_options(options);
-            return self.pass_on(reply_to, Request::Operation(operation), deadline);
+            return self.forwards.pass_on(
+                &mut self.core,
+                reply_to,
+                Request::Operation(operation),
+                deadline,
+            );
         }
         // Another renewal may have been minted here during the read. This one must replace it, so
         // that renewals through one node are ordered, and a value has at most one renewal of each

@@ -40,8 +40,8 @@ macro_rules! each_list {
             $shard.hints.deliveries.$method($($argument),*),
             $shard.anti_entropy.exchanges.$method($($argument),*),
             $shard.scrub.repairs.$method($($argument),*),
-            $shard.types.groups.$method($($argument),*),
-            $shard.types.held_acks.$method($($argument),*),
+            $shard.commands.groups.$method($($argument),*),
+            $shard.commands.held_acks.$method($($argument),*),
         ]
     };
 }
@@ -151,7 +151,7 @@ impl<D: Disk> Shard<D> {
             }
             Payload::Peer(message) => self.on_peer_message(from, head, message),
             Payload::Wait(message) => self.on_wait_message(from, head, message),
-            Payload::WriteBatch(batch) => self.on_batch(from, head, batch),
+            Payload::WriteBatch(batch) => self.coordinator().on_batch(from, head, batch),
             // The server delivers messages to subscribers, and gives none to a shard.
             Payload::Publish(_) => {}
             Payload::Relay(relay) => {
@@ -224,7 +224,7 @@ impl<D: Disk> Shard<D> {
             }
             PeerMessage::Page(page) => {
                 self.anti_entropy.on_page(core, from, head, page);
-                self.on_clock_grown(head.slot);
+                self.coordinator().on_clock_grown(head.slot);
             }
             PeerMessage::Inspect(inspect) => on_inspect(core, &self.hints, from, head, inspect),
             PeerMessage::Inspected(inspected) => {
@@ -293,10 +293,10 @@ impl<D: Disk> Shard<D> {
                 self.puts.on_view(core, view, id, put, has_new_zone);
             } else if let Some(get) = self.gets.waiting.take(id) {
                 self.gets.on_view(core, view, id, get);
-            } else if let Some(group) = self.types.groups.take(id) {
+            } else if let Some(group) = self.commands.groups.take(id) {
                 match has_new_set(group.slot()) {
-                    true => self.on_group_view(id, group, view),
-                    false => self.types.groups.restore(id, group),
+                    true => self.coordinator().on_group_view(id, group, view),
+                    false => self.commands.groups.restore(id, group),
                 }
             }
         }
@@ -360,10 +360,10 @@ impl<D: Disk> Shard<D> {
             self.anti_entropy.exchange_lost(core, id, exchange, from);
         } else if let Some(repair) = self.scrub.repairs.take(id) {
             self.scrub.on_peer_lost(core, id, repair, from);
-        } else if let Some(group) = self.types.groups.take(id) {
-            self.on_group_peer_lost(id, group, from);
-        } else if let Some(held) = self.types.held_acks.take(id) {
-            self.on_held_peer_lost(id, held, from);
+        } else if let Some(group) = self.commands.groups.take(id) {
+            self.coordinator().on_group_peer_lost(id, group, from);
+        } else if let Some(held) = self.commands.held_acks.take(id) {
+            self.coordinator().on_held_peer_lost(id, held, from);
         }
     }
 
@@ -388,10 +388,10 @@ impl<D: Disk> Shard<D> {
             self.anti_entropy.end_exchange(core, id, &exchange);
         } else if let Some(repair) = self.scrub.repairs.take(id) {
             self.scrub.ask_next_replica(core, id, repair);
-        } else if let Some(group) = self.types.groups.take(id) {
-            self.on_group_timer(id, group);
-        } else if let Some(held) = self.types.held_acks.take(id) {
-            self.on_held_timer(id, held);
+        } else if let Some(group) = self.commands.groups.take(id) {
+            self.coordinator().on_group_timer(id, group);
+        } else if let Some(held) = self.commands.held_acks.take(id) {
+            self.coordinator().on_held_timer(id, held);
         } else {
             scheduling_fault("a request with a timer is in none of the waiting lists");
             each_list!(self.remove(id));
@@ -440,8 +440,8 @@ impl<D: Disk> Shard<D> {
         self.anti_entropy.trim_deletes(&mut self.core);
         self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
-        self.sweep();
-        self.sweep_marks();
+        self.coordinator().sweep();
+        self.coordinator().sweep_marks();
         let gets = &self.gets;
         let corrupt = self.compactor.step(&mut self.core, |victims| gets.needs_segments(victims));
         if let Some(hint) = corrupt {

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
+use super::Coordinator;
 use super::group::{Group, Job};
 use crate::causality::{DotSet, Meta, Value};
 use crate::ring::{Slot, Token};
-use crate::shard::Shard;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
 use crate::shard::replies::ReplyTo;
@@ -56,11 +56,11 @@ fn counter_reply(
     })
 }
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Forgets a group. Its requests are the caller's to answer.
     pub(super) fn end_group(&mut self, id: u64, slot: Slot) {
-        self.types.groups.remove(id);
-        self.types.behind.remove(&(slot, id));
+        self.state.groups.remove(id);
+        self.state.behind.remove(&(slot, id));
         self.leave_queue(id, slot);
     }
 
@@ -76,13 +76,13 @@ impl<D: Disk> Shard<D> {
     /// they have written something.
     pub(super) fn pass_on_group(&mut self, id: u64, group: Group) {
         self.end_group(id, group.slot());
-        self.types.surveys.remove(&(group.token, id));
+        self.state.surveys.remove(&(group.token, id));
         for job in group.finished.into_iter().chain(group.jobs) {
             let (reply_to, deadline) = (job.request.reply_to, job.request.deadline);
             if job.request.has_written || matches!(job.request.form, ReplyForm::Sweep(_)) {
                 self.fail_job(job, group.token, FailureReason::NotAReplicaAfterRead);
             } else if let Some(request) = job.request.into_request() {
-                self.pass_on(reply_to, request, deadline);
+                self.forwards.pass_on(self.core, reply_to, request, deadline);
             }
         }
     }
@@ -100,7 +100,7 @@ impl<D: Disk> Shard<D> {
 
     fn respond(&mut self, reply_to: ReplyTo, token: Token, response: Response) {
         match reply_to {
-            ReplyTo::Sweeper => self.types.sweeper.on_finished(token),
+            ReplyTo::Sweeper => self.state.sweeper.on_finished(token),
             _ => self.core.reply(reply_to, token, response),
         }
     }
@@ -196,16 +196,9 @@ impl<D: Disk> Shard<D> {
     /// Repeats a plain read of a key that has turned out to have neither members nor increments.
     fn read_plain(&mut self, reply_to: ReplyTo, group: &Group, (mut read, floor): (Read, DotSet)) {
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(group.token.slot())) {
-            return self.pass_on(reply_to, Request::Get(read), group.deadline);
+            return self.forwards.pass_on(self.core, reply_to, Request::Get(read), group.deadline);
         }
         read.get.timeout_ms = timeout_ms(self.core.now.elapsed, group.deadline);
-        self.gets.coordinate(
-            &mut self.core,
-            reply_to,
-            group.token,
-            read,
-            floor,
-            Purpose::ShowPlain,
-        );
+        self.gets.coordinate(self.core, reply_to, group.token, read, floor, Purpose::ShowPlain);
     }
 }

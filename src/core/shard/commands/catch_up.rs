@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
+use super::Coordinator;
 use super::group::{Group, Stage};
 use crate::ring::{MemberNumber, Slot, View};
 use crate::rules::{Rule, holds};
-use crate::shard::Shard;
 use crate::storage::Disk;
 use crate::wire::FailureReason;
 
@@ -20,7 +20,7 @@ const IN_FLIGHT_WAIT: Duration = Duration::from_millis(2);
 /// The interval at which a pull that has ended without the missing writes is repeated.
 pub(super) const PULL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Runs a group's commands if the local copy is up to date, and otherwise lets it wait.
     pub(super) fn catch_up(&mut self, id: u64, mut group: Group) {
         let (slot, now) = (group.token.slot(), self.core.now.elapsed);
@@ -47,15 +47,15 @@ impl<D: Disk> Shard<D> {
                 if has_gap {
                     self.pull_for(&group);
                 }
-                self.types.behind.insert((slot, id));
-                self.types.groups.rearm(id, now + IN_FLIGHT_WAIT);
-                return self.types.groups.restore(id, group);
+                self.state.behind.insert((slot, id));
+                self.state.groups.rearm(id, now + IN_FLIGHT_WAIT);
+                return self.state.groups.restore(id, group);
             }
         };
         if !group.survey.ahead.is_empty() && now < until {
-            return self.types.groups.restore(id, group);
+            return self.state.groups.restore(id, group);
         }
-        self.types.behind.remove(&(slot, id));
+        self.state.behind.remove(&(slot, id));
         let (missed, (answered, needed)) = (group.survey.ahead.len(), group.survey.answered);
         if missed > 0 {
             let answered = answered.saturating_sub(missed as u8).min(needed.saturating_sub(1));
@@ -78,17 +78,17 @@ impl<D: Disk> Shard<D> {
     fn pull_for(&mut self, group: &Group) {
         // One at a time, because the first replica often has all that the others have.
         if let Some((member, _)) = group.survey.ahead.first() {
-            self.anti_entropy.pull_now(&mut self.core, group.token.slot(), *member);
+            self.anti_entropy.pull_now(self.core, group.token.slot(), *member);
         }
     }
 
     /// Continues the groups and acknowledgements that waited for writes in a slot.
     pub(in crate::shard) fn on_clock_grown(&mut self, slot: Slot) {
-        let behind = self.types.behind.range((slot, 0)..=(slot, u64::MAX));
+        let behind = self.state.behind.range((slot, 0)..=(slot, u64::MAX));
         for id in Vec::from_iter(behind.map(|(_, id)| *id)) {
-            if let Some(group) = self.types.groups.take(id) {
+            if let Some(group) = self.state.groups.take(id) {
                 self.catch_up(id, group);
-            } else if let Some(held) = self.types.held_acks.take(id) {
+            } else if let Some(held) = self.state.held_acks.take(id) {
                 self.release_if_covered(id, held);
             }
         }
@@ -108,13 +108,13 @@ impl<D: Disk> Shard<D> {
                 group.survey.ahead.retain(|(_, theirs)| !theirs.is_within(clock));
                 self.pull_for(&group);
                 let next = now + PULL_INTERVAL;
-                self.types.groups.rearm(id, if until > now { next.min(until) } else { next });
+                self.state.groups.rearm(id, if until > now { next.min(until) } else { next });
                 self.catch_up(id, group);
             }
             // The read and the write have their own timers, and always end.
             Stage::Surveying | Stage::Writing => {
-                self.types.groups.rearm(id, self.timer_after(&group));
-                self.types.groups.restore(id, group);
+                self.state.groups.rearm(id, self.timer_after(&group));
+                self.state.groups.restore(id, group);
             }
         }
     }
@@ -123,12 +123,12 @@ impl<D: Disk> Shard<D> {
     pub(in crate::shard) fn on_group_view(&mut self, id: u64, group: Group, view: &View) {
         match group.stage {
             // The write goes on with the new replicas.
-            Stage::Writing => self.types.groups.restore(id, group),
+            Stage::Writing => self.state.groups.restore(id, group),
             _ if !view.is_replica(group.token.slot()) => self.pass_on_group(id, group),
             // The replica that is ahead may have left the set, and may drop its copy.
             Stage::CatchingUp(_) => self.begin_survey(id, group),
             Stage::Gathering | Stage::Queued | Stage::Surveying | Stage::Paused => {
-                self.types.groups.restore(id, group)
+                self.state.groups.restore(id, group)
             }
         }
     }
@@ -143,7 +143,7 @@ impl<D: Disk> Shard<D> {
         let is_awaited = group.survey.ahead.iter().any(|(member, _)| *member == lost);
         match group.stage {
             Stage::CatchingUp(_) if is_awaited => self.begin_survey(id, group),
-            _ => self.types.groups.restore(id, group),
+            _ => self.state.groups.restore(id, group),
         }
     }
 }

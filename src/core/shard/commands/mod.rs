@@ -1,4 +1,4 @@
-//! Coordinates the commands on counters, hashes, sets and sorted sets.
+//! Coordinates commands: those on data types, conditional writes, leases and scripts.
 //!
 //! ```text
 //! requests ─▶ survey (`get`) ─▶ catch up ─▶ run locally ─▶ write batch (`put`) ─▶ answers
@@ -32,9 +32,16 @@ mod turn;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::anti_entropy::AntiEntropy;
+use super::core::Core;
+use super::forward::Forwards;
+use super::get::Gets;
+use super::hints::Hints;
 use super::in_flight::waiting::Waiting;
+use super::put::Puts;
 use crate::causality::DotSet;
 use crate::ring::{Epoch, Slot, Token};
+use crate::storage::Disk;
 
 use group::{Group, OpenSurvey};
 use replica::HeldAck;
@@ -42,7 +49,7 @@ use sweep::Sweeper;
 
 /// The typed requests that a shard coordinates, and the batches that it has yet to acknowledge.
 #[derive(Debug, Default)]
-pub(super) struct Types {
+pub(super) struct State {
     pub(super) groups: Waiting<Group>,
     /// The surveys in flight, by their key's token and their group's ID.
     surveys: BTreeMap<(Token, u64), OpenSurvey>,
@@ -51,13 +58,29 @@ pub(super) struct Types {
     behind: BTreeSet<(Slot, u64)>,
     /// For some slots, a clock that all replicas of the set with this epoch have on their disks.
     stable: BTreeMap<Slot, (Epoch, DotSet)>,
-    pub(super) sweeper: Sweeper,
+    sweeper: Sweeper,
     /// The groups of serial requests in each slot. Only the first one runs.
     queues: BTreeMap<Slot, VecDeque<u64>>,
     next_sweep_of_marks: Duration,
 }
 
-impl Types {
+/// The state of the commands, and the parts that they use, for one event.
+pub(super) struct Coordinator<'a, D: Disk> {
+    pub(super) state: &'a mut State,
+    pub(super) core: &'a mut Core<D>,
+    pub(super) gets: &'a mut Gets,
+    pub(super) puts: &'a mut Puts,
+    pub(super) hints: &'a mut Hints,
+    pub(super) forwards: &'a mut Forwards,
+    pub(super) anti_entropy: &'a mut AntiEntropy,
+}
+
+impl State {
+    /// When the next background work is due. Requests have their own timers.
+    pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        self.sweeper.next_deadline(core).into_iter().chain(self.next_sweep_of_marks(core)).min()
+    }
+
     /// A clock of a slot that all replicas of the set with this epoch have, if one is known.
     fn stable_clock(&self, slot: Slot, epoch: Epoch) -> Option<&DotSet> {
         self.stable.get(&slot).filter(|(since, _)| *since == epoch).map(|(_, clock)| clock)

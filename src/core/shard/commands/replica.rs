@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use super::Coordinator;
 use super::catch_up::PULL_INTERVAL;
 use crate::causality::{Delta, DotSet, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Scope, Token};
-use crate::shard::Shard;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
@@ -33,12 +33,12 @@ pub(in crate::shard) struct HeldAck {
     deadline: Duration,
 }
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Applies a coordinator's batch, or keeps it as hints.
     pub(in crate::shard) fn on_batch(&mut self, from: MemberNumber, head: Head, batch: WriteBatch) {
         let head = Head { scope: Scope::of_local(batch.local), ..head };
         if let Some(owed_to) = batch.owed_to {
-            return self.hints.on_keep_hints(&mut self.core, from, head, owed_to, batch.deltas);
+            return self.hints.on_keep_hints(self.core, from, head, owed_to, batch.deltas);
         }
         if let Some(decline) = self.reason_to_decline(head, &batch) {
             return self.core.send(from, head, PeerMessage::Declined(decline));
@@ -68,8 +68,8 @@ impl<D: Disk> Shard<D> {
         let (id, now) = (self.core.ids.draw(), self.core.now.elapsed);
         let deadline = now + self.core.config.timeout_default;
         let held = HeldAck { coordinator: from, head, vote, needs: batch.needs, deadline };
-        self.types.held_acks.insert(id, now + IN_FLIGHT_WAIT, 0, held);
-        self.types.behind.insert((head.slot, id));
+        self.state.held_acks.insert(id, now + IN_FLIGHT_WAIT, 0, held);
+        self.state.behind.insert((head.slot, id));
     }
 
     fn apply_batch(&mut self, token: Token, deltas: Vec<(Key, Delta<Value>)>) {
@@ -97,7 +97,7 @@ impl<D: Disk> Shard<D> {
         // Every reason to decline or to hold the acknowledgement leads to the slow path.
         let fits =
             core.replicas.others(head.slot).is_some_and(|it| it.replica_set_epoch == head.epoch)
-                && core.unsynced.len() + self.types.held_acks.len() < core.config.unsynced_max
+                && core.unsynced.len() + self.state.held_acks.len() < core.config.unsynced_max
                 && core.store.poisoned().is_none()
                 && !core.is_key_memory_full()
                 && core.check_disk(bytes, true).is_ok()
@@ -120,7 +120,7 @@ impl<D: Disk> Shard<D> {
             Some(Decline::NotMine)
         } else if batch.deltas.iter().any(|(key, it)| core.is_fenced(head.slot, key, it, reason)) {
             Some(Decline::OtherRing)
-        } else if core.unsynced.len() + self.types.held_acks.len() >= core.config.unsynced_max {
+        } else if core.unsynced.len() + self.state.held_acks.len() >= core.config.unsynced_max {
             Some(Decline::Overloaded)
         } else if core.store.poisoned().is_some() {
             Some(Decline::ReadOnly)
@@ -135,15 +135,15 @@ impl<D: Disk> Shard<D> {
     /// Acknowledges a batch if the earlier writes have arrived.
     pub(super) fn release_if_covered(&mut self, id: u64, held: HeldAck) {
         if !held.needs.is_within(self.core.store.clock(held.head.slot)) {
-            return self.types.held_acks.restore(id, held);
+            return self.state.held_acks.restore(id, held);
         }
         self.forget_held(id, &held);
         self.core.when_synced(held.vote);
     }
 
     fn forget_held(&mut self, id: u64, held: &HeldAck) {
-        self.types.held_acks.remove(id);
-        self.types.behind.remove(&(held.head.slot, id));
+        self.state.held_acks.remove(id);
+        self.state.behind.remove(&(held.head.slot, id));
     }
 
     /// Pulls the writes that an acknowledgement still waits for, or gives up.
@@ -159,9 +159,9 @@ impl<D: Disk> Shard<D> {
                     PeerMessage::Declined(Decline::Overloaded),
                 );
             }
-            self.anti_entropy.pull_now(&mut self.core, slot, held.coordinator);
+            self.anti_entropy.pull_now(self.core, slot, held.coordinator);
         }
-        self.types.held_acks.rearm(id, now + PULL_INTERVAL);
+        self.state.held_acks.rearm(id, now + PULL_INTERVAL);
         self.release_if_covered(id, held);
     }
 
@@ -174,7 +174,7 @@ impl<D: Disk> Shard<D> {
     ) {
         match held.coordinator == lost {
             true => self.forget_held(id, &held),
-            false => self.types.held_acks.restore(id, held),
+            false => self.state.held_acks.restore(id, held),
         }
     }
 }

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use super::Coordinator;
 use super::group::{Group, Job, Stage};
 use crate::causality::DotSet;
 use crate::rules::{Rule, holds};
-use crate::shard::Shard;
 use crate::shard::execution::{Draft, Execution, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
@@ -65,7 +65,7 @@ struct Round {
     needs_majority: bool,
 }
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one batch. The local copy is up to date.
     pub(super) fn run_group(&mut self, id: u64, mut group: Group) {
         let (token, slot) = (group.token, group.token.slot());
@@ -142,9 +142,9 @@ impl<D: Disk> Shard<D> {
             turn: None,
         };
         group.stage = Stage::Writing;
-        self.types.groups.rearm(id, self.timer_after(&group));
-        self.types.groups.restore(id, group);
-        self.puts.write_batch(&mut self.core, &mut self.hints, ReplyTo::Group(id), plan, batch);
+        self.state.groups.rearm(id, self.timer_after(&group));
+        self.state.groups.restore(id, group);
+        self.puts.write_batch(self.core, self.hints, ReplyTo::Group(id), plan, batch);
     }
 
     /// Checks that the group's batch can meet its level. A read that deletes expired values needs a
@@ -162,7 +162,7 @@ impl<D: Disk> Shard<D> {
         // timeout.
         let timeout_ms =
             if job.has_begun { 0 } else { timeout_ms(self.core.now.elapsed, group.deadline) };
-        BatchPlan::of(&self.core, &self.hints, &group.key, level, options, timeout_ms)
+        BatchPlan::of(self.core, self.hints, &group.key, level, options, timeout_ms)
     }
 
     /// Refuses a write for which the disk or the memory has no room, and otherwise keeps its
@@ -209,10 +209,8 @@ impl<D: Disk> Shard<D> {
         let epoch = self.core.replica_set_epoch(group.token.slot());
         let mut has_expired = !job.has_deleted_expired && {
             let commands = &job.request.commands;
-            let time = (now_ms, self.types.stable_clock(group.slot(), epoch));
-            match Execution::new(&mut self.core, key, commands, time, &mut round.draft)
-                .has_expired()
-            {
+            let time = (now_ms, self.state.stable_clock(group.slot(), epoch));
+            match Execution::new(self.core, key, commands, time, &mut round.draft).has_expired() {
                 Ok(has_expired) => has_expired,
                 Err(stop) => return self.ending_after(stop),
             }
@@ -237,7 +235,7 @@ impl<D: Disk> Shard<D> {
                 Unconfirmed::Delete => {}
                 Unconfirmed::Refuse => {
                     let draft = &mut round.draft;
-                    match Execution::new(&mut self.core, key, commands, (now_ms, None), draft)
+                    match Execution::new(self.core, key, commands, (now_ms, None), draft)
                         .seems_expired()
                     {
                         Ok(true) => return Ending::Failed(FailureReason::ExpiryInDoubt),
@@ -268,16 +266,11 @@ impl<D: Disk> Shard<D> {
         {
             return Ending::Paused;
         }
-        let stable = self.types.stable_clock(group.slot(), epoch);
+        let stable = self.state.stable_clock(group.slot(), epoch);
         let written_before = round.draft.deltas.len();
         let Job { request, results, progress, has_deleted_expired, .. } = job;
-        let mut execution = Execution::new(
-            &mut self.core,
-            key,
-            &request.commands,
-            (now_ms, stable),
-            &mut round.draft,
-        );
+        let mut execution =
+            Execution::new(self.core, key, &request.commands, (now_ms, stable), &mut round.draft);
         let ended = (|| {
             match &request.form {
                 ReplyForm::Sweep(runs) if sweeps_runs => execution.delete_void_runs(runs),
@@ -328,16 +321,16 @@ impl<D: Disk> Shard<D> {
     /// Lets other keys have their turn if a group has more to do, and otherwise ends it.
     fn pause_or_end(&mut self, id: u64, mut group: Group) {
         if group.jobs.is_empty() {
-            return self.types.groups.remove(id);
+            return self.state.groups.remove(id);
         }
         group.stage = Stage::Paused;
-        self.types.groups.rearm(id, self.core.now.elapsed + STEP_PAUSE);
-        self.types.groups.restore(id, group);
+        self.state.groups.rearm(id, self.core.now.elapsed + STEP_PAUSE);
+        self.state.groups.restore(id, group);
     }
 
     /// Continues a group whose survey has failed, or whose batch has ended.
     pub(in crate::shard) fn on_group_answered(&mut self, id: u64, response: Response) {
-        let Some(mut group) = self.types.groups.take(id) else { return };
+        let Some(mut group) = self.state.groups.take(id) else { return };
         match (group.stage, response) {
             // The batch of a serial group that has met its level ends in `on_voted` instead.
             (Stage::Writing, Response::PutReply(_)) if group.turn.is_some() => {
@@ -348,7 +341,7 @@ impl<D: Disk> Shard<D> {
                 if group.stabilises.is_some() {
                     let now = self.core.now.elapsed;
                     let began = group.deadline.saturating_sub(self.core.config.timeout_default);
-                    self.types.sweeper.on_survey_of_all_failed(now, now.saturating_sub(began));
+                    self.state.sweeper.on_survey_of_all_failed(now, now.saturating_sub(began));
                 }
                 // The local copy is catching up and cannot tell what the key has, but it can write.
                 let goes_on = group.terms.write.is_some()

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Coordinator;
 use super::group::{Group, Job, OpenSurvey, Stage};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::shard::Shard;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
@@ -22,7 +22,7 @@ pub(super) const GROUP_MAX: usize = 256;
 /// own.
 pub(super) const TIMER_GRACE: Duration = Duration::from_secs(1);
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Takes on a request for a key of which this node is a replica. A plain read or a renewal has
     /// its `survey` already.
     pub(in crate::shard) fn begin_typed(&mut self, request: TypedRequest, survey: Option<Survey>) {
@@ -32,33 +32,33 @@ impl<D: Disk> Shard<D> {
             return self.begin_serial(request, token.slot(), bytes);
         }
         let of_token =
-            self.types.surveys.range_mut((token, 0)..=(token, u64::MAX)).map(|(_, open)| open);
+            self.state.surveys.range_mut((token, 0)..=(token, u64::MAX)).map(|(_, open)| open);
         let mut alike =
             of_token.filter(|open| open.terms == request.terms && open.key == request.key);
         let open = alike.next_back().filter(|_| survey.is_none());
         let gathering = open.as_ref().and_then(|open| open.next);
         if let Some((id, mut group)) =
-            gathering.and_then(|id| Some((id, self.types.groups.take(id)?)))
+            gathering.and_then(|id| Some((id, self.state.groups.take(id)?)))
         {
             if group.stage == Stage::Gathering {
                 group.deadline = group.deadline.max(request.deadline);
                 group.jobs.push_back(Job::new(request));
-                self.types.groups.grow(id, bytes);
+                self.state.groups.grow(id, bytes);
                 return match group.jobs.len() < GROUP_MAX {
-                    true => self.types.groups.restore(id, group),
+                    true => self.state.groups.restore(id, group),
                     false => self.begin_survey(id, group),
                 };
             }
-            self.types.groups.restore(id, group);
+            self.state.groups.restore(id, group);
         }
         let id = self.core.ids.draw();
         let mut group = Group::new(request.key.clone(), request.terms, request.deadline);
         group.jobs.push_back(Job::new(request));
         if let Some(open) = open {
             open.next = Some(id);
-            return self.types.groups.insert(id, self.core.now.elapsed + GATHER_MAX, bytes, group);
+            return self.state.groups.insert(id, self.core.now.elapsed + GATHER_MAX, bytes, group);
         }
-        self.types.groups.begin(id, self.timer_after(&group), bytes);
+        self.state.groups.begin(id, self.timer_after(&group), bytes);
         match survey {
             Some(survey) => self.catch_up(id, Group { survey, ..group }),
             None => self.begin_survey(id, group),
@@ -76,7 +76,7 @@ impl<D: Disk> Shard<D> {
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot())) {
             return self.pass_on_group(id, group);
         }
-        self.types.behind.remove(&(token.slot(), id));
+        self.state.behind.remove(&(token.slot(), id));
         if group.turn.is_some() {
             return self.repeat_round(id, group);
         }
@@ -100,13 +100,13 @@ impl<D: Disk> Shard<D> {
         }
         let floor = group.stabilises.clone().unwrap_or_default();
         let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
-        self.types.surveys.insert((token, id), open);
+        self.state.surveys.insert((token, id), open);
         group.stage = Stage::Surveying;
-        self.types.groups.rearm(id, self.timer_after(&group));
-        self.types.groups.restore(id, group);
+        self.state.groups.rearm(id, self.timer_after(&group));
+        self.state.groups.restore(id, group);
         let read = Read::from(get).with_options(options);
         self.gets.coordinate(
-            &mut self.core,
+            self.core,
             ReplyTo::Group(id),
             token,
             read,
@@ -117,19 +117,19 @@ impl<D: Disk> Shard<D> {
 
     /// Starts the survey of the group that has gathered during that of group `id`.
     pub(super) fn end_survey(&mut self, token: Token, id: u64) {
-        let next = self.types.surveys.remove(&(token, id)).and_then(|open| open.next);
-        match next.and_then(|next| Some((next, self.types.groups.take(next)?))) {
+        let next = self.state.surveys.remove(&(token, id)).and_then(|open| open.next);
+        match next.and_then(|next| Some((next, self.state.groups.take(next)?))) {
             Some((next, group)) if group.stage == Stage::Gathering => {
                 self.begin_survey(next, group)
             }
-            Some((next, group)) => self.types.groups.restore(next, group),
+            Some((next, group)) => self.state.groups.restore(next, group),
             None => {}
         }
     }
 
     /// Continues a group whose survey has met its level.
     pub(in crate::shard) fn on_surveyed(&mut self, id: u64, survey: Survey) {
-        let Some(group) = self.types.groups.take(id) else { return };
+        let Some(group) = self.state.groups.take(id) else { return };
         self.end_survey(group.token, id);
         self.catch_up(id, Group { survey, ..group });
     }
@@ -140,13 +140,13 @@ impl<D: Disk> Shard<D> {
         let (slot, terms) =
             (token.slot(), Terms { read: Level::All, write: None, options: Options::NONE });
         let is_of_slot = |group: &Group| group.stabilises.is_some() && group.token.slot() == slot;
-        if !self.reaches_all(slot) || self.types.groups.any(is_of_slot) {
+        if !self.reaches_all(slot) || self.state.groups.any(is_of_slot) {
             return;
         }
         let (id, deadline) =
             (self.core.ids.draw(), self.core.now.elapsed + self.core.config.timeout_default);
         let stabilises = Some(self.core.store.clock(slot).clone());
-        self.types.groups.begin(id, deadline, 0);
+        self.state.groups.begin(id, deadline, 0);
         self.begin_survey(id, Group { stabilises, ..Group::new(key.clone(), terms, deadline) });
     }
 
@@ -158,6 +158,6 @@ impl<D: Disk> Shard<D> {
 
     /// Records the stable clock that a group has found.
     pub(super) fn note_stable(&mut self, slot: Slot, clock: crate::causality::DotSet) {
-        self.types.stable.insert(slot, (self.core.replica_set_epoch(slot), clock));
+        self.state.stable.insert(slot, (self.core.replica_set_epoch(slot), clock));
     }
 }

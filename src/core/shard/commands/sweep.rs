@@ -13,10 +13,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::Coordinator;
 use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
-use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::expiry::has_turn;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
@@ -92,15 +92,15 @@ impl Sweeper {
     }
 }
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Takes the next step of the background work, if one is due.
     pub(in crate::shard) fn sweep(&mut self) {
         let (now, most) = (self.core.now.elapsed, self.core.config.members_per_step);
-        if self.types.sweeper.next_deadline(&self.core).is_none_or(|due| due > now) {
+        if self.state.sweeper.next_deadline(self.core).is_none_or(|due| due > now) {
             return;
         }
-        if self.types.sweeper.next_chore <= now {
-            self.types.sweeper.next_chore = now + STEP_PAUSE;
+        if self.state.sweeper.next_chore <= now {
+            self.state.sweeper.next_chore = now + STEP_PAUSE;
             self.core.orders.free(4 * most);
             for (slot, key) in self.core.entry_counts.take_unstripped(most) {
                 // A full disk must keep its reserve. The rounds of anti-entropy strip the rest.
@@ -109,14 +109,14 @@ impl<D: Disk> Shard<D> {
                 }
             }
         }
-        if self.types.sweeper.next_pass(&self.core).is_some_and(|due| due <= now) {
-            let cursor = match self.types.sweeper.cursor.take().unwrap_or(Cursor::Expired(None)) {
+        if self.state.sweeper.next_pass(self.core).is_some_and(|due| due <= now) {
+            let cursor = match self.state.sweeper.cursor.take().unwrap_or(Cursor::Expired(None)) {
                 Cursor::Expired(after) => Some(self.sweep_expired(after)),
                 Cursor::VoidRuns(after) => self.sweep_void_runs(after),
             };
-            self.types.sweeper.next_pass_step =
+            self.state.sweeper.next_pass_step =
                 now + if cursor.is_some() { STEP_PAUSE } else { PASS_PAUSE };
-            self.types.sweeper.cursor = cursor;
+            self.state.sweeper.cursor = cursor;
         }
     }
 
@@ -133,7 +133,7 @@ impl<D: Disk> Shard<D> {
                     || self.core.is_short_of_room()
                     || self.core.store.collection(token, &key).is_some_and(|it| it.is_live())
             };
-            if has_turn(&self.core, at, token)
+            if has_turn(self.core, at, token)
                 && has_work()
                 && !self.begin_sweep(token, key, Vec::new())
             {
@@ -144,7 +144,7 @@ impl<D: Disk> Shard<D> {
     }
 
     fn level_of_sweep(&self, token: Token) -> Level {
-        let may_ask_all = self.types.sweeper.asks_all_from <= self.core.now.elapsed;
+        let may_ask_all = self.state.sweeper.asks_all_from <= self.core.now.elapsed;
         if may_ask_all && self.reaches_all(token.slot()) { Level::All } else { Level::Quorum }
     }
 
@@ -168,7 +168,7 @@ impl<D: Disk> Shard<D> {
             let is_replica =
                 self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
             // The rest of a large key waits for its previous batch, and not for the next pass.
-            if is_replica && !ended.is_empty() && self.types.sweeper.in_flight.contains(token) {
+            if is_replica && !ended.is_empty() && self.state.sweeper.in_flight.contains(token) {
                 return Some(Cursor::VoidRuns(last.or(after)));
             }
             last = of_key.last().cloned();
@@ -182,7 +182,7 @@ impl<D: Disk> Shard<D> {
     /// Deletes a key's void `runs`, or else what has expired. Returns whether there is room for
     /// another sweep.
     fn begin_sweep(&mut self, token: Token, key: Key, runs: Vec<Key>) -> bool {
-        if self.types.sweeper.in_flight.insert(token) {
+        if self.state.sweeper.in_flight.insert(token) {
             // A void run stays void whatever other replicas have, so they need not be asked.
             let survey = (!runs.is_empty())
                 .then(|| Survey { began_ms: self.core.now.wall_ms, ..Survey::default() });
@@ -194,6 +194,6 @@ impl<D: Disk> Shard<D> {
                 survey,
             );
         }
-        self.types.sweeper.in_flight.len() < SWEEPS_IN_FLIGHT_MAX
+        self.state.sweeper.in_flight.len() < SWEEPS_IN_FLIGHT_MAX
     }
 }

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use super::core::Core;
 use super::hints::Hints;
 use super::in_flight::continuations::Ready;
+use super::in_flight::typed::timeout_ms;
 use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
 use super::replies::{Head, ReplyTo};
@@ -113,6 +114,25 @@ impl Forwards {
         }
         self.waiting.begin(id, due + hedge_delay, bytes);
         self.try_next_replica(core, id, forward);
+    }
+
+    /// Passes on a request that has had no effect, because a new ring has taken its key from this
+    /// node. The request keeps its `deadline`.
+    pub(super) fn pass_on<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        reply_to: ReplyTo,
+        mut request: Request,
+        deadline: Duration,
+    ) {
+        let token = Token::of(request.spec().keyed().expect("a request about a key").key);
+        // A member that has forwarded the request tries the next replica by itself.
+        if !matches!(reply_to, ReplyTo::Client(_)) {
+            return core.refuse(reply_to, token, FailureReason::NotAReplicaAfterRead);
+        }
+        let hop = request.hop_mut().expect("a request about a key");
+        *hop.timeout_ms = timeout_ms(core.now.elapsed, deadline);
+        self.forward(core, reply_to, token, request);
     }
 
     /// Counts a new request with its replica, if that is chosen already. Returns its ID.

@@ -276,7 +276,12 @@ impl<D: Disk> Shard<D> {
             let operation = Operation::new(terms.key.clone(), Action::Watch(watch))
                 .with_level(terms.level, false)
                 .with_options(terms.options);
-            self.pass_on(watcher.reply_to, Request::Operation(operation), now + watcher.timeout);
+            self.forwarded_watches.pass_on(
+                &mut self.core,
+                watcher.reply_to,
+                Request::Operation(operation),
+                now + watcher.timeout,
+            );
         }
     }
 }

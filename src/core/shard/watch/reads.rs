@@ -80,7 +80,7 @@ impl<D: Disk> Shard<D> {
             (terms.level, terms.options),
             now + timeout,
         );
-        self.begin_typed(request, None);
+        self.coordinator().begin_typed(request, None);
     }
 
     /// Handles the result of the read of the watched key with this ID.

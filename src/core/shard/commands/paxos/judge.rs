@@ -4,7 +4,7 @@
 
 use crate::causality::{Actor, Delta, Value};
 use crate::key::Key;
-use crate::shard::Shard;
+use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job};
 use crate::shard::execution::{Draft, Execution, Stop};
 use crate::storage::Disk;
@@ -17,7 +17,7 @@ pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
 /// numbers should still be exact in a double.
 const FENCES_PER_EPOCH: u64 = 1_000_000_000;
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those
     /// requests are then finished. If none is although some are left, an order is being built.
     pub(super) fn judge(&mut self, group: &mut Group) -> Vec<(Key, Delta<Value>)> {
@@ -64,7 +64,7 @@ impl<D: Disk> Shard<D> {
         }
         if let Some(job) = group.finished.first() {
             let (key, commands) = ((group.token, &group.key), &job.request.commands);
-            Execution::new(&mut self.core, key, commands, (0, None), &mut draft).replay(deltas);
+            Execution::new(self.core, key, commands, (0, None), &mut draft).replay(deltas);
         }
         draft
     }
@@ -95,9 +95,9 @@ impl<D: Disk> Shard<D> {
         };
         let (slot, commands, before) = (group.slot(), &job.request.commands, draft.deltas.len());
         let epoch = self.core.replica_set_epoch(slot);
-        let stable = self.types.stable_clock(slot, epoch);
+        let stable = self.state.stable_clock(slot, epoch);
         let (key, time) = ((group.token, &group.key), (group.survey.began_ms, stable));
-        let mut execution = Execution::new(&mut self.core, key, commands, time, draft);
+        let mut execution = Execution::new(self.core, key, commands, time, draft);
         let results = execution.run_serially();
         let (steps, wants_stable) = (execution.steps_taken(), execution.wants_stable());
         job.extended = execution.extended_deadline();

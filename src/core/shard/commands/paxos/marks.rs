@@ -10,7 +10,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
-use crate::shard::Shard;
+use crate::shard::commands::{Coordinator, State};
 use crate::shard::core::Core;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::put::BatchPlan;
@@ -80,7 +80,18 @@ impl<D: Disk> Core<D> {
     }
 }
 
-impl<D: Disk> Shard<D> {
+impl State {
+    /// When marks that have been left are next looked for, if there are any marks.
+    pub(in crate::shard::commands) fn next_sweep_of_marks<D: Disk>(
+        &self,
+        core: &Core<D>,
+    ) -> Option<Duration> {
+        let has_work = !core.marked.is_empty() && core.store.poisoned().is_none();
+        (has_work && holds(Rule::SweepMarks)).then_some(self.next_sweep_of_marks)
+    }
+}
+
+impl<D: Disk> Coordinator<'_, D> {
     /// Deletes the marks up to a turn that a majority has, and these `orphans`. No request waits
     /// for that.
     pub(super) fn tidy(&mut self, key: &Key, slot: Slot, turn: u64, orphans: &[Dot]) {
@@ -95,31 +106,25 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let terms = (Level::One, true);
-        let Ok(plan) = BatchPlan::of(&self.core, &self.hints, key, terms, Options::NONE, 0) else {
+        let Ok(plan) = BatchPlan::of(self.core, self.hints, key, terms, Options::NONE, 0) else {
             return;
         };
         context.union(&DotSet::up_to(Dot::new(Actor::TURNS, turn)));
         let (marks, delta) = (Subkey::marks_of(slot), Delta::delete(self.core.mint(slot), context));
         self.core.apply(slot, &marks, delta.clone());
         let batch = WriteBatch::serial(key.clone(), DotSet::EMPTY, vec![(marks, delta)], 0);
-        self.puts.write_batch(&mut self.core, &mut self.hints, ReplyTo::Sweeper, plan, batch);
-    }
-
-    /// When marks that have been left are next looked for, if there are any marks.
-    pub(in crate::shard) fn next_sweep_of_marks(&self) -> Option<Duration> {
-        let has_work = !self.core.marked.is_empty() && self.core.store.poisoned().is_none();
-        (has_work && holds(Rule::SweepMarks)).then_some(self.types.next_sweep_of_marks)
+        self.puts.write_batch(self.core, self.hints, ReplyTo::Sweeper, plan, batch);
     }
 
     /// Reads the keys of marks that have been left, serially. That finishes or deletes the marks.
     pub(in crate::shard) fn sweep_marks(&mut self) {
         let now = self.core.now.elapsed;
-        if self.next_sweep_of_marks().is_none_or(|due| due > now) {
+        if self.state.next_sweep_of_marks(self.core).is_none_or(|due| due > now) {
             return;
         }
-        self.types.next_sweep_of_marks = now + SWEEP_INTERVAL;
+        self.state.next_sweep_of_marks = now + SWEEP_INTERVAL;
         let is_left = |(slot, changed): &(&Slot, &Duration)| {
-            **changed + LEFT_AFTER <= now && !self.types.queues.contains_key(*slot)
+            **changed + LEFT_AFTER <= now && !self.state.queues.contains_key(*slot)
         };
         let left = self.core.marked.iter().filter(is_left).map(|(slot, _)| *slot);
         for slot in Vec::from_iter(left.take(SWEPT_SLOTS_MAX)) {

@@ -7,6 +7,9 @@
 //! keep no other state for it than ordinary values ([`Mark`](crate::wire::Mark)s) and the number of
 //! the last turn in the slot's clock.
 //!
+//! In the words of Gafni and Lamport, "Disk Paxos" (2003): a turn is an instance, a claim is phase
+//! 1, a proposal is phase 2, and a mark is a disk block.
+//!
 //! ```text
 //! claim ─▶ judge or adopt ─▶ propose ─▶ commit ─▶ answers, and tidy
 //!  ▲ │ beaten                   │ beaten
@@ -41,7 +44,7 @@ use std::time::Duration;
 use super::group::{Group, Job, Stage};
 use super::survey::GROUP_MAX;
 use crate::ring::Slot;
-use crate::shard::Shard;
+use crate::shard::commands::Coordinator;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::{Terms, TypedRequest};
 use crate::storage::Disk;
@@ -50,23 +53,23 @@ use crate::wire::{Level, Options};
 /// How many groups at the end of a queue are searched for one that a request can join.
 const GROUPS_SEARCHED: usize = 8;
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Takes on a serial request for a key of which this node is a replica.
     pub(super) fn begin_serial(&mut self, request: TypedRequest, slot: Slot, bytes: u64) {
-        let queued = self.types.queues.get(&slot).into_iter().flatten().rev().copied();
+        let queued = self.state.queues.get(&slot).into_iter().flatten().rev().copied();
         // The requests that wait for one key share a turn, so a hot key costs few of them.
         for id in Vec::from_iter(queued.take(GROUPS_SEARCHED)) {
-            let Some(mut group) = self.types.groups.take(id) else { continue };
+            let Some(mut group) = self.state.groups.take(id) else { continue };
             if group.stage == Stage::Queued
                 && group.key == request.key
                 && group.jobs.len() < GROUP_MAX
             {
                 group.deadline = group.deadline.max(request.deadline);
                 group.jobs.push_back(Job::new(request));
-                self.types.groups.grow(id, bytes);
-                return self.types.groups.restore(id, group);
+                self.state.groups.grow(id, bytes);
+                return self.state.groups.restore(id, group);
             }
-            self.types.groups.restore(id, group);
+            self.state.groups.restore(id, group);
         }
         let (id, deadline) = (self.core.ids.draw(), request.deadline);
         let terms = Terms {
@@ -77,8 +80,8 @@ impl<D: Disk> Shard<D> {
         let mut group = Group::new(request.key.clone(), terms, deadline);
         (group.stage, group.turn) = (Stage::Queued, Some(Box::default()));
         group.jobs.push_back(Job::new(request));
-        self.types.groups.insert(id, deadline, bytes, group);
-        let queue = self.types.queues.entry(slot).or_default();
+        self.state.groups.insert(id, deadline, bytes, group);
+        let queue = self.state.queues.entry(slot).or_default();
         queue.push_back(id);
         if queue.len() == 1 {
             self.core.ready.push_back(Ready::NextInQueue(slot));
@@ -87,12 +90,12 @@ impl<D: Disk> Shard<D> {
 
     /// Starts the first group of a slot's queue, unless it runs already.
     pub(in crate::shard) fn start_queued(&mut self, slot: Slot) {
-        let Some(&id) = self.types.queues.get(&slot).and_then(|queue| queue.front()) else {
+        let Some(&id) = self.state.queues.get(&slot).and_then(|queue| queue.front()) else {
             return;
         };
-        match self.types.groups.take(id) {
+        match self.state.groups.take(id) {
             Some(group) if group.stage == Stage::Queued => self.begin_turn(id, group),
-            Some(group) => self.types.groups.restore(id, group),
+            Some(group) => self.state.groups.restore(id, group),
             None => {}
         }
     }
@@ -114,17 +117,17 @@ impl<D: Disk> Shard<D> {
 
     /// Lets a group wait for its timer.
     fn rest(&mut self, id: u64, group: Group, stage: Stage, until: Duration) {
-        self.types.groups.rearm(id, until);
-        self.types.groups.restore(id, Group { stage, ..group });
+        self.state.groups.rearm(id, until);
+        self.state.groups.restore(id, Group { stage, ..group });
     }
 
     /// Takes a group that has ended out of its slot's queue, if it is in it.
     pub(super) fn leave_queue(&mut self, id: u64, slot: Slot) {
-        let Some(queue) = self.types.queues.get_mut(&slot) else { return };
+        let Some(queue) = self.state.queues.get_mut(&slot) else { return };
         let Some(place) = queue.iter().position(|other| *other == id) else { return };
         queue.remove(place);
         if queue.is_empty() {
-            self.types.queues.remove(&slot);
+            self.state.queues.remove(&slot);
         } else if place == 0 {
             self.core.ready.push_back(Ready::NextInQueue(slot));
         }

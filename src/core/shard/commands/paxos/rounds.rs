@@ -12,7 +12,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Resolve, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
-use crate::shard::Shard;
+use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job, Stage};
 use crate::shard::commands::run::STEP_PAUSE;
 use crate::shard::commands::turn::Phase;
@@ -35,7 +35,7 @@ const BLOCKED_PAUSE: Duration = Duration::from_millis(200);
 /// The steps below give their group back with the reason for which it must fail.
 type Failed = (Group, FailureReason);
 
-impl<D: Disk> Shard<D> {
+impl<D: Disk> Coordinator<'_, D> {
     /// Begins to get a turn for the requests of a group, or ends the group if it has none left.
     pub(super) fn begin_turn(&mut self, id: u64, mut group: Group) {
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(group.slot())) {
@@ -57,9 +57,7 @@ impl<D: Disk> Shard<D> {
             return self.end_group(id, group.slot());
         }
         match may_look {
-            true => {
-                self.in_turn(id, group, |shard, id, group, _| shard.read(id, group, Phase::Looking))
-            }
+            true => self.in_turn(id, group, |it, id, group, _| it.read(id, group, Phase::Looking)),
             false => self.in_turn(id, group, Self::claim),
         }
     }
@@ -76,7 +74,7 @@ impl<D: Disk> Shard<D> {
     /// Continues a group whose round or pause has ended. The local copy has all that the replicas
     /// had when they acknowledged that round.
     pub(in crate::shard::commands) fn continue_turn(&mut self, id: u64, group: Group) {
-        self.types.behind.remove(&(group.slot(), id));
+        self.state.behind.remove(&(group.slot(), id));
         self.in_turn(id, group, Self::next_step);
     }
 
@@ -225,7 +223,7 @@ impl<D: Disk> Shard<D> {
     /// Lets a group wait until a turn is over, or until this time.
     fn wait(&mut self, id: u64, mut group: Group, turn: u64, until: Duration) {
         group.state().phase = Phase::Waiting(turn, until);
-        self.types.behind.insert((group.slot(), id));
+        self.state.behind.insert((group.slot(), id));
         let until = until.min(group.deadline);
         self.rest(id, group, Stage::Paused, until);
     }
@@ -280,8 +278,8 @@ impl<D: Disk> Shard<D> {
         state.claimed_in = self.core.replica_set_epoch(slot);
         let ballot = Ballot { number, claim: self.core.next_dot(slot) };
         let claim = Mark { turn, ballot, key: group.key.clone(), decision: None };
-        self.write(id, group, Phase::Claiming(claim.clone()), |shard| {
-            (claim.key.clone(), vec![shard.core.add_mark(slot, &claim)], 0)
+        self.write(id, group, Phase::Claiming(claim.clone()), |it| {
+            (claim.key.clone(), vec![it.core.add_mark(slot, &claim)], 0)
         })
     }
 
@@ -331,8 +329,8 @@ impl<D: Disk> Shard<D> {
             }
         };
         let is_new = own.is_none() && group.state().is_own;
-        let written = self.write(id, group, Phase::Proposing(proposal.clone()), |shard| {
-            (proposal.key.clone(), vec![shard.core.add_mark(slot, &proposal)], 0)
+        let written = self.write(id, group, Phase::Proposing(proposal.clone()), |it| {
+            (proposal.key.clone(), vec![it.core.add_mark(slot, &proposal)], 0)
         });
         // A proposal that has never been written cannot win.
         written.map_err(|mut failed| {
@@ -357,9 +355,9 @@ impl<D: Disk> Shard<D> {
             return Err(Box::new((group, NO_TURN)));
         }
         let (slot, Mark { turn, key, decision, .. }) = (group.slot(), decided);
-        self.write(id, group, Phase::Committing(turn), |shard| {
+        self.write(id, group, Phase::Committing(turn), |it| {
             let deltas = decision.expect("a proposal has a decision");
-            shard.core.commit(slot, deltas.clone(), turn);
+            it.core.commit(slot, deltas.clone(), turn);
             (key, deltas, turn)
         })
     }
@@ -376,7 +374,7 @@ impl<D: Disk> Shard<D> {
         let (now, terms) = (self.core.now.elapsed, (Level::Quorum, true));
         let timeout_ms = timeout_ms(now, group.deadline);
         let plan =
-            BatchPlan::of(&self.core, &self.hints, &group.key, terms, Options::NONE, timeout_ms);
+            BatchPlan::of(self.core, self.hints, &group.key, terms, Options::NONE, timeout_ms);
         let plan = match plan {
             Ok(plan) => plan,
             Err(FailureReason::TooFewReplicasForWrite { needed, reachable, .. }) => {
@@ -400,13 +398,13 @@ impl<D: Disk> Shard<D> {
         let until = self.timer_after(&group);
         self.rest(id, group, Stage::Writing, until);
         let batch = WriteBatch::serial(key, needs, deltas, turn);
-        self.puts.write_batch(&mut self.core, &mut self.hints, ReplyTo::Group(id), plan, batch);
+        self.puts.write_batch(self.core, self.hints, ReplyTo::Group(id), plan, batch);
         Ok(())
     }
 
     /// Continues a group whose batch a majority has, whose other replicas had these `clocks`.
     pub(in crate::shard) fn on_voted(&mut self, id: u64, clocks: Vec<(MemberNumber, DotSet)>) {
-        let Some(mut group) = self.types.groups.take(id) else { return };
+        let Some(mut group) = self.state.groups.take(id) else { return };
         let (key, slot, state) = (group.key.clone(), group.slot(), group.state());
         state.write_took = self.core.now.elapsed - state.write_began;
         match state.phase {
