@@ -2,8 +2,8 @@
 
 Usage: large_collections.py RINGDOVE [MEMBERS]
 
-It starts three nodes with one shard each on loopback, and prints the second table of the section
-"Speed" in src/docs/data-types.md. It checks the replies, but no time.
+It starts three nodes with one shard each on loopback, and prints the table for large collections in
+the section "Data types" of src/docs/performance.md. It checks the replies, but no time.
 """
 
 import multiprocessing

@@ -74,7 +74,9 @@ fn word(text: &str) -> &str {
 fn each_part_uses_only_what_stands_to_its_left() {
     for (part, may_use) in LAYERS {
         for file in files(&place(part)) {
-            for used in code(&file).split("crate::").skip(1).map(word) {
+            // The main crate can also name a part of the core by the core's own name.
+            let code = code(&file).replace("ringdove_core::", "crate::");
+            for used in code.split("crate::").skip(1).map(word) {
                 assert!(!used.is_empty(), "{}: name parts one by one", file.display());
                 let known = LAYERS.iter().any(|(part, _)| *part == used);
                 // Any part may advise a command.

@@ -2,7 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::words::files;
+/// All files under a path.
+fn files(path: &Path) -> Vec<PathBuf> {
+    if path.is_file() {
+        return vec![path.to_owned()];
+    }
+    let entries = path.read_dir().unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+    entries.flat_map(|entry| files(&entry.expect("an entry").path())).collect()
+}
 
 /// The local targets that a line links to, as `[text](target)` or `[text]: target`.
 fn targets(line: &str) -> impl Iterator<Item = &str> {

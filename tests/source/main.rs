@@ -1,8 +1,6 @@
-//! Rules for the source itself: which part may use which, and the words that people read.
+//! Rules for the source itself: which part may use which, the released paths, and the links.
 
-mod failure_text;
 mod layers;
 mod links;
 mod released;
 mod requests;
-mod words;

@@ -1,8 +1,8 @@
 //! Property tests of the laws of joins, and one readable script for each rule.
 //!
-//! The scripts are in `causality/testscripts`. A script that guards a rule names it in its first line,
-//! and runs a second time with that rule broken. It must then give another result, or it guards
-//! nothing.
+//! The scripts are in `causality/testscripts`. A script that guards a rule names it in its first
+//! line, and runs a second time with that rule broken. It must then give another result, or it
+//! guards nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

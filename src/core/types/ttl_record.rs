@@ -8,9 +8,9 @@
 //!    was written before the TTL record's end or was seen by its writer.
 //! 2. A value expires with the longest TTL record that reaches it, or else at its own deadline.
 //!
-//! The renewal of a plain number becomes a TTL record when it ends. A node that has seen the renewal
-//! may begin a new counter without having seen that record. So it reaches only the runs whose
-//! [`base`](base_of) is that number.
+//! The renewal of a plain number becomes a TTL record when it ends. A node that has seen the
+//! renewal may begin a new counter without having seen that record. So it reaches only the runs
+//! whose [`base`](base_of) is that number.
 //!
 //! A TTL record is stored as a value with the key's TTL, whose bytes are [`TtlRecord::began`] as a
 //! little-endian u64.
@@ -33,8 +33,8 @@ pub struct TtlRecord {
     pub base: u128,
 }
 
-/// Names the plain value on top of which a run counts. It takes the place of the operation ID, which
-/// the values of subkeys do not need.
+/// Names the plain value on top of which a run counts. It takes the place of the operation ID,
+/// which the values of subkeys do not need.
 pub fn base_of(plain: Dot) -> u128 {
     u128::from(plain.actor.bits()) << 64 | u128::from(plain.counter)
 }

@@ -107,8 +107,8 @@ pub struct List {
     /// this, and sends them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_sparse: bool,
-    /// The time by which expiry is judged, in milliseconds since 1970. Without it, and in an earlier
-    /// release, the member uses its own clock.
+    /// The time by which expiry is judged, in milliseconds since 1970. Without it, and in an
+    /// earlier release, the member uses its own clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began_ms: Option<u64>,
 }

@@ -2,7 +2,7 @@
 
 Adds a site, cuts and heals the link, destroys each site in turn, and removes one, while Redis
 clients check every reply. A wrong reply, an error or a lost write ends the run with exit code 1.
-Times and traffic are only printed, as the rows of the table in src/docs/sites.md.
+Times and traffic are only printed, as the rows of the table in src/docs/performance.md.
 
 This needs root, and leaves the machine as it was.
 """

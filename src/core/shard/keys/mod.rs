@@ -6,8 +6,8 @@
 //! 3. The shard joins the answers (`join`), and the node merges the pages of its shards (`merge`).
 //!
 //! No value is read, because a key's dots and its slot's clock tell what a read would find. Each
-//! replica also sends the key's renewals, and names the values that had expired when the page began.
-//! A later time would be wrong: a TTL may have been extended after the other replicas answered.
+//! replica also sends the key's renewals, and names the values that had expired when the page
+//! began. A later time would be wrong: a TTL may have been extended after the others answered.
 //!
 //! A list of one bucket is *sparse* at first: the replicas skip the slots without a wanted key, so
 //! a small bucket costs little. If one has skipped a slot in which another lists a key, that key

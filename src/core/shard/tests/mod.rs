@@ -1,8 +1,8 @@
 //! Tests of shards in a small in-process cluster: golden scripts, and tests that scripts cannot
 //! express well.
 //!
-//! The scripts are in `shard/testscripts`, and each begins with a comment that says what it shows. A
-//! script that guards a rule is run a second time with that rule broken. It must then end
+//! The scripts are in `shard/testscripts`, and each begins with a comment that says what it shows.
+//! A script that guards a rule is run a second time with that rule broken. It must then end
 //! differently, or it guards nothing.
 
 mod chaos;

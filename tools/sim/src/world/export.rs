@@ -1,7 +1,7 @@
 //! The history of a run as JSON lines, so that others can check it with tools of their own.
 //!
 //! Invariant: the export has the clients' operations and their results, in the order of invocation.
-//! `src/docs/simulator.md` documents the fields, and marks those that only the observer can know.
+//! `tools/sim/README.md` documents the fields, and marks those that only the observer can know.
 //!
 //! Not here: verdicts.
 
