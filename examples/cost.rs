@@ -34,7 +34,7 @@ use ringdove::wire::{
 const KEYS: u64 = 100_000;
 type Done<T> = Result<T, Box<dyn Error>>;
 
-/// The names of the columns; `src/docs/performance.md` explains what they count.
+/// The names of the columns; `tools/speed/README.md` explains what they count.
 const HEAD: &str = "\
 | sync | op | conns | pipe | ops/s | p50 µs | p99 µs | server µs | polls | reads | writes | appends | syncs | wakes |
 |---|---|---|---|---|---|---|---|---|---|---|---|---|---|";

@@ -17,6 +17,7 @@ pub mod batch;
 mod calls;
 pub mod canaries;
 mod checkers;
+pub mod cli;
 mod clients;
 mod cluster;
 mod counts;
@@ -36,7 +37,7 @@ mod network;
 mod node;
 mod nodes;
 mod observer;
-#[cfg(test)]
+#[cfg(all(test, feature = "canaries"))]
 mod pinned;
 mod promises;
 mod random;
@@ -78,7 +79,7 @@ pub struct Options {
 pub fn run(seed: u64, options: Options) -> Report {
     let run = AssertUnwindSafe(|| {
         let run = || world::phases::run(seed, options);
-        #[cfg(any(test, feature = "canaries"))]
+        #[cfg(feature = "canaries")]
         if let Some(rule) = options.broken {
             return ringdove::rules::without(rule, run);
         }

@@ -1,4 +1,4 @@
-//! Tests that particular seeds fail once a rule is switched off, so that a plain `cargo test`
+//! Tests that particular seeds fail once a rule is switched off, so that `.ci/run`
 //! guards the rules of consensus without the many histories that would find them by chance.
 //!
 //! A change of the protocol changes the histories of all seeds. The test then goes on with the

@@ -143,11 +143,11 @@ pub fn run(seed: u64, broken: Option<Rule>) -> (Seen, Vec<Violation>) {
             5 => restored::run(seed),
             _ => world::World::new(seed).run(),
         };
-        #[cfg(any(test, feature = "canaries"))]
+        #[cfg(feature = "canaries")]
         if let Some(rule) = broken {
             return ringdove::rules::without(rule, run);
         }
-        #[cfg(not(any(test, feature = "canaries")))]
+        #[cfg(not(feature = "canaries"))]
         assert!(broken.is_none(), "this build breaks no rules");
         run()
     });
