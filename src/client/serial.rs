@@ -1,6 +1,6 @@
 //! Serial reads: `client.get(&key).serial().await`.
 //!
-//! Not here: how a majority agrees on a serial operation (`shard::types::serial`).
+//! Not here: how a majority agrees on a serial operation (`shard::commands::paxos`).
 
 use std::future::IntoFuture;
 use std::num::NonZeroU128;

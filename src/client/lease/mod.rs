@@ -1,7 +1,7 @@
 //! Leases: locks that end by themselves, with fencing numbers that only grow.
 //!
 //! Invariant: the time for which a lease may be relied on is counted from before its request was
-//! sent. Not here: what a node does for a lease (`shard::types::execution`).
+//! sent. Not here: what a node does for a lease (`shard::execution`).
 
 mod acquire;
 mod guard;

@@ -1,7 +1,7 @@
 //! Handles for the data types that merge: counters, maps, sets and sorted sets.
 //!
 //! A handle only names a key. Each of its methods builds a [`CommandRequest`]. Not here: how the
-//! types merge, and what a node does for a command (`shard::types`).
+//! types merge, and what a node does for a command (`shard::execution`).
 
 mod counter;
 mod map;
