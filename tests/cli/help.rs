@@ -82,6 +82,12 @@ fn a_node_with_a_secret_says_that_its_fronts_need_tls_and_a_token() {
             "console: https://127.0.0.1:PORT/console (needs a token)",
             "Redis: redis-cli -h 127.0.0.1 -p PORT --tls --cacert FILE (needs a token)",
             "HTTP: https://127.0.0.1:PORT/v1/kv/BUCKET/KEY (needs a token)",
+            "certificate for these clients: `ringdove secret certificate`",
         ]
     );
+    let secret = std::fs::read_to_string(&file).expect("it was written");
+    std::fs::write(&file, format!("{secret}plain\n")).expect("a file");
+    let open = fronts_with(&["--secret-file", file.to_str().expect("a path in UTF-8")]);
+    assert_eq!(open[..3], fronts_with(&[]));
+    assert!(open[3].starts_with("warning: anyone who reaches"), "{open:?}");
 }

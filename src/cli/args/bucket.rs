@@ -45,7 +45,7 @@ pub(crate) enum BucketCommand {
 
 const SET_EXAMPLES: &str = "\
 Examples:
-  ringdove bucket set default --available         Redis clients keep working in a split
+  ringdove bucket set default --available         SET and GET keep working in a split
   ringdove bucket set orders --strict             every read sees every completed write
   ringdove bucket set 'cache-*' -r one --ttl 1h   for all buckets whose names begin with cache-
 

@@ -258,7 +258,7 @@ pub(crate) enum Command {
     Inspect(InspectArgs),
     /// Print all keys with their values, a line of JSON each
     Export(ExportArgs),
-    /// Write exported keys, or the data of a node that ran alone, to this cluster
+    /// Write an export, or a lone node's data or backup, to this cluster
     Import(ImportArgs),
 }
 

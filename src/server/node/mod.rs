@@ -281,6 +281,12 @@ impl Node {
         move || secrets.current().map(|security| security.secrets().clone().into())
     }
 
+    /// Whether the node has a secret whose file also lets callers without it in.
+    #[cfg(feature = "cli")]
+    pub(crate) fn accepts_plain(&self) -> bool {
+        self.context.secrets.current().is_some_and(|security| security.secrets().accept_plain())
+    }
+
     /// Triggers a reload of the secret and certificate files, and returns at once. Without this
     /// call, a change takes effect within a few seconds.
     pub fn reload(&self) {

@@ -75,7 +75,7 @@ pub(crate) fn start(
     report_event(output, "listening", addr, &listening);
     // These lines are for people. A program has the address from the event `listening`.
     if output.format == Format::Table {
-        for line in fronts::describe(&settings, at) {
+        for line in fronts::describe(&settings, &node) {
             report_event(output, "front", addr, &line);
         }
     }
@@ -83,6 +83,13 @@ pub(crate) fn start(
         let sentence = format!(
             "warning: anyone who reaches {at} can read and change everything; to end that: {}",
             SECURE
+        );
+        report_event(output, "warning", addr, &sentence);
+    }
+    if node.accepts_plain() {
+        let sentence = format!(
+            "warning: anyone who reaches {at} can read and change everything until the line \
+             `plain` is removed from the secret file"
         );
         report_event(output, "warning", addr, &sentence);
     }

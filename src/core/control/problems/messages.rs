@@ -359,7 +359,12 @@ impl Problem {
             }
             Problem::OnlyCopy { addr } => Words::fact("This node has the only copy of all data.")
                 .effect("If its disk is lost, so is the data.")
-                .remedy(format!("For replicas, start two more nodes with `--seeds {addr}`.")),
+                .remedy(match addr.ip().is_unspecified() {
+                    true => "For replicas, restart this node with --advertise and an address that others \
+                             can reach, and start two more nodes with that address in --seeds."
+                        .to_owned(),
+                    false => format!("For replicas, start two more nodes with `--seeds {addr}`."),
+                }),
             Problem::OneZone { zone } => {
                 Words::fact(format!("All members are in zone {zone}, and so are all replicas."))
                     .remedy("To survive the loss of a zone, add members in others.")
