@@ -1,8 +1,8 @@
 //! Failures and errors that exist only as English: those of nodes of earlier releases, and those in
 //! released types that have no field for their parts.
 //!
-//! Invariant: no other code reads the text of a failure (`tests/source/failure_text.rs`), and a
-//! translation loses nothing: converting its result back gives the same code and message.
+//! Invariant: no other code reads the text of a failure, and a translation loses nothing:
+//! converting its result back gives the same code and message.
 
 use crate::wire::failure::wording::{
     FORBIDDEN_PREFIX, FORBIDDEN_REMEDY, KEY_MEMORY_PREFIX, KEY_MEMORY_REMEDY,
