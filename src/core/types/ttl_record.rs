@@ -17,7 +17,7 @@
 
 use bytes::Bytes;
 
-use crate::causality::{Dot, DotSet, Meta, Renewal, Value, later};
+use crate::causality::{Dot, DotSet, Entry, Meta, Renewal, Value, later};
 use crate::rules::{Rule, holds};
 
 /// One change of a key's TTL. Times are milliseconds since 1970.
@@ -93,6 +93,14 @@ impl TtlRecord {
 pub struct TtlRecords(pub Vec<TtlRecord>);
 
 impl TtlRecords {
+    /// The longest renewal of each plain value of a key.
+    pub fn of_renewals<V>(plain: &Entry<V>) -> Self {
+        let longest =
+            |dot| plain.renewals().of(dot).max_by_key(|(_, it)| it.deadline.unwrap_or(u64::MAX));
+        let renewals = plain.dots().filter_map(longest);
+        TtlRecords(renewals.map(|(_, renewal)| TtlRecord::of_renewal(renewal)).collect())
+    }
+
     /// When a member or run expires that carries the deadline `own`. Its metadata is needed only if
     /// a record has ended whose writer had not seen it.
     pub fn deadline_of(&self, dot: Dot, meta: Option<&Meta>, own: Option<u64>) -> Option<u64> {

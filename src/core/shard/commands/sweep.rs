@@ -135,6 +135,7 @@ impl<D: Disk> Coordinator<'_, D> {
             };
             if has_turn(self.core, at, token)
                 && has_work()
+                && !self.core.is_kept_by_renewal(token, &key, self.core.now.wall_ms)
                 && !self.begin_sweep(token, key, Vec::new())
             {
                 break;

@@ -34,12 +34,7 @@ impl<D: Disk> Execution<'_, D> {
                 self.stored_ttl_records()?.1.iter().map(|(_, value)| TtlRecord::of_value(value)),
             );
         }
-        let plain = self.entry(self.key);
-        let longest =
-            |dot| plain.renewals().of(dot).max_by_key(|(_, it)| it.deadline.unwrap_or(u64::MAX));
-        ttl_records.extend(
-            plain.dots().filter_map(longest).map(|(_, renewal)| TtlRecord::of_renewal(renewal)),
-        );
+        ttl_records.extend(TtlRecords::of_renewals(&self.entry(self.key)).0);
         Ok(TtlRecords(ttl_records))
     }
 

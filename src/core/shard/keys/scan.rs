@@ -72,6 +72,7 @@ fn has_expired<D: Disk>(core: &mut Core<D>, key: &Key, now_ms: u64) -> bool {
     let is_past = |deadline: Option<u64>| deadline.is_some_and(|at| at <= now_ms);
     match core.store.collection(token, key) {
         Some(collection) if !is_past(collection.expires_at()) => return false,
+        Some(_) if core.is_kept_by_renewal(token, key, now_ms) => return false,
         Some(collection) if !is_past(collection.latest_deadline()) => {}
         _ => return true,
     }

@@ -10,6 +10,7 @@ use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::Disk;
+use crate::types::TtlRecords;
 use crate::wire::{Frame, Payload, PeerMessage, Store, WriteBatch};
 
 /// Returns the context that covers exactly these values and what they had replaced: the dot of
@@ -24,6 +25,21 @@ pub(in crate::shard) fn written_with(values: &[(Dot, Value)]) -> DotSet {
 }
 
 impl<D: Disk> Core<D> {
+    /// Whether the renewal of a key's plain value keeps all its members and increments alive at this
+    /// time. The index knows only the deadlines that these carry.
+    pub(in crate::shard) fn is_kept_by_renewal(
+        &self,
+        token: Token,
+        key: &Key,
+        now_ms: u64,
+    ) -> bool {
+        let collection = self.store.collection(token, key).filter(|it| !it.has_ttl_record());
+        collection.is_some_and(|collection| {
+            let records = TtlRecords::of_renewals(&self.local_entry(token.slot(), key));
+            !records.may_have_expired(collection.earliest_deadline(), now_ms)
+        })
+    }
+
     /// Whether any expired value is still stored here.
     pub(in crate::shard) fn keeps_expired(&self) -> bool {
         self.store.expiring(None).next().is_some_and(|(at, ..)| at <= self.now.wall_ms)

@@ -6,6 +6,7 @@ use ringdove::causality::{Actor, Dot, Entry};
 use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::shard::Shard;
+use ringdove::storage::Position;
 use ringdove::storage::{MemoryDisk, ValuePointer};
 use ringdove::types::{Section, Subkey};
 
@@ -94,7 +95,15 @@ impl Cluster {
             if marks.is_some_and(|it| !it.values().is_empty()) {
                 return Some(format!("n{} keeps the marks of a turn", node.number));
             }
-            if let Some((at, (_, key))) = shard.store().due_collections(None).next() {
+            // The index does not know that the renewal of a plain value also covers increments.
+            let is_persisted = |(token, key): &Position| {
+                let plain = shard.store().entry(token.slot(), key).unwrap_or_default();
+                let has_record =
+                    shard.store().collection(*token, key).is_some_and(|it| it.has_ttl_record());
+                !has_record && plain.renewals().all().iter().any(|(_, it)| it.deadline.is_none())
+            };
+            let mut due = shard.store().due_collections(None);
+            if let Some((at, (_, key))) = due.find(|(_, position)| !is_persisted(position)) {
                 return Some(format!("n{} has yet to expire {key} at {at}", node.number));
             }
             let own = shard.actor().map(|actor| [actor, actor.serial()]);
