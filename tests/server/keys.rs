@@ -13,9 +13,13 @@ fn list(clients: &[&Client], prefix: &str, limit: u32) -> Vec<String> {
     for client in clients.iter().cycle() {
         let (bucket, prefix) = (Some("default".to_owned()), prefix.as_bytes().to_vec());
         let question = Question::Keys { bucket, prefix, after, limit };
-        let Ok(Answer::Keys(page)) = rt::block_on(client.ask(question)) else { panic!("no page") };
-        let KeyPage { keys: more, next, missing } = page;
-        assert_eq!(missing, [""; 0]);
+        // Just after a split, or on a busy machine, members may not answer in time. The page then
+        // says so, and is asked for again.
+        let KeyPage { keys: more, next, .. } = eventually("a page has a quorum", || {
+            let answer = rt::block_on(client.ask(question.clone()));
+            let Ok(Answer::Keys(page)) = answer else { panic!("no page") };
+            if page.missing.is_empty() { Ok(page) } else { Err(format!("{:?}", page.missing)) }
+        });
         assert!(more.len() <= limit as usize);
         keys.extend(more.into_iter().map(|line| String::from_utf8(line.key).unwrap()));
         if next.is_empty() {
