@@ -23,7 +23,7 @@ pub(super) fn sha1_hex(bytes: &[u8]) -> String {
     Sha1::from(bytes).digest().to_string()
 }
 
-/// The table that `sandbox.lua` is called with.
+/// The table that `begin_run` of `sandbox.lua` is called with.
 pub(super) fn host<'scope>(
     lua: &Lua,
     scope: &'scope Scope<'scope, '_>,

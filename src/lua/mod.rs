@@ -3,15 +3,16 @@
 //! `sandbox.lua` chooses what a script can name, and replaces the library functions that could run
 //! for long without an instruction. `meter` counts steps and time, `patterns` matches strings step
 //! by step, `library` and `strings` have the functions that are written in Rust, and `values`
-//! converts replies.
+//! converts replies. `states` keeps a sandbox for the next run.
 //!
-//! Invariant: each run has a Lua state of its own, and a script that is beyond a limit cannot catch
-//! that error. Not here: what its commands do (`resp`).
+//! Invariant: no run can see or change what another has left, and a script that is beyond a limit
+//! cannot catch that error. Not here: what its commands do (`resp`).
 
 mod errors;
 mod library;
 mod meter;
 mod patterns;
+mod states;
 mod strings;
 #[cfg(test)]
 mod tests;
@@ -19,20 +20,19 @@ mod values;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::OnceLock;
 
-use mlua::chunk::ChunkMode;
-use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, VmState};
+use mlua::{Function, HookTriggers, Lua, StdLib, Value, VmState};
 
 use crate::resp::{Interpreter, Program, RedisCall, ScriptValue};
-use crate::wire::{SCRIPT_MEMORY_MAX, ScriptBudget, ScriptFailure};
+use crate::wire::{ScriptBudget, ScriptFailure};
 use errors::SCRIPT_NAME;
 use meter::Meter;
+use states::{Sandbox, new_state};
 
 /// The instructions between two checks of the limits. They are few, because one instruction on a
 /// long string takes milliseconds.
 const HOOK_STEPS: u32 = 4;
-/// The steps that creating a Lua state counts as.
+/// The steps that preparing a Lua state counts as.
 const START_STEPS: u64 = 1_000;
 /// How many bytes are compiled between two checks of the time. Some sources take quadratic time.
 const SOURCE_PIECE: usize = 256;
@@ -41,10 +41,7 @@ const BYTECODE_MARK: u8 = 0x1b;
 
 /// Runs scripts in Lua 5.1.
 #[derive(Debug, Default)]
-pub(crate) struct Lua51 {
-    /// The bytecode of `sandbox.lua`, which loads much faster than its source.
-    sandbox: OnceLock<Vec<u8>>,
-}
+pub(crate) struct Lua51;
 
 impl Interpreter for Lua51 {
     fn digest(&self, source: &[u8]) -> String {
@@ -57,7 +54,8 @@ impl Interpreter for Lua51 {
         budget: &mut ScriptBudget,
     ) -> Result<Option<String>, ScriptFailure> {
         let meter = Meter::start(*budget);
-        let compiled = state(StdLib::NONE).and_then(|lua| compile(&lua, &meter, source).map(drop));
+        let compiled =
+            new_state(StdLib::NONE).and_then(|lua| compile(&lua, &meter, source).map(drop));
         *budget = meter.left();
         meter.failure().map_or(Ok(compiled.err().map(|error| errors::of_compiler(&error))), Err)
     }
@@ -69,11 +67,23 @@ impl Interpreter for Lua51 {
         call: &mut RedisCall<'_>,
     ) -> Result<ScriptValue, ScriptFailure> {
         let meter = Rc::new(Meter::start(*budget));
-        let value = self.run_metered(program, &meter, call).unwrap_or_else(|error| {
-            meter.note(&error);
-            ScriptValue::Error(errors::line_of(&error))
+        let sandbox = meter.take(START_STEPS).and_then(|()| Sandbox::take(program.bucket));
+        let ended = sandbox.and_then(|sandbox| {
+            self.run_metered(&sandbox, program, &meter, call).map(|value| (value, sandbox))
         });
         *budget = meter.left();
+        let value = match ended {
+            Ok((value, sandbox)) => {
+                if meter.failure().is_none() {
+                    sandbox.keep();
+                }
+                value
+            }
+            Err(error) => {
+                meter.note(&error);
+                ScriptValue::Error(errors::line_of(&error))
+            }
+        };
         match (meter.failure(), value) {
             (Some(failure), _) => Err(failure),
             // The script may have caught the refusal, and failed in other words.
@@ -88,17 +98,15 @@ impl Interpreter for Lua51 {
 impl Lua51 {
     fn run_metered(
         &self,
+        Sandbox { lua, globals, begin_run, .. }: &Sandbox,
         program: Program<'_>,
         meter: &Rc<Meter>,
         call: &mut RedisCall<'_>,
     ) -> mlua::Result<ScriptValue> {
-        meter.take(START_STEPS)?;
-        let lua = &state(StdLib::STRING | StdLib::TABLE | StdLib::MATH)?;
         let xpcall: Function = lua.globals().raw_get("xpcall")?;
         let (call, line) = (RefCell::new(call), Cell::new(None));
         let ended: Result<(bool, Value), String> = lua.scope(|scope| {
-            let host = library::host(lua, scope, meter, &call)?;
-            let globals: Table = self.sandbox(lua)?.call(host)?;
+            begin_run.call::<()>(library::host(lua, scope, meter, &call)?)?;
             let script = match compile(lua, meter, program.source) {
                 Ok(script) => script,
                 Err(error) => return Ok(Err(errors::of_compiler(&error))),
@@ -130,24 +138,6 @@ impl Lua51 {
         meter.take_reply(error.len())?;
         Ok(ScriptValue::Error(error))
     }
-
-    fn sandbox(&self, lua: &Lua) -> mlua::Result<Function> {
-        if let Some(bytecode) = self.sandbox.get() {
-            return lua.load(&bytecode[..]).set_mode(ChunkMode::Binary).into_function();
-        }
-        let sandbox = lua.load(include_str!("sandbox.lua")).set_name("=library").into_function()?;
-        self.sandbox.get_or_init(|| sandbox.dump(false));
-        Ok(sandbox)
-    }
-}
-
-fn state(libraries: StdLib) -> mlua::Result<Lua> {
-    let lua = Lua::new_with(libraries, LuaOptions::default())?;
-    lua.set_memory_limit(SCRIPT_MEMORY_MAX)?;
-    // The collector rests until the script runs. This Lua's parser is not safe from a collection
-    // that its reader causes (CVE-2025-49844).
-    lua.gc_stop();
-    Ok(lua)
 }
 
 /// Compiles a script, whose time begins here. Bytecode is refused, because Lua does not verify it.

@@ -1,4 +1,5 @@
--- Builds the environment of one script, from the functions that `library.rs` passes in.
+-- Builds the environment of scripts. It serves many runs, so a script must be able to change nothing
+-- in it that `begin_run` does not reset.
 --
 -- The limits are checked between instructions. So each function of Lua's library that could run for
 -- long without one is replaced by one that works in pieces. Others are replaced because the tables
@@ -8,8 +9,8 @@
 -- CVE-2025-46817 (an overflow in `unpack`) and CVE-2025-46819 (an overflow in the lexer, by a huge
 -- source). So scripts must never get `load`, `loadstring` or the original `unpack`.
 
-local host = ...
-local caught, fail, note_refusal, search = host.caught, host.fail, host.note_refusal, host.search
+-- The functions of `library.rs`, which each run brings anew.
+local host, caught, fail, note_refusal, search
 local error, pcall, select, tonumber, tostring, type = error, pcall, select, tonumber, tostring, type
 local next, pairs, rawget, rawset, unpack = next, pairs, rawget, rawset, unpack
 local getmetatable, setmetatable, collectgarbage = getmetatable, setmetatable, collectgarbage
@@ -142,7 +143,7 @@ end
 -- The garbage collector. Its pace is only remembered, because a script could otherwise ask for a
 -- full collection at each allocation.
 
-local pace = { setpause = 200, setstepmul = 200 }
+local pace
 
 local function collect(kibibytes)
   for _ = 0, kibibytes, 4 do
@@ -398,10 +399,7 @@ end
 
 local function raise(message) error({ err = "ERR " .. message }) end
 
-local redis = {
-  call = host.call, pcall = host.pcall, sha1hex = host.sha1hex,
-  LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
-}
+local redis = { LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3 }
 
 function redis.status_reply(...)
   return is_one_string(...) and { ok = ... } or { err = WRONG_ARGUMENTS }
@@ -457,4 +455,11 @@ globals._G = read_only(setmetatable(globals, { __index = missing_global }))
 shown_metatables[globals._G] = read_only({ __index = missing_global })
 getmetatable("").__metatable = read_only({ __index = globals.string })
 
-return globals
+local function begin_run(functions)
+  host = functions
+  caught, fail, note_refusal, search = host.caught, host.fail, host.note_refusal, host.search
+  redis.call, redis.pcall, redis.sha1hex = host.call, host.pcall, host.sha1hex
+  pace = { setpause = 200, setstepmul = 200 }
+end
+
+return globals, begin_run

@@ -35,6 +35,8 @@ pub enum ScriptValue {
 /// What a script is run with.
 #[derive(Debug, Clone, Copy)]
 pub struct Program<'a> {
+    /// The bucket of the script's key.
+    pub bucket: &'a str,
     /// The source.
     pub source: &'a [u8],
     /// The script's `KEYS`.

@@ -9,12 +9,7 @@ use crate::wire::ScriptBudget;
 use crate::wire::ScriptFailure::{Memory, Reply, Steps, Time};
 
 fn run_without_time_limit(source: &str) -> Outcome {
-    run_with(
-        &Lua51::default(),
-        source,
-        &[],
-        ScriptBudget { time: PATIENT.time, ..ScriptBudget::FULL },
-    )
+    run_with(&Lua51, source, &[], ScriptBudget { time: PATIENT.time, ..ScriptBudget::FULL })
 }
 
 #[test]
@@ -43,8 +38,7 @@ fn each_limit_allows_what_is_just_below_it() {
 fn compiling_ends_by_the_time_limit() {
     // The error at the end shows whether the compiler has got that far.
     let slow = format!("return {} !", "''or".repeat(8_000));
-    let check =
-        |time| Lua51::default().check(slow.as_bytes(), &mut ScriptBudget { time, ..PATIENT });
+    let check = |time| Lua51.check(slow.as_bytes(), &mut ScriptBudget { time, ..PATIENT });
     assert!(check(PATIENT.time).unwrap().unwrap().ends_with("unexpected symbol near '!'"));
     assert_eq!(check(Duration::from_millis(1)), Err(Time));
 }

@@ -1,6 +1,7 @@
 //! The interpreter on its own, with a stand-in for the commands.
 
 mod limits;
+mod states;
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ type Outcome = Result<ScriptValue, ScriptFailure>;
 /// Runs a script. The command `fail` has an error, `stop` abandons the script, and any other
 /// returns its arguments.
 fn run_with(lua: &Lua51, source: &str, arguments: &[Bytes], mut budget: ScriptBudget) -> Outcome {
-    let program = Program { source: source.as_bytes(), keys: &["key".into()], arguments };
+    let program =
+        Program { bucket: "default", source: source.as_bytes(), keys: &["key".into()], arguments };
     lua.run(program, &mut budget, &mut |arguments| match &arguments[0][..] {
         b"fail" => Ok(error("WRONGTYPE no")),
         b"stop" => Err(ScriptFailure::Commands),
@@ -33,7 +35,7 @@ fn run_with(lua: &Lua51, source: &str, arguments: &[Bytes], mut budget: ScriptBu
 }
 
 fn run(source: &str) -> Outcome {
-    run_with(&Lua51::default(), source, &["one".into()], PATIENT)
+    run_with(&Lua51, source, &["one".into()], PATIENT)
 }
 
 fn bulk(text: &str) -> ScriptValue {
@@ -100,10 +102,10 @@ fn errors_name_the_script_and_the_line() {
         ("redis.call()", "ERR Please specify at least one argument for this redis lib call", 1),
     ];
     for (source, start, line) in table {
-        let digest = Lua51::default().digest(source.as_bytes());
+        let digest = Lua51.digest(source.as_bytes());
         assert_eq!(error_of(source), format!("{start} script: {digest}, on @user_script:{line}."));
     }
-    let refused = Lua51::default().check(b"return (", &mut { PATIENT }).unwrap().unwrap();
+    let refused = Lua51.check(b"return (", &mut { PATIENT }).unwrap().unwrap();
     assert!(refused.starts_with("ERR Error compiling script (new function): user_script:1: "));
 }
 
@@ -117,16 +119,16 @@ fn a_script_reaches_nothing_outside_and_loads_no_code() {
     }
     assert_eq!(run("return {type(('').dump), type(getmetatable(_G))}"), Ok(bulks("nil table")));
     let bytecode = mlua::Lua::new().load("return 1").into_function().unwrap().dump(false);
-    let lua = Lua51::default();
+    let lua = Lua51;
     assert!(lua.check(&bytecode, &mut { PATIENT }).unwrap().is_some());
-    let program = Program { source: &bytecode, keys: &[], arguments: &[] };
+    let program = Program { bucket: "default", source: &bytecode, keys: &[], arguments: &[] };
     let value = lua.run(program, &mut { PATIENT }, &mut |_| Ok(Null));
     assert!(matches!(value, Ok(ScriptValue::Error(line)) if line.contains("binary chunk")));
 }
 
 #[test]
 fn a_script_leaves_nothing_for_the_next() {
-    let lua = Lua51::default();
+    let lua = Lua51;
     let run = |source| run_with(&lua, source, &[], PATIENT).unwrap();
     let seeded = "math.randomseed(7) return math.random(1e9)";
     assert_eq!(run(seeded), run(seeded));
@@ -186,7 +188,7 @@ fn slow_instructions_end_by_the_time_limit() {
     let budget = ScriptBudget { steps: u64::MAX, time: Duration::from_millis(20), ..PATIENT };
     let source =
         "local s = ('x'):rep(1e6) while true do pcall(string.upper, s) collectgarbage() end";
-    assert_eq!(run_with(&Lua51::default(), source, &[], budget), Err(ScriptFailure::Time));
+    assert_eq!(run_with(&Lua51, source, &[], budget), Err(ScriptFailure::Time));
 }
 
 #[test]
@@ -201,7 +203,7 @@ fn extreme_arguments_and_deep_recursion_are_ordinary_errors() {
     ];
     let budget = ScriptBudget { steps: 2_000_000, ..PATIENT };
     for (source, expected) in table {
-        let value = run_with(&Lua51::default(), source, &[], budget);
+        let value = run_with(&Lua51, source, &[], budget);
         let is_expected = matches!(&value, Ok(ScriptValue::Error(line) | ScriptValue::Refusal(line)) if line.contains(expected));
         assert!(is_expected, "{source}: {value:?}");
     }
@@ -210,7 +212,7 @@ fn extreme_arguments_and_deep_recursion_are_ordinary_errors() {
         let source = format!(
             "local t = {{}} for i = 1, {count} do t[i] = 'a' end return #redis.call(unpack(t))"
         );
-        match run_with(&Lua51::default(), &source, &[], budget) {
+        match run_with(&Lua51, &source, &[], budget) {
             Ok(Integer(len)) => assert_eq!(len, count - 1),
             other => assert!(matches!(other, Ok(ScriptValue::Error(_))), "{other:?}"),
         }
@@ -236,7 +238,7 @@ fn random_patterns_match_as_in_lua() {
     let items = "a a b . . %a %d %S %p %% [ab] [^a] [a-c%d] []] * * + - ? ( ) (.) (a*) () %1 %b() \
                  %f[%w] ^ $ [ ] %";
     let items = Vec::from_iter(items.split(' '));
-    let (lua, plain, mut rng) = (Lua51::default(), mlua::Lua::new(), ChaCha8Rng::seed_from_u64(1));
+    let (lua, plain, mut rng) = (Lua51, mlua::Lua::new(), ChaCha8Rng::seed_from_u64(1));
     for _ in 0..1_000 {
         let mut some = |items: &[&str], most| -> String {
             (0..rng.random_range(0..=most)).map(|_| *items.choose(&mut rng).unwrap()).collect()

@@ -34,7 +34,12 @@ impl ScriptEngine for Scripts {
         let mut settings =
             Settings { bucket: key.bucket().to_owned(), now_ms, ..Settings::new(0, 0) };
         let keys = vec![Bytes::copy_from_slice(key.key()); script.keys.into()];
-        let program = Program { source: &script.source, keys: &keys, arguments: &script.arguments };
+        let program = Program {
+            bucket: key.bucket(),
+            source: &script.source,
+            keys: &keys,
+            arguments: &script.arguments,
+        };
         let mut has_written = false;
         let mut value = self.interpreter.run(program, budget, &mut |arguments| {
             let value = match plan(script, key, &mut settings, &arguments) {

@@ -1,0 +1,102 @@
+//! The Lua states that a thread keeps between runs, because building a sandbox costs several times
+//! as much as a short script.
+//!
+//! Invariant: a state serves one bucket, and is kept only if a full collection has freed all that
+//! its run allocated. Not here: what keeps a script from changing the sandbox (`sandbox.lua`).
+
+use std::cell::RefCell;
+use std::sync::OnceLock;
+
+use mlua::chunk::ChunkMode;
+use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
+
+use crate::wire::SCRIPT_MEMORY_MAX;
+
+/// The most buckets for which a thread keeps a state.
+const KEPT_MAX: usize = 8;
+/// How many more bytes than a new one a kept state may have. Lua's stack and its table of strings
+/// shrink slowly.
+const GROWTH_MAX: usize = 32 << 10;
+
+thread_local! {
+    /// The states of this thread, with the one that ran last at the end.
+    static KEPT: RefCell<Vec<Sandbox>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A Lua state in which `sandbox.lua` has run.
+pub(super) struct Sandbox {
+    /// The table behind the `_G` of scripts.
+    pub(super) globals: Table,
+    /// Takes the functions of `library`, and resets what the previous run may have changed.
+    pub(super) begin_run: Function,
+    pub(super) lua: Lua,
+    bucket: String,
+    bytes_when_new: usize,
+}
+
+/// A new state with these libraries.
+pub(super) fn new_state(libraries: StdLib) -> mlua::Result<Lua> {
+    let lua = Lua::new_with(libraries, LuaOptions::default())?;
+    lua.set_memory_limit(SCRIPT_MEMORY_MAX)?;
+    // The collector rests until the script runs. This Lua's parser is not safe from a collection
+    // that its reader causes (CVE-2025-49844).
+    lua.gc_stop();
+    Ok(lua)
+}
+
+/// Loads `sandbox.lua`, whose bytecode loads much faster than its source.
+fn load_sandbox(lua: &Lua) -> mlua::Result<Function> {
+    static BYTECODE: OnceLock<Vec<u8>> = OnceLock::new();
+    if let Some(bytecode) = BYTECODE.get() {
+        return lua.load(&bytecode[..]).set_mode(ChunkMode::Binary).into_function();
+    }
+    let sandbox = lua.load(include_str!("sandbox.lua")).set_name("=library").into_function()?;
+    BYTECODE.get_or_init(|| sandbox.dump(false));
+    Ok(sandbox)
+}
+
+impl Sandbox {
+    /// Takes this thread's state for a bucket, or builds one. Its collector is stopped.
+    pub(super) fn take(bucket: &str) -> mlua::Result<Self> {
+        let kept = KEPT.with_borrow_mut(|kept| {
+            kept.iter().position(|it| it.bucket == bucket).map(|at| kept.remove(at))
+        });
+        if let Some(sandbox) = kept {
+            return Ok(sandbox);
+        }
+        let lua = new_state(StdLib::STRING | StdLib::TABLE | StdLib::MATH)?;
+        let (globals, begin_run) = load_sandbox(&lua)?.call(())?;
+        let bytes_when_new = lua.used_memory();
+        Ok(Sandbox { globals, begin_run, lua, bucket: bucket.to_owned(), bytes_when_new })
+    }
+
+    /// Keeps the state for the next run in its bucket, unless it cannot be cleaned.
+    pub(super) fn keep(self) {
+        if self.clean().is_err() || self.lua.used_memory() > self.bytes_when_new + GROWTH_MAX {
+            return;
+        }
+        KEPT.with_borrow_mut(|kept| {
+            if kept.len() == KEPT_MAX {
+                kept.remove(0);
+            }
+            kept.push(self);
+        });
+    }
+
+    fn clean(&self) -> mlua::Result<()> {
+        self.lua.remove_hook();
+        self.lua.remove_global_hook();
+        self.globals.raw_set("KEYS", Value::Nil)?;
+        self.globals.raw_set("ARGV", Value::Nil)?;
+        self.lua.gc_collect()?;
+        // A collection starts the collector again.
+        self.lua.gc_stop();
+        Ok(())
+    }
+}
+
+/// The buckets for which this thread has a state, with the one that ran last at the end.
+#[cfg(test)]
+pub(super) fn kept_buckets() -> Vec<String> {
+    KEPT.with_borrow(|kept| kept.iter().map(|it| it.bucket.clone()).collect())
+}
