@@ -295,6 +295,16 @@ pub enum Rule {
     EndedTtlStays,
     /// A key that has outlived its TTL through a concurrent write gets that TTL again.
     TtlAgain,
+    /// A value that was written with `KEEPTTL` gets the change of the TTL that its writer missed.
+    KeptTtlFollows,
+    /// The commands for a key go to its preferred replica.
+    OneCoordinator,
+    /// Writes wait while a decision for their key is open, or a command is between two steps.
+    KeyQueue,
+    /// A routed overwrite is not repeated for subkeys that its own coordinator wrote later.
+    OverwriteOnce,
+    /// A connection's requests for a key take a new route only when the earlier ones have ended.
+    RouteInOrder,
     /// A claim or a proposal is beaten by a higher ballot of its turn.
     SerialHigher,
     /// A claim or a proposal is beaten if its turn is over.
@@ -376,7 +386,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 161] = [
+    pub const ALL: [Rule; 166] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -503,6 +513,11 @@ impl Rule {
         Rule::ExpiryNeedsMajority,
         Rule::EndedTtlStays,
         Rule::TtlAgain,
+        Rule::KeptTtlFollows,
+        Rule::OneCoordinator,
+        Rule::KeyQueue,
+        Rule::OverwriteOnce,
+        Rule::RouteInOrder,
         Rule::SerialHigher,
         Rule::SerialOver,
         Rule::SerialAdopt,

@@ -11,7 +11,7 @@ use super::content::not_text;
 use super::problem::Problem;
 use crate::render::words::parse_ttl;
 use crate::ring::steps::SettingChange;
-use crate::ring::{BucketPattern, BucketPolicy, Level};
+use crate::ring::{BucketPattern, BucketPolicy, CoordinatorChoice, Level};
 use crate::text;
 
 const EXAMPLE: &str = r#"send {"read_level":"one","available":true,"ttl_ms":60000}"#;
@@ -27,6 +27,7 @@ struct Body {
     local: bool,
     available: bool,
     ttl_ms: Option<Number>,
+    coordinator: Option<CoordinatorChoice>,
 }
 
 /// Parses the body of a PUT into the change that replaces the policy for `pattern`.
@@ -43,6 +44,7 @@ pub(crate) fn set(pattern: BucketPattern, body: &[u8]) -> Result<SettingChange, 
     policy.write_level = level("write_level", body.write_level)?;
     (policy.strict, policy.local, policy.available) = (body.strict, body.local, body.available);
     policy.ttl_ms = body.ttl_ms.as_ref().map(ttl_ms).transpose()?;
+    policy.coordinator = body.coordinator.unwrap_or_default();
     if body.bucket.is_some_and(|bucket| bucket != pattern.as_str()) {
         let message = format!("the body is for other buckets than {pattern}; nothing was changed");
         let hint = "leave out `bucket`, or send the body to the path of those buckets";
@@ -99,6 +101,7 @@ mod tests {
         let mut full = BucketPolicy::default();
         (full.read_level, full.write_level) = (Level::One, Level::Count(2));
         (full.strict, full.local, full.available, full.ttl_ms) = (true, true, true, Some(1_500));
+        full.coordinator = CoordinatorChoice::Any;
         for policy in [BucketPolicy::default(), full] {
             let list = policies_json(&[(pattern(), policy)]);
             let item = list.trim().trim_matches(['[', ']']);
@@ -120,6 +123,7 @@ mod tests {
             (r#"{"read_level":2}"#, "expected a string"),
             (r#"{"read_level":"most"}"#, "invalid read_level"),
             (r#"{"write_level":"0"}"#, "invalid write_level"),
+            (r#"{"coordinator":"first"}"#, "expected `preferred` or `any`"),
             (r#"{"ttl_ms":0}"#, "at least 1ms"),
             (r#"{"ttl_ms":-5}"#, "at least 1ms"),
             (r#"{"ttl_ms":1.5}"#, "whole number"),

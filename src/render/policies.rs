@@ -16,6 +16,11 @@ fn options(policy: &BucketPolicy) -> impl Iterator<Item = &'static str> + use<> 
     all.into_iter().filter_map(|(name, on)| on.then_some(name))
 }
 
+/// The coordinator of a policy with its name, unless it is the default.
+fn coordinator(policy: &BucketPolicy) -> Option<String> {
+    (!policy.coordinator.is_preferred()).then(|| format!("coordinator {}", policy.coordinator))
+}
+
 /// A TTL as one word that `--ttl` takes.
 fn ttl(ms: u64) -> String {
     humantime::format_duration(Duration::from_millis(ms)).to_string().replace(' ', "")
@@ -30,13 +35,15 @@ pub(crate) fn policies_text(policies: &[(BucketPattern, BucketPolicy)], paint: P
             policy.read_level.to_string(),
             policy.write_level.to_string(),
             policy.ttl_ms.map_or_else(|| "none".to_owned(), ttl),
-            Vec::from_iter(options(policy)).join(", "),
+            Vec::from_iter(options(policy).map(str::to_owned).chain(coordinator(policy)))
+                .join(", "),
         ]
     }));
     columns(&rows, &[], |row, _, cell| if row == 0 { paint.dim(cell) } else { cell.to_owned() })
 }
 
-/// The policies as `[{bucket, read_level, write_level, strict, local, available, ttl_ms}]`.
+/// The policies as `[{bucket, read_level, write_level, strict, local, available, ttl_ms,
+/// coordinator}]`.
 pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> String {
     #[derive(Serialize)]
     struct PolicyJson<'a> {
@@ -47,6 +54,7 @@ pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> Strin
         local: bool,
         available: bool,
         ttl_ms: Option<u64>,
+        coordinator: String,
     }
     json_line(&Vec::from_iter(policies.iter().map(|(pattern, policy)| PolicyJson {
         bucket: pattern.as_str(),
@@ -56,6 +64,7 @@ pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> Strin
         local: policy.local,
         available: policy.available,
         ttl_ms: policy.ttl_ms,
+        coordinator: policy.coordinator.to_string(),
     })))
 }
 
@@ -67,6 +76,7 @@ pub(crate) fn policy_command(pattern: &BucketPattern, policy: &BucketPolicy) -> 
         String::from_iter(levels.map(|(name, level)| format!(" --{name}-level {level}")));
     flags.extend(options(policy).map(|name| format!(" --{name}")));
     flags.extend(policy.ttl_ms.map(|ms| format!(" --ttl {}", ttl(ms))));
+    flags.extend(coordinator(policy).map(|option| format!(" --{option}")));
     let name = shell::quote(pattern.as_str());
     // The command would take a name that begins with a dash for a flag.
     match pattern.as_str().starts_with('-') {

@@ -28,7 +28,8 @@ fn policies_are_set_listed_and_removed() {
                  orders   quorum  quorum  none   strict\n";
     assert_eq!(run("bucket list").with(0).out, table);
     let first = json!({"bucket": "cache-*", "read_level": "one", "write_level": "all",
-        "strict": false, "local": false, "available": true, "ttl_ms": 5_400_000});
+        "strict": false, "local": false, "available": true, "ttl_ms": 5_400_000,
+        "coordinator": "preferred"});
     assert_eq!(run("bucket list -o json").with(0).json()[0], first);
 
     let expires = |key: &str| {
@@ -42,11 +43,15 @@ fn policies_are_set_listed_and_removed() {
     let note = run("bucket set cache-* --local").with(0).err;
     let old = "set 'cache-*' --read-level one --write-level all --available --ttl 1h30m";
     assert!(note.contains(old), "{note}");
+    run("bucket set pages --coordinator any").with(0);
+    assert!(run("bucket list").with(0).out.contains("none  coordinator any\n"));
+    assert!(run("bucket unset pages").with(0).err.contains("set pages --coordinator any"));
     assert!(run("bucket unset cache-1").with(0).out.contains("nothing was changed"));
     assert_eq!(run("bucket unset cache-* -o json").with(0).json()["changed"], true);
     for (line, exit, why) in [
         ("bucket set a*b", 2, "* only at the end"),
         ("bucket set a --ttl 0s", 2, "at least 1ms"),
+        ("bucket set a --coordinator first", 2, "`preferred` or `any`"),
         ("bucket set a -w 4", 7, "replication factor"),
         ("bucket set a --strict --local", 7, "leave out --strict or --local"),
     ] {

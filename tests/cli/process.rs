@@ -218,6 +218,11 @@ impl Peer {
         assert!(stopped.is_some_and(|status| status.stopped()));
     }
 
+    /// Lets a frozen process go on.
+    pub fn thaw(&self) {
+        kill_process(Pid::from_child(&self.child), Signal::CONT).expect("its child");
+    }
+
     /// Asks the node to stop, as a service manager does, and returns its exit code.
     pub fn stop(mut self) -> i32 {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("its child");

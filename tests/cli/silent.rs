@@ -2,6 +2,7 @@
 //! other nodes.
 
 use std::io::Write;
+use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -63,6 +64,37 @@ fn no_write_is_unknown_after_a_node_has_stopped_while_the_client_was_idle() {
             put.await.expect("two nodes take writes");
         }
     });
+}
+
+/// The first line of a node's reply to each of these Redis commands.
+fn redis_replies(peer: &Peer, commands: impl Iterator<Item = String>) -> Vec<String> {
+    let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
+    let commands = String::from_iter(commands.map(|command| command + "\r\n"));
+    stream.write_all(format!("{commands}QUIT\r\n").as_bytes()).expect("sent");
+    let replies = std::io::read_to_string(stream).expect("text");
+    replies.lines().filter(|line| *line != "+OK").map(str::to_owned).collect()
+}
+
+#[test]
+fn a_frozen_coordinator_is_replaced_and_drops_its_requests_when_it_thaws() {
+    let three = Three::start();
+    let increments = || (0..60).map(|key| format!("INCR k{key}"));
+    assert_eq!(redis_replies(three.at(1), increments()), [":1"; 60]);
+    three.at(0).freeze();
+    let in_flight = redis_replies(three.at(1), increments());
+    assert!(in_flight.iter().all(|it| it == ":2" || it.starts_with("-UNKNOWN")), "{in_flight:?}");
+    // None of the unknown increments has been sent to another replica.
+    let counted = |more: u32| {
+        Vec::from_iter(in_flight.iter().map(|it| format!(":{}", more + u32::from(it == ":2"))))
+    };
+    assert_eq!(redis_replies(three.at(1), increments()), counted(2));
+    let metrics = super::upgrades::metrics(three.at(1));
+    assert!(metrics.contains("\nringdove_diverted_commands_total "), "{metrics}");
+    assert!(!metrics.contains("\nringdove_diverted_commands_total 0\n"), "{metrics}");
+
+    three.at(0).thaw();
+    three.at(0).run(&["status", "--wait", "60s"]).with(0);
+    assert_eq!(redis_replies(three.at(0), increments()), counted(3));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use ringdove::server::{Node, NodeConfig, NodeOptions};
 use super::process::{PATIENCE, Peer, directory, run};
 use super::tools::free_addr;
 
-fn metrics(peer: &Peer) -> String {
+pub fn metrics(peer: &Peer) -> String {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
     stream
         .write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
@@ -82,16 +82,16 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
-    until_shown("\nringdove_ring_protocol 7\n", || metrics(&bob));
+    until_shown("\nringdove_ring_protocol 8\n", || metrics(&bob));
     bob.run(&["bucket", "set", "b", "--available"]).with(0);
     bob.run(&["set", "add", "tags", "tea"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
-    assert_eq!([format_of(&data[0]), format_of(&data[1])], [4, 4]);
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [5, 5]);
 
     let backup = dir.path().join("backup");
     let paths = [&backup, &data[0]].map(|path| path.to_str().expect("UTF-8"));
     run(&["backup", paths[0], "--data", paths[1]]).with(0);
-    assert_eq!(format_of(&backup), 4);
+    assert_eq!(format_of(&backup), 5);
 }
 
 #[test]

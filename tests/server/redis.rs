@@ -9,6 +9,7 @@ mod leases;
 mod limits;
 mod long_replies;
 mod pipelines;
+mod preferred;
 mod pubsub;
 mod renewals;
 mod samples;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use crate::render::words::parse_ttl;
-use crate::ring::{BucketPattern, Level};
+use crate::ring::{BucketPattern, CoordinatorChoice, Level};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -48,10 +48,11 @@ Examples:
   ringdove bucket set default --available         SET and GET keep working in a split
   ringdove bucket set orders --strict             every read sees every completed write
   ringdove bucket set 'cache-*' -r one --ttl 1h   for all buckets whose names begin with cache-
+  ringdove bucket set pages --coordinator any     SET takes no hop; concurrent INCRs are not exact
 
 The command replaces the whole policy, so flags that are left out return to their defaults. A bucket
 gets the policy for its name, or else the one for its longest prefix. A request that names a level
-gets nothing of the policy but its TTL.
+gets nothing of the policy but its TTL and its coordinator.
 
 A cluster has at most 256 policies. A change needs the admin role and a majority of the members.";
 
@@ -93,4 +94,8 @@ pub(crate) struct SetPolicyArgs {
     /// The TTL of values that are written without one from now on
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: Option<Duration>,
+    /// Which replica runs Redis writes and commands on data types: the key's `preferred` one, so that
+    /// they are exact while nothing fails, or `any`, which saves a hop
+    #[arg(long, value_name = "WHICH", default_value = "preferred")]
+    pub coordinator: CoordinatorChoice,
 }

@@ -27,6 +27,7 @@ fn policy_of(args: &SetPolicyArgs) -> BucketPolicy {
     (policy.read_level, policy.write_level) = (args.read_level, args.write_level);
     (policy.strict, policy.local, policy.available) = (args.strict, args.local, args.available);
     policy.ttl_ms = args.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+    policy.coordinator = args.coordinator;
     policy
 }
 
@@ -107,6 +108,9 @@ fn with_inherited(
     }
     if policy.write_level == default.write_level {
         merged.write_level = inherited.write_level;
+    }
+    if policy.coordinator == default.coordinator {
+        merged.coordinator = inherited.coordinator;
     }
     merged.strict |= inherited.strict;
     merged.local |= inherited.local;

@@ -347,8 +347,10 @@ impl Session {
         let footprint = Footprint::of(&arguments);
         let (keys, named) = (footprint.tokens(&arguments), footprint.key_count());
         let bytes = arguments.iter().map(|argument| argument.len()).sum();
-        let renews_here =
-            |key: &Bytes| self.settings.key(key).is_ok_and(|key| self.settings.renews_here(&key));
+        let renews_here = |key: &Bytes| {
+            self.settings.reads_at_coordinator()
+                || self.settings.key(key).is_ok_and(|key| self.settings.renews_here(&key))
+        };
         let reads =
             footprint.reads || footprint.renews && !arguments.get(1).is_some_and(renews_here);
         let reads = if reads { named } else { 0 };

@@ -195,6 +195,11 @@ impl Settings {
         self.switched_ring.as_ref().is_some_and(|(ring, me)| ring.replica_set(slot()).contains(me))
     }
 
+    /// Whether a command that reads in order to write is one request, which its coordinator runs.
+    pub fn reads_at_coordinator(&self) -> bool {
+        self.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::Coordinator))
+    }
+
     /// The key that a command names.
     pub fn key(&self, key: &[u8]) -> Result<Key, Reply> {
         Key::new(&self.bucket, key).map_err(Reply::error)
@@ -256,12 +261,14 @@ impl Settings {
         if self.name.is_empty() { "redis".to_owned() } else { self.name.clone() }
     }
 
-    /// Builds a write with the connection's level. It is a delete if there is no value.
+    /// Builds a write with the connection's level, for the key's preferred replica. It is a delete
+    /// if there is no value.
     pub fn put(&mut self, key: Key, value: Option<Bytes>, basis: Basis) -> Write {
-        self.put_at(key, value, basis, self.write)
+        let write = self.put_at(key, value, basis, self.write);
+        write.with_options(self.write.options().with_routed(true))
     }
 
-    /// Builds a write with this level and these options.
+    /// Builds a write with this level and these options, which any replica coordinates.
     pub fn put_at(
         &mut self,
         key: Key,

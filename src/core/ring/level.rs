@@ -20,6 +20,12 @@ pub enum Level {
 }
 
 impl Level {
+    /// Whether the level names one node, however many replicas there are.
+    #[inline]
+    pub fn is_one(self) -> bool {
+        matches!(self, Level::One | Level::Count(1))
+    }
+
     /// How many answers the level requires of this many replicas. A count above the number of
     /// replicas can never be met.
     pub fn needed(self, replicas: usize) -> usize {

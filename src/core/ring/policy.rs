@@ -12,6 +12,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::CoordinatorChoice;
 use super::Level;
 use crate::key::{BUCKET_BYTES_MAX, is_bucket_name};
 
@@ -20,7 +21,7 @@ pub const POLICIES_MAX: usize = 256;
 
 /// The defaults for requests about the keys of a bucket.
 ///
-/// A request that names a level gets nothing of the policy but the TTL.
+/// A request that names a level gets nothing of the policy but the TTL and the coordinator.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -41,6 +42,9 @@ pub struct BucketPolicy {
     /// The TTL of values that are written without one, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
+    /// Which replica coordinates commands. It applies also to requests that name a level.
+    #[serde(skip_serializing_if = "CoordinatorChoice::is_preferred")]
+    pub coordinator: CoordinatorChoice,
 }
 
 impl BucketPolicy {

@@ -28,6 +28,8 @@ pub enum Feature {
     Types,
     /// Requests may have conditions, and may read at the level `serial`.
     Serial,
+    /// The commands for a key go to its preferred replica, each as one request.
+    Coordinator,
 }
 
 impl Feature {
@@ -39,6 +41,7 @@ impl Feature {
         Feature::Relay,
         Feature::Types,
         Feature::Serial,
+        Feature::Coordinator,
     ];
 
     /// The protocol of the newest feature.
@@ -53,6 +56,7 @@ impl Feature {
             | Feature::Relay
             | Feature::Types
             | Feature::Serial => 7,
+            Feature::Coordinator => 8,
         }
     }
 
@@ -68,6 +72,9 @@ impl Feature {
             Feature::Types => "Counters, hashes, sets and sorted sets are refused.",
             Feature::Serial => {
                 "Conditional writes are refused, and GETDEL and GETSET may give one value to two clients."
+            }
+            Feature::Coordinator => {
+                "Concurrent commands for one key may end as in a network partition: two INCRs may return one number."
             }
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::Shard;
 use super::event::Now;
+use super::forward::{RoutedRequest, can_coordinate};
 use super::get::Purpose;
 use super::in_flight::typed::{ReplyForm, TypedRequest};
 use super::metrics::Metrics;
@@ -18,8 +19,8 @@ use crate::key::VALUE_BYTES_MAX;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Action, Basis, ClusterRequest, FailureReason, Header, KeyFilter, Keyed, Kind, Put,
-    Question, Request, Requirement, SideEffect, Write,
+    self, Action, Basis, ClusterRequest, Decline, FailureReason, Header, KeyFilter, Keyed, Kind,
+    PeerMessage, Put, Question, Request, Requirement, SideEffect, Write,
 };
 
 impl<D: Disk> Shard<D> {
@@ -117,7 +118,7 @@ impl<D: Disk> Shard<D> {
         if request.wait_ms().is_some() && self.core.waits.contains_key(&reply_to) {
             return;
         }
-        self.apply_policy(reply_to, &mut request);
+        let scope = self.apply_policy(reply_to, &mut request);
         let keyed = request.spec().keyed();
         let token = keyed.map_or(head.token, |keyed| Token::of(keyed.key));
         let floor = match self.check_request(reply_to, &request, token) {
@@ -127,6 +128,21 @@ impl<D: Disk> Shard<D> {
             }
         };
         let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
+        match (reply_to, request.options()) {
+            (ReplyTo::Client(origin), options) if options.routed => {
+                let arrived = self.core.now.elapsed;
+                let routed = RoutedRequest { origin, token, scope, request, arrived };
+                return self.router.route(&mut self.core, &mut self.forwards, routed);
+            }
+            (ReplyTo::Member(member, _), options)
+                if options.routed
+                    && is_replica
+                    && !can_coordinate(&self.core, token.slot(), options.scope()) =>
+            {
+                return self.core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
+            }
+            _ => {}
+        }
         match keyed.filter(|_| !is_replica) {
             None => self.coordinate(reply_to, Head { token, ..head }, request, floor),
             // Two nodes with different rings could otherwise pass a request back and forth.
@@ -135,6 +151,17 @@ impl<D: Disk> Shard<D> {
             }
             Some(Keyed { forwarded: false, .. }) => self.forward(reply_to, token, request),
         }
+    }
+
+    /// Coordinates a routed request that has been admitted earlier.
+    pub(super) fn resume_request(&mut self, reply_to: ReplyTo, request: Request) {
+        let keyed = request.spec().keyed().expect("a request about a key");
+        let token = Token::of(keyed.key);
+        if self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot())) {
+            return self.coordinate(reply_to, Head::key(token, 0), request, DotSet::EMPTY);
+        }
+        let deadline = self.core.now.elapsed + self.core.config.timeout(keyed.timeout_ms);
+        self.forwards.pass_on(&mut self.core, reply_to, request, deadline);
     }
 
     fn forward(&mut self, reply_to: ReplyTo, token: Token, request: Request) {
@@ -211,6 +238,10 @@ impl<D: Disk> Shard<D> {
         let core = &mut self.core;
         match request {
             Request::Put(write) => {
+                let Some(write) = self.coordinator().queue_put(reply_to, head.token, write) else {
+                    return;
+                };
+                let core = &mut self.core;
                 let Put { key, value, basis, timeout_ms, .. } = &write.put;
                 // A value that is too large is refused by the plain write.
                 let fits = value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
@@ -244,7 +275,15 @@ impl<D: Disk> Shard<D> {
                         );
                     }
                     Action::Commands(commands) => {
-                        let deadline = core.now.elapsed + core.config.timeout(operation.timeout_ms);
+                        let mut timeout = core.config.timeout(operation.timeout_ms);
+                        // Its client allows for the delete of a large collection, not knowing what
+                        // the key is.
+                        if commands.is_read_and_write
+                            && !core.store.is_typed(head.token, operation.key.as_bytes())
+                        {
+                            timeout = timeout.min(core.config.timeout_default);
+                        }
+                        let deadline = core.now.elapsed + timeout;
                         let to = (reply_to, ReplyForm::Results);
                         self.coordinator().begin_typed(
                             TypedRequest::writing(to, write, commands, deadline),

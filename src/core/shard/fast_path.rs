@@ -16,8 +16,9 @@
 //! - A read needs one or two replicas, has no floor, and meets no expired value.
 //! - The key has one value or none, and no clock involved has a gap.
 //! - There is room on the disk and in memory.
+//! - A routed write goes to its preferred replica, and its key has no queue there.
 //!
-//! A node that is not a replica forwards such a request and its reply without decoding them.
+//! A node that does not coordinate such a request forwards it and its reply without decoding them.
 //!
 //! The commands on data types are always decoded, but their surveys and batches are reads and
 //! writes, and take the fast path under the same conditions.
@@ -35,6 +36,7 @@ use std::time::Duration;
 use super::Shard;
 use super::event::{Effect, Event, Now, Origin};
 use super::fast_path_switch::is_enabled;
+use super::forward::{Preference, can_coordinate};
 use super::get::fetch_fast;
 use super::relay::pass_on_fast;
 use super::replica_write::store_fast;
@@ -221,6 +223,9 @@ impl<D: Disk> Shard<D> {
         if options.is_local_or_available() && !self.accepts_options(reply_to, options) {
             return false;
         }
+        if options.routed {
+            return self.try_routed_write(reply_to, token, options, &message);
+        }
         let core = &mut self.core;
         let is_coordinated = match &message {
             MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, options, put),
@@ -236,6 +241,36 @@ impl<D: Disk> Shard<D> {
             }
             _ => is_coordinated,
         }
+    }
+
+    /// Tries the fast path for a routed write, which goes to its preferred replica or has come
+    /// there.
+    #[inline(never)]
+    fn try_routed_write(
+        &mut self,
+        reply_to: ReplyTo,
+        token: Token,
+        options: Options,
+        message: &MessageRef<'_>,
+    ) -> bool {
+        let core = &mut self.core;
+        let (MessageRef::Put(put), Some(view)) = (message, &core.view) else { return false };
+        let preference = Preference { slot: token.slot(), scope: options.scope(), options };
+        if let ReplyTo::Client(origin) = reply_to {
+            let Some(preferred) = preference.preferred(view) else { return false };
+            if !view.is_up(preferred)
+                || core.slow_peers.probed_at(preferred).is_some()
+                || core.slow_peers.is_stopping(preferred)
+            {
+                return false;
+            }
+            if preferred != view.me {
+                return self.forwards.forward_fast(core, origin, (token, options), message);
+            }
+        }
+        can_coordinate(core, preference.slot, preference.scope)
+            && !self.commands.has_queue(token)
+            && self.puts.write_fast(core, reply_to, token, options, put)
     }
 
     /// Whether the ring allows these options, and a local request comes from this node's zone. The

@@ -15,6 +15,8 @@ pub struct Metrics {
     pub slow: u64,
     /// Requests forwarded to a replica.
     pub forwards: u64,
+    /// Commands of this shard's clients that did not go to the preferred replica of their key.
+    pub diverted: u64,
     /// Requests refused before any effect.
     pub failures: u64,
     /// Requests refused because the node was overloaded. They count as `failures` too.

@@ -28,7 +28,7 @@
 //! - `zones` decides which members count for a local request, and which are asked first.
 //! - `replica_write` applies the writes that other members send.
 //! - `relay` passes a write from another zone on to the replicas of this one.
-//! - `forward` passes a request on to a replica of its key.
+//! - `forward` passes a request on to a replica of its key, and a command to the preferred one.
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
 //! - `commands` coordinates the commands on data types and the serial operations, and `execution`
 //!   says what each of them does.
@@ -108,7 +108,7 @@ use commands::Coordinator;
 use compactor::Compactor;
 use expiry::Removals;
 use feed::Feeds;
-use forward::Forwards;
+use forward::{Drains, Forwards, Router};
 use gather::Gathers;
 use get::Gets;
 use handoff::OutgoingSlots;
@@ -141,6 +141,10 @@ pub struct Shard<D: Disk> {
     gets: Gets,
     /// Requests of clients that were forwarded to a replica.
     forwards: Forwards,
+    /// Routed requests of clients that cannot be sent yet.
+    router: Router,
+    /// The notices that this node or a peer is stopping.
+    drains: Drains,
     /// Questions that were put to all members.
     gathers: Gathers,
     /// Pages of key lists that are being collected.
@@ -179,6 +183,8 @@ impl<D: Disk> Shard<D> {
             puts: Puts::default(),
             gets: Gets::default(),
             forwards: Forwards::default(),
+            router: Router::default(),
+            drains: Drains::default(),
             gathers: Gathers::default(),
             lists: Lists::default(),
             hints: Hints::of(&store),
@@ -212,6 +218,17 @@ impl<D: Disk> Shard<D> {
     /// Lets the shard run scripts. Without an engine it refuses them.
     pub fn set_script_engine(&mut self, engine: Arc<dyn ScriptEngine>) {
         self.core.scripts = Some(engine);
+    }
+
+    /// Asks the peers to route their commands elsewhere, because the node is stopping. The next
+    /// event returns the effects.
+    pub fn begin_drain(&mut self) {
+        self.drains.begin(&mut self.core);
+    }
+
+    /// Whether all peers have followed [`Shard::begin_drain`], and have their answers.
+    pub fn is_drained(&self) -> bool {
+        self.drains.is_drained()
     }
 
     /// The frames that [`Shard::try_fast_path`] and [`Shard::handle`] have encoded. The caller
@@ -248,6 +265,8 @@ impl<D: Disk> Shard<D> {
         let next = [
             wake,
             sweep,
+            self.router.next_deadline(),
+            self.drains.next_deadline(),
             self.next_fast_path_timer(),
             self.next_wait_timer(),
             round,

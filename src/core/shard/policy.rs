@@ -7,7 +7,8 @@
 use super::Shard;
 use super::replies::ReplyTo;
 use crate::key::bucket_of;
-use crate::ring::Policies;
+use crate::ring::{BucketPolicy, Feature, Policies, Scope};
+use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{MessageRef, Options, Request};
 
@@ -19,20 +20,36 @@ impl<D: Disk> Shard<D> {
         (!policies.is_empty() && matches!(reply_to, ReplyTo::Client(_))).then_some(policies)
     }
 
-    /// Applies the policy of the request's bucket, if it has one.
-    pub(super) fn apply_policy(&self, reply_to: ReplyTo, request: &mut Request) {
+    /// Whether commands go to their preferred replica in a bucket with this policy.
+    #[inline]
+    fn routes_commands(&self, policy: Option<&BucketPolicy>) -> bool {
+        self.core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Coordinator))
+            && policy.is_none_or(|policy| policy.coordinator.is_preferred())
+            && holds(Rule::OneCoordinator)
+    }
+
+    /// Applies the policy of the request's bucket, if it has one, and decides whether a client's
+    /// request is routed. Returns the scope in which its coordinator is chosen.
+    pub(super) fn apply_policy(&self, reply_to: ReplyTo, request: &mut Request) -> Scope {
         let policies = self.policies(reply_to);
-        if let Some(policy) = policies.and_then(|all| all.of(request.spec().keyed()?.key.bucket()))
-        {
+        let policy = policies.and_then(|all| all.of(request.spec().keyed()?.key.bucket()));
+        if let Some(policy) = policy {
             request.apply_policy(policy);
         }
+        let is_routed = match reply_to {
+            ReplyTo::Client(_) => request.wants_route() && self.routes_commands(policy),
+            _ => request.options().routed,
+        };
         if let Some(options) = request.options_mut() {
             (options.by_policy, options.no_default_ttl) = (false, false);
+            options.routed = is_routed;
         }
+        let scope = request.options().scope();
         match request {
             Request::Operation(operation) => operation.set_serial_terms(),
             Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {}
         }
+        scope
     }
 
     /// [`Shard::apply_policy`] for the fast path. Returns `false` if the request needs the slow
@@ -46,6 +63,11 @@ impl<D: Disk> Shard<D> {
     ) -> bool {
         let policies = self.policies(reply_to);
         let policy = policies.and_then(|all| all.of(bucket_of(message.key()?)?));
-        policy.is_none_or(|policy| message.apply_policy(options, policy))
+        let is_valid = policy.is_none_or(|policy| message.apply_policy(options, policy));
+        if options.routed && matches!(reply_to, ReplyTo::Client(_)) {
+            options.routed = matches!(message, MessageRef::Put(put) if !put.level.is_one())
+                && self.routes_commands(policy);
+        }
+        is_valid
     }
 }

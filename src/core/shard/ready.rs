@@ -35,6 +35,8 @@ impl<D: Disk> Shard<D> {
                 Ready::NoReplica(reply_to, request, failure) => {
                     self.on_no_replica(reply_to, request, failure);
                 }
+                Ready::Coordinate(reply_to, request) => self.resume_request(reply_to, *request),
+                Ready::Dequeued(id) => self.coordinator().on_dequeued(id),
                 Ready::HintRemoved => self.outgoing.report_delivered(&mut self.core, &self.hints),
                 Ready::Expired(expired) => {
                     let (core, puts, hints) = (&mut self.core, &mut self.puts, &mut self.hints);
@@ -47,7 +49,12 @@ impl<D: Disk> Shard<D> {
                     // A removal can end on the fast path, which does not do this after each frame.
                     self.note_copying();
                 }
-                Ready::Renew(renewing) => self.write_renewal(*renewing),
+                Ready::Renew(renewing) => {
+                    if let Some(renewing) = self.coordinator().queue_renewal(renewing) {
+                        self.write_renewal(*renewing);
+                    }
+                }
+                Ready::MissedRenewal(missed) => self.core.renew_locally(missed),
                 Ready::Typed(typed) => self.coordinator().begin_typed(typed.0, typed.1),
                 Ready::Surveyed(id, survey) => self.coordinator().on_surveyed(id, survey),
                 Ready::Voted(id, clocks) => self.coordinator().on_voted(id, clocks),

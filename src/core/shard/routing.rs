@@ -21,7 +21,8 @@ use crate::causality::DotSet;
 use crate::ring::{MemberNumber, Token, View};
 use crate::storage::Disk;
 use crate::wire::{
-    Decline, ExchangeRole, Fetched, Frame, Kind, Payload, PeerMessage, Request, Traffic,
+    Decline, ExchangeRole, FailureReason, Fetched, Frame, Kind, Payload, PeerMessage, Request,
+    Response, Traffic,
 };
 
 /// How much later a timer fires again if its handler has left it due.
@@ -42,6 +43,7 @@ macro_rules! each_list {
             $shard.scrub.repairs.$method($($argument),*),
             $shard.commands.groups.$method($($argument),*),
             $shard.commands.held_acks.$method($($argument),*),
+            $shard.commands.queued_writes.$method($($argument),*),
         ]
     };
 }
@@ -145,6 +147,9 @@ impl<D: Disk> Shard<D> {
             Payload::Response(response) => {
                 if let Some(forward) = self.forwards.waiting.take(head.request) {
                     self.forwards.on_answer(&mut self.core, head.request, forward, from, response);
+                } else if matches!(response, Response::Failure(FailureReason::Stopping)) {
+                    self.move_all_to_slow_path();
+                    self.drains.on_notice(&mut self.core, &self.forwards, from, head);
                 } else {
                     self.on_wait_response(from, head.request, response);
                 }
@@ -317,11 +322,15 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// A new replica has stored a write, but does not count for it before it has caught up.
+    /// A new replica has stored a write, but does not count for it before it has caught up. Or a
+    /// replica leaves a routed request to the next one.
     fn on_unsettled(&mut self, from: MemberNumber, id: u64) {
-        match self.puts.waiting.take(id) {
-            Some(put) => self.puts.on_unsettled(&mut self.core, id, put, from),
-            None => self.on_peer_lost(from, id),
+        if let Some(put) = self.puts.waiting.take(id) {
+            self.puts.on_unsettled(&mut self.core, id, put, from);
+        } else if let Some(forward) = self.forwards.waiting.take(id) {
+            self.forwards.on_declined(&mut self.core, id, forward, from);
+        } else {
+            self.on_peer_lost(from, id);
         }
     }
 
@@ -330,6 +339,8 @@ impl<D: Disk> Shard<D> {
         // Hints and hedged reads, which stand in for the member, exist only on the slow path.
         self.move_all_to_slow_path();
         self.core.relays.forget(member);
+        self.core.slow_peers.on_lane_lost(member);
+        self.drains.on_lane_lost(member);
         // The member may come back with another disk.
         self.anti_entropy.folding.forget_reports_of(member);
         for id in self.waiting() {
@@ -341,6 +352,7 @@ impl<D: Disk> Shard<D> {
 
     /// Tells the request with this ID that the member will not answer it.
     pub(super) fn on_peer_lost(&mut self, from: MemberNumber, id: u64) {
+        self.drains.on_acknowledged(id);
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_peer_lost(core, id, put, from);
@@ -392,6 +404,8 @@ impl<D: Disk> Shard<D> {
             self.coordinator().on_group_timer(id, group);
         } else if let Some(held) = self.commands.held_acks.take(id) {
             self.coordinator().on_held_timer(id, held);
+        } else if let Some(queued) = self.commands.queued_writes.take(id) {
+            self.coordinator().on_queued_write_timer(id, queued);
         } else {
             scheduling_fault("a request with a timer is in none of the waiting lists");
             each_list!(self.remove(id));
@@ -434,6 +448,8 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.on_wait_timers();
+        self.router.retry(&mut self.core, &mut self.forwards);
+        self.drains.acknowledge(&mut self.core, &self.forwards);
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
         self.anti_entropy_tick();
@@ -466,8 +482,11 @@ impl<D: Disk> Shard<D> {
     /// How many requests are in flight on both paths, and how many bytes they hold.
     pub(super) fn in_flight(&self) -> (usize, u64) {
         let fast = self.puts.fast.len() + self.gets.fast.len() + self.forwards.fast.len();
-        let requests = each_list!(self.len()).into_iter().sum::<usize>();
-        let bytes = self.puts.fast.bytes() + self.gets.fast.bytes() + self.forwards.fast.bytes();
+        let requests = each_list!(self.len()).into_iter().sum::<usize>() + self.router.len();
+        let bytes = self.puts.fast.bytes()
+            + self.gets.fast.bytes()
+            + self.forwards.fast.bytes()
+            + self.router.bytes();
         (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }
 

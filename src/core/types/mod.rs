@@ -17,6 +17,7 @@
 
 mod amount;
 mod cell;
+mod kept_ttl;
 mod order;
 mod run;
 mod score;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use amount::{Amount, Decimal, parse_integer};
 pub use cell::{Cell, Contribution, Precedence, encode_member};
+pub use kept_ttl::{TtlChange, TtlSource, missed_deadline};
 pub use order::{Bound, Order, Range};
 pub use run::{Run, RunState};
 pub use score::Score;

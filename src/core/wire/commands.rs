@@ -50,6 +50,11 @@ pub struct Commands {
     /// whatever the levels and options say, and are linearizable with other serial operations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_serial: bool,
+    /// Whether the commands stand for a plain read and a plain write. The read must then meet its
+    /// level, and they are refused at once where those two requests would do better. Since
+    /// protocol 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_read_and_write: bool,
     /// The client's ID for a [`Command::SetIf`], the same for every attempt. An attempt that finds
     /// the value of an earlier one succeeds without writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -347,6 +352,7 @@ impl Commands {
             writer: writer.into(),
             default_ttl_ms: None,
             is_transaction: false,
+            is_read_and_write: false,
             operation: None,
         }
     }

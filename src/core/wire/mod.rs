@@ -93,7 +93,9 @@ pub use lease::{LeaseCommand, LeaseInfo, StoredLease};
 pub use mark::{Ballot, Mark};
 pub use message::*;
 pub use operation::{Action, Operation};
-pub use options::{FLAG_AVAILABLE, FLAG_BY_POLICY, FLAG_LOCAL, FLAG_NO_DEFAULT_TTL, Options};
+pub use options::{
+    FLAG_AVAILABLE, FLAG_BY_POLICY, FLAG_LOCAL, FLAG_NO_DEFAULT_TTL, FLAG_ROUTED, Options,
+};
 pub use payload::{Hop, Payload, Request, Response};
 pub use peer::*;
 pub use placement::{ChangePlan, PlacementInfo, PlanWarning, ZoneChange, ZoneInfo};

@@ -82,7 +82,8 @@ impl Operation {
         match &mut self.action {
             Action::Commands(commands) if commands.is_serial => {
                 (commands.read, self.level) = (Level::Quorum, Level::Quorum);
-                (self.strict, self.options) = (true, Options::NONE);
+                (self.strict, self.options) =
+                    (true, Options::NONE.with_routed(self.options.routed));
             }
             Action::Commands(_) | Action::Renew(_) | Action::Watch(_) => {}
         }

@@ -11,6 +11,8 @@ use crate::ring::Scope;
 pub const FLAG_LOCAL: u8 = 4;
 /// The flag of [`Options::available`]. Since protocol 7.
 pub const FLAG_AVAILABLE: u8 = 8;
+/// The flag of [`Options::routed`]. Since protocol 8.
+pub const FLAG_ROUTED: u8 = 32;
 /// The flag of [`Options::by_policy`]. Since protocol 7.
 pub const FLAG_BY_POLICY: u8 = 64;
 /// The flag of [`Options::no_default_ttl`]. Since protocol 7.
@@ -30,15 +32,25 @@ pub struct Options {
     pub by_policy: bool,
     /// A value without a TTL does not get that of the bucket's policy.
     pub no_default_ttl: bool,
+    /// The request goes to the preferred replica of its key, and waits there in the key's queue. A
+    /// client sets this for a plain write, and for commands that read what it will delete. For other
+    /// operations the node decides.
+    pub routed: bool,
 }
 
 impl Options {
     /// No option is set.
-    pub const NONE: Options =
-        Options { local: false, available: false, by_policy: false, no_default_ttl: false };
+    pub const NONE: Options = Options {
+        local: false,
+        available: false,
+        by_policy: false,
+        no_default_ttl: false,
+        routed: false,
+    };
 
     /// All flags that stand for options.
-    pub(super) const FLAGS: u8 = FLAG_LOCAL | FLAG_AVAILABLE | FLAG_BY_POLICY | FLAG_NO_DEFAULT_TTL;
+    pub(super) const FLAGS: u8 =
+        FLAG_LOCAL | FLAG_AVAILABLE | FLAG_ROUTED | FLAG_BY_POLICY | FLAG_NO_DEFAULT_TTL;
 
     /// Sets [`Options::local`].
     #[must_use]
@@ -64,6 +76,12 @@ impl Options {
         Options { no_default_ttl, ..self }
     }
 
+    /// Sets [`Options::routed`].
+    #[must_use]
+    pub const fn with_routed(self, routed: bool) -> Self {
+        Options { routed, ..self }
+    }
+
     /// Whether the request is local, available or both.
     #[inline]
     pub const fn is_local_or_available(self) -> bool {
@@ -84,6 +102,7 @@ impl Options {
             available: flags & FLAG_AVAILABLE != 0,
             by_policy: flags & FLAG_BY_POLICY != 0,
             no_default_ttl: flags & FLAG_NO_DEFAULT_TTL != 0,
+            routed: flags & FLAG_ROUTED != 0,
         }
     }
 
@@ -101,5 +120,6 @@ impl Options {
             | flag(FLAG_AVAILABLE, self.available)
             | flag(FLAG_BY_POLICY, self.by_policy)
             | flag(FLAG_NO_DEFAULT_TTL, self.no_default_ttl)
+            | flag(FLAG_ROUTED, self.routed)
     }
 }

@@ -1,7 +1,7 @@
 //! What a client has chosen for a request, and what the bucket's policy adds to that.
 //!
-//! Invariant: a request that names a level gets nothing of a policy but the default TTL, so no
-//! policy weakens what a client has asked for. Applying a second policy changes nothing. Not here:
+//! Invariant: a request that names a level gets nothing of a policy but the default TTL and the
+//! coordinator, so no policy weakens what a client has asked for. Applying a second policy changes nothing. Not here:
 //! which policy a bucket has (`ring`).
 
 use super::{Action, Level, MessageRef, Operation, Options, Read, Request, Ttl, Write, write};
@@ -100,6 +100,24 @@ impl Request {
                 }
             }
             Request::Question(_) | Request::Cluster(_) => {}
+        }
+    }
+}
+
+impl Request {
+    /// Whether the request belongs at the preferred replica of its key. Its policy has been applied.
+    pub fn wants_route(&self) -> bool {
+        match self {
+            Request::Put(write) => write.options.routed && !write.put.level.is_one(),
+            Request::Operation(operation) => match &operation.action {
+                Action::Commands(commands) if commands.is_serial => true,
+                Action::Commands(commands) => {
+                    (commands.writes() || operation.options.routed) && !operation.level.is_one()
+                }
+                Action::Renew(_) => !operation.level.is_one(),
+                Action::Watch(_) => false,
+            },
+            Request::Get(_) | Request::Question(_) | Request::Cluster(_) => false,
         }
     }
 }

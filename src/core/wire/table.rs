@@ -215,6 +215,11 @@ impl Request {
             Request::Cluster(ClusterRequest::Placement) => {
                 Some(protocol(Feature::Copies.protocol(), "show the copies by zone"))
             }
+            Request::Cluster(ClusterRequest::Change(SettingChange::SetPolicy {
+                policy, ..
+            })) if !policy.coordinator.is_preferred() => {
+                Some(switch(Feature::Coordinator, "store the coordinator of a bucket"))
+            }
             Request::Cluster(ClusterRequest::Change(
                 SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
             )) => Some(switch(Feature::RequestOptions, "store bucket policies")),

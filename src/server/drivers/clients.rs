@@ -198,14 +198,16 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn on_stop(&mut self, guard: DrainGuard) {
         self.stopping = true;
         self.drain_guard = Some(guard);
+        self.flush_send_buffer();
+        self.shard.begin_drain();
         self.step(Event::EndAllWaits);
         self.report_drained();
     }
 
-    /// While stopping, drops the drain guard once no client waits for a reply. That wakes the
-    /// thread that is stopping the node.
+    /// While stopping, drops the drain guard once no client or peer waits for a reply. That wakes
+    /// the thread that is stopping the node.
     pub(in crate::server) fn report_drained(&mut self) {
-        if self.drain_guard.is_none() {
+        if self.drain_guard.is_none() || !self.shard.is_drained() {
             return;
         }
         let waits = |connection: &Connection| match &connection.role {

@@ -70,6 +70,9 @@ pub(in crate::server) struct Lane {
     pub(in crate::server) number: u16,
     /// Whether the connection still delivers frames.
     pub(in crate::server) state: LaneState,
+    /// Whether the member has closed its end. It has then told its clients that the outcome of their
+    /// forwarded requests is unknown, and they may have written the keys again.
+    pub(in crate::server) is_abandoned: bool,
     /// Dropped with the connection, which tells the dialling task to dial again.
     _guard: Option<LaneGuard>,
 }
@@ -159,7 +162,13 @@ impl Connection {
     /// A member's connection.
     pub(in crate::server) fn lane(lane: NewLane) -> Self {
         let NewLane { member, number, protocol, guard: lane_guard, .. } = lane;
-        let role = Lane { member, number, state: LaneState::Intact, _guard: lane_guard };
+        let role = Lane {
+            member,
+            number,
+            state: LaneState::Intact,
+            is_abandoned: false,
+            _guard: lane_guard,
+        };
         Connection::new(lane.link, Role::Lane(role), Access::Unrestricted, protocol)
     }
 

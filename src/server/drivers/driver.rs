@@ -230,6 +230,9 @@ impl<D: Disk> Driver<D> {
             if event.is_writable() {
                 self.sockets.writable(at);
             }
+            if event.is_read_closed() {
+                self.abandon_lane(at);
+            }
             if event.is_readable() || event.is_read_closed() || event.is_error() {
                 self.on_readable(at, event.is_read_closed() || event.is_error());
             }
@@ -240,6 +243,7 @@ impl<D: Disk> Driver<D> {
         self.evict_largest_clients();
         // Closing a lane steps the shard, so it comes before the append.
         self.close_scheduled();
+        self.report_drained();
         self.append();
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
         self.log.record_log_end(&self.shard)?;

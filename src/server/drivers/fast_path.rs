@@ -65,7 +65,8 @@ impl<D: Disk> Driver<D> {
             }
             Role::Lane(lane) => {
                 let member = lane.member;
-                let taken = self.link_allows(at, member, Direction::From)
+                let taken = !lane.is_abandoned
+                    && self.link_allows(at, member, Direction::From)
                     && self.try_fast_path(Sender::Member(member), header, frame);
                 if taken {
                     self.context.counters.lane_frames.add_single_writer(1);

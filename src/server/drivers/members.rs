@@ -155,6 +155,20 @@ impl<D: Disk> Driver<D> {
         }
     }
 
+    /// Notes that the other end has closed a connection, before its last frames are read.
+    pub(in crate::server) fn abandon_lane(&mut self, at: usize) {
+        if let Some(Connection { role: Role::Lane(lane), .. }) =
+            self.sockets.connections.get_mut(at)
+        {
+            lane.is_abandoned = true;
+        }
+    }
+
+    fn is_abandoned(&mut self, at: usize) -> bool {
+        let connection = self.sockets.connections.get_mut(at);
+        connection.is_some_and(|it| matches!(&it.role, Role::Lane(lane) if lane.is_abandoned))
+    }
+
     /// Handles a complete frame from a lane.
     pub(in crate::server) fn lane_frame(
         &mut self,
@@ -178,6 +192,10 @@ impl<D: Disk> Driver<D> {
             return self.close(at, "a member sent a message that only clients send");
         }
         match &frame.message {
+            // This node may have been frozen, and a write from before must not replace later ones.
+            Payload::Request(_) if self.is_abandoned(at) => {
+                self.context.counters.frames_lost.increment();
+            }
             Payload::Publish(publish) => self.on_message_of_member(member, publish),
             Payload::Request(_)
             | Payload::Response(_)

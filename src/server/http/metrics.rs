@@ -178,7 +178,7 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // A machine that does not tell its memory sets no limit.
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
-    let counters: [(&str, &str, Option<u64>); 14] = [
+    let counters: [(&str, &str, Option<u64>); 15] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
@@ -186,6 +186,11 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
             "overloads",
             "Requests refused because too many were in flight.",
             sum(&|it| it.shard.overloads),
+        ),
+        (
+            "diverted_commands",
+            "Commands of this node's clients that did not go to the preferred replica of their key.",
+            sum(&|it| it.shard.diverted),
         ),
         ("short_reads", "Reads answered below their level.", sum(&|it| it.shard.short_reads)),
         (

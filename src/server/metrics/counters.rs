@@ -83,7 +83,7 @@ counters! {
     frames_out,
     /// Bytes of anti-entropy for members: fingerprints, clocks, pages of slots.
     sync_bytes_out,
-    /// Frames for members that were lost here: no lane, a full one, one with no room for more bulk,
+    /// Frames to or from members that were lost here: no lane, a full one, one with no room for more bulk,
     /// or a cut link.
     frames_lost,
     /// Batches appended to the logs.

@@ -51,7 +51,7 @@ pub(super) fn spawn_drivers(
     let share = || memory::of_machine().map(|all| all / 2 / u64::from(context.shards));
     let key_memory = config.key_memory.or_else(share).unwrap_or(u64::MAX);
     #[cfg(feature = "lua")]
-    let scripts = Some(Arc::new(crate::resp::Scripts::new(crate::lua::Lua51::default())));
+    let scripts = Some(Arc::new(crate::resp::Scripts::new(crate::lua::Lua51)));
     #[cfg(not(feature = "lua"))]
     let scripts = None;
     let start = |(number, one): (usize, PreparedDriver)| {

@@ -154,8 +154,10 @@ fn ttls_and_deletes_apply_to_whole_keys() {
 fn explain_names_the_nodes_and_a_policy_sets_levels_and_ttls() {
     let mut three = Three::start();
     for (at, amount) in [(0, 1), (1, 20), (2, 300)] {
-        ok(three.at(at), &format!("counter add visits {amount} -w all"));
+        // At level one the node that is asked coordinates.
+        ok(three.at(at), &format!("counter add visits {amount} -w one"));
     }
+    ok(three.at(0), "counter get visits -r all");
     let explained = document(three.at(0), "explain visits");
     let writes = explained["writes"].as_array().expect("a list").iter();
     let mut added = Vec::from_iter(writes.map(|it| format!("{} {}", it["node"], it["added"])));

@@ -200,7 +200,8 @@ fn after_the_switch_an_old_node_is_not_admitted_and_both_sides_say_why() {
     start(&mut net, new, Run::Old);
     net.run(20.0);
     assert_eq!(ring(&net, 0).members.len(), 3);
-    assert!(net.waiting(new).contains("switched to protocol 7"), "{}", net.waiting(new));
+    let switched = format!("switched to protocol {PROTOCOL_MAX}");
+    assert!(net.waiting(new).contains(&switched), "{}", net.waiting(new));
     let refused = finding(&net, 0, "release-too-old").expect("it is named");
     assert!(refused.what.starts_with("n4 ") && refused.next.contains("Upgrade"), "{refused:?}");
     assert_eq!(net.nodes[0].said.iter().filter(|line| line.contains("too old")).count(), 1);

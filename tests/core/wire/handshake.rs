@@ -94,8 +94,8 @@ fn a_protocol_in_common_is_found_or_missed_in_words() {
     let newer = offer(PROTOCOL_MAX, PROTOCOL_MAX + 7);
     assert_eq!(host(Some(&ring)).answer(&newer).expect("let in").protocol, PROTOCOL_MAX);
     let spoken = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
-    let words = ["n2", &spoken, "8 to 9"];
-    assert_eq!(refusal(&offer(8, 9), &words), Refusal::Protocol);
+    let words = ["n2", &spoken, "98 to 99"];
+    assert_eq!(refusal(&offer(98, 99), &words), Refusal::Protocol);
     assert_eq!(refusal(&offer(1, 1), &[]), Refusal::Protocol);
     assert_eq!(refusal(&offer(9, 1), &[]), Refusal::Protocol);
 }

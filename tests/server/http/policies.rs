@@ -20,7 +20,8 @@ fn policies_are_set_listed_and_removed() {
     let wanted = json!({"read_level": "one", "available": true, "ttl_ms": 60_000});
     assert_eq!(put(&cluster, 0, "cache-*", &wanted).json()["changed"], true);
     let listed = json!({"bucket": "cache-*", "read_level": "one", "write_level": "quorum",
-        "strict": false, "local": false, "available": true, "ttl_ms": 60_000});
+        "strict": false, "local": false, "available": true, "ttl_ms": 60_000,
+        "coordinator": "preferred"});
     assert_eq!(ask("GET /v1/policies").json(), json!([listed]));
     assert_eq!(put(&cluster, 0, "cache-%2A", &listed).json()["changed"], false);
     assert_eq!(ask("PUT /v1/kv/cache-1/k").header("ringdove-ttl"), Some("60000ms"));

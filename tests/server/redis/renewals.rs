@@ -68,6 +68,8 @@ fn every_front_tells_the_renewed_deadline_also_after_a_split() {
         &Reply::Number(3)
     );
     cluster.links.split(&[&cluster.addrs[..2], &cluster.addrs[2..]]);
+    // Until then the command could go to the node that is cut off, and would end as unknown.
+    (0..2).for_each(|node| cluster.wait_for_up(node, 2));
     assert_eq!(redis.ask(&format!("PEXPIREAT session {DEADLINE}")), Reply::Number(1));
     cluster.links.heal();
     cluster.wait_until_whole();

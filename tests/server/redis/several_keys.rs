@@ -183,7 +183,16 @@ fn a_rename_and_a_flush_in_a_split_leave_what_the_other_side_writes() {
         found if found == "OK; 1; new; new; OK; 1; new; new; 10; old; old; 1" => Ok(()),
         found => Err(found),
     });
-    // A late rumour may still mark a member as down, and this node has everything by now.
+    for addr in &cluster.addrs {
+        let mut redis = Redis::to(*addr);
+        eventually("any node can coordinate the RENAME", || {
+            match replies(&mut redis, "RD.LEVEL READ one; SMEMBERS two; HLEN two") {
+                found if found == "OK; a; 1" => Ok(()),
+                found => Err(found),
+            }
+        });
+    }
+    // A late rumour may still mark a member as down, and every node has everything by now.
     run(&mut alone, "RD.LEVEL READ DEFAULT");
     let moved = replies(&mut alone, "RENAME two both; EXISTS two; SMEMBERS both; HGET both f");
     assert_eq!(moved, "OK; 0; a; v");

@@ -1,8 +1,8 @@
 //! The commands that read and change a key's TTL.
 //!
-//! `EXPIRE` and its relatives request a renewal, which changes the TTL of existing values without
-//! writing them. Until the cluster has switched on renewals, they write the values again instead,
-//! which can undo a concurrent `DEL` or `SET`.
+//! `EXPIRE` and its relatives run their plan (`plan::read_and_write`), or else request a renewal.
+//! Both change the TTL of existing values without writing them. Until the cluster has switched on
+//! renewals, they write the values again instead, which can undo a concurrent `DEL` or `SET`.
 //!
 //! Not here: the syntax of times and conditions (`times`), and `GETEX` (`string`).
 
@@ -14,7 +14,7 @@ use super::times::{Expiry, Unit, signed};
 use crate::causality::Meta;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{Plan, PlanResult, description, read_first};
+use crate::resp::plan::{Plan, PlanResult, ReadAndWrite, description, read_first};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, newest, written};
 use crate::wire::{
@@ -39,6 +39,10 @@ pub fn plan_ttl(settings: &Settings, arguments: &Arguments) -> PlanResult {
 
 /// `EXPIRE key seconds [NX | XX] [GT | LT]`, `PEXPIRE`, `EXPIREAT`, `PEXPIREAT`
 pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    ReadAndWrite { plan: plan_expire, in_two_requests: renew }.start(settings, arguments)
+}
+
+fn renew(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
     let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
     change(settings, arguments, plan_expire, expiry, conditions)
@@ -54,6 +58,10 @@ pub fn plan_expire(settings: &Settings, arguments: &Arguments) -> PlanResult {
 
 /// `PERSIST key`
 pub fn persist(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    ReadAndWrite { plan: plan_persist, in_two_requests: renew_for_ever }.start(settings, arguments)
+}
+
+fn renew_for_ever(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let conditions = Conditions { with_ttl: true, ..Conditions::default() };
     change(settings, arguments, plan_persist, Expiry::Never, conditions)
 }

@@ -11,7 +11,10 @@ use bytes::Bytes;
 use super::key_pages::in_pages;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{self, Call, Combine, Plan, PlanResult, description, fetch, is_typed};
+use crate::resp::plan::{
+    self, Call, Combine, Plan, PlanResult, description, fetch, is_typed, needs_two_requests,
+    read_and_write,
+};
 use crate::resp::reply::Reply;
 use crate::resp::step::{self, Settings, Step, StepResult, and_then, read, written};
 use crate::types::DataType;
@@ -39,8 +42,38 @@ pub fn plan_del(settings: &Settings, arguments: &Arguments) -> PlanResult {
 /// Deletes distinct keys. The reply counts those that existed.
 pub fn delete_keys(settings: &Settings, names: &[Bytes]) -> StepResult {
     let keys: Vec<Key> = names.iter().map(|key| settings.key(key)).collect::<Result<_, _>>()?;
+    if !settings.reads_at_coordinator() {
+        return read_then_delete(settings, keys);
+    }
+    let delete = |key: &Key| read_and_write(settings, key.clone(), Command::Delete);
+    Ok(Step::AskAll(
+        keys.iter().map(delete).collect(),
+        Box::new(move |answers, settings| {
+            let mut answers = answers.into_iter();
+            let mut count = 0;
+            let mut left = Vec::new();
+            for key in keys {
+                // After a failure, the requests for the further keys are not sent.
+                match answers.next().filter(|answer| !needs_two_requests(answer)) {
+                    Some(answer) => count += deleted(answer)?,
+                    None => left.push(key),
+                }
+            }
+            if left.is_empty() {
+                return Ok(Step::Done(Reply::Number(count)));
+            }
+            and_then(read_then_delete(settings, left), settings, move |reply, _| match reply {
+                Reply::Number(more) => Ok(Step::Done(Reply::Number(count + more))),
+                error => Err(error),
+            })
+        }),
+    ))
+}
+
+/// Reads keys, and deletes what they have.
+fn read_then_delete(settings: &Settings, keys: Vec<Key>) -> StepResult {
     Ok(Step::Inspect(
-        gets(settings, names)?,
+        keys.iter().map(|key| settings.get_at(key.clone(), settings.reading())).collect(),
         Box::new(move |answers, settings| {
             let (mut found, mut deletes) = (Vec::new(), Vec::new());
             for (key, answer) in keys.into_iter().zip(answers) {

@@ -6,8 +6,8 @@
 //! plan.
 //!
 //! A write replaces all values that its coordinator can see, so the next write resolves any
-//! siblings. A command whose reply reports the previous value reads first, and then replaces
-//! exactly what it has read.
+//! siblings. A command that needs the previous value runs its plan, unless it has to be a read and a
+//! write (`plan::read_and_write`). It then replaces exactly what it has read.
 
 use bytes::Bytes;
 use foldhash::HashSet;
@@ -18,8 +18,8 @@ use super::key_pages::in_pages;
 use super::times::{Expiry, SetOptions, Unit, getex_option, set_options};
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{
-    self, Call, Combine, Plan, PlanResult, content, integer, length, read_first, standard,
-    whether_met,
+    self, Call, Combine, Plan, PlanResult, ReadAndWrite, content, integer, length, read_first,
+    standard, whether_met,
 };
 use crate::resp::reply::Reply;
 use crate::resp::step::{
@@ -51,15 +51,22 @@ pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if condition.is_some() {
         return plan::start(plan_set(settings, arguments)?, settings);
     }
-    let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
-    if !get && expiry != Expiry::Kept {
-        let put = settings.put(key, Some(value), Basis::Overwrite);
-        return Ok(Step::Ask(
-            with_expiry(put, expiry, None, settings.now_ms)?,
-            Box::new(|answer, _| ok(answer)),
-        ));
+    if get || expiry == Expiry::Kept {
+        let command = ReadAndWrite { plan: plan_set, in_two_requests: read_then_set };
+        return command.start(settings, arguments);
     }
-    // Read first, because `GET` needs the previous value and `KEEPTTL` its deadline.
+    let key = settings.key(&arguments[1])?;
+    let put = settings.put(key, Some(arguments[2].clone()), Basis::Overwrite);
+    Ok(Step::Ask(
+        with_expiry(put, expiry, None, settings.now_ms)?,
+        Box::new(|answer, _| ok(answer)),
+    ))
+}
+
+/// A `SET` with `GET`, which needs the previous value, or with `KEEPTTL`, which needs its deadline.
+fn read_then_set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let SetOptions { expiry, get, .. } = set_options(arguments, settings.now_ms)?;
+    let (key, value) = (settings.key(&arguments[1])?, arguments[2].clone());
     read_first(settings, arguments, plan_set, move |got, settings| {
         let reply = if get { step::value(&got)? } else { Reply::OK };
         let old = last_to_expire(&got)?;
@@ -239,6 +246,10 @@ pub fn getdel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if settings.takes_exclusively() {
         return plan::start(plan_getdel(settings, arguments)?, settings);
     }
+    ReadAndWrite { plan: plan_getdel, in_two_requests: read_then_delete }.start(settings, arguments)
+}
+
+fn read_then_delete(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let key = settings.key(&arguments[1])?;
     read_first(settings, arguments, plan_getdel, move |got, settings| {
         let reply = value(&got)?;
@@ -259,6 +270,13 @@ pub fn plan_getdel(settings: &Settings, arguments: &Arguments) -> PlanResult {
 
 /// `GETEX key [EX | PX | EXAT | PXAT time | PERSIST]`
 pub fn getex(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    if getex_option(arguments)?.is_none() {
+        return get(settings, arguments);
+    }
+    ReadAndWrite { plan: plan_getex, in_two_requests: read_then_renew }.start(settings, arguments)
+}
+
+fn read_then_renew(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let Some(chosen) = getex_option(arguments)? else { return get(settings, arguments) };
     // Redis reports an invalid time only if the key exists, so hold the error back.
     let expiry = chosen.expiry(&arguments[0], settings.now_ms);

@@ -3,7 +3,8 @@
 //!
 //! So one plan serves a command on its own (`run`), in a script (`call`), and in a transaction or a
 //! pipeline, where the commands for a key travel together (`batch`). `paged_reply` encodes the
-//! members of a collection as they arrive.
+//! members of a collection as they arrive. `read_and_write` runs the commands on plain values that
+//! read before they write.
 //!
 //! Not here: the plan of any Redis command (`commands`), and what the cluster does with it
 //! (`shard`).
@@ -11,6 +12,7 @@
 mod batch;
 mod call;
 mod paged_reply;
+mod read_and_write;
 mod run;
 
 pub use batch::{Batch, Handlers};
@@ -18,4 +20,5 @@ pub use call::{
     Call, Combine, Plan, PlanResult, content, description, integer, length, standard, whether_met,
 };
 pub use paged_reply::{Layout, List};
+pub use read_and_write::{ReadAndWrite, needs_two_requests, read_and_write};
 pub use run::{fetch, is_typed, read_first, request, results, start};

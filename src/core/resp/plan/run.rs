@@ -140,15 +140,22 @@ fn request_of(
     commands: Vec<Command>,
     (is_transaction, is_serial): (bool, bool),
 ) -> Request {
-    let removes = commands.iter().any(|it| {
+    let commands = Commands::new(commands, settings.read.unwrap_or_default(), settings.writer());
+    let is_serial = is_serial || commands.is_serial;
+    request_with(settings, key, Commands { is_transaction, is_serial, ..commands })
+}
+
+/// The request for these commands, with the connection's write level.
+pub(super) fn request_with(settings: &Settings, key: Key, commands: Commands) -> Request {
+    let removes = commands.commands.iter().any(|it| {
         matches!(it, Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. })
     });
-    let commands = Commands::new(commands, settings.read.unwrap_or_default(), settings.writer());
-    let commands =
-        Commands { is_transaction, is_serial: is_serial || commands.is_serial, ..commands };
     // A serial operation does not go in steps.
     let takes_long = removes && !commands.is_serial;
-    let operation = settings.operation(key, Action::Commands(commands));
+    // What a snapshot shows is deleted later, so it is read where that delete will run.
+    let is_routed = commands.commands.iter().any(|it| matches!(it, Command::Snapshot { .. }));
+    let mut operation = settings.operation(key, Action::Commands(commands));
+    operation.options.routed = is_routed;
     Request::Operation(if takes_long {
         operation.with_timeout_ms(REMOVAL_TIMEOUT_MS)
     } else {

@@ -8,6 +8,7 @@ use super::super::parse::{Parsed, Parser};
 use super::*;
 use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 use crate::key::Key;
+use crate::ring::Ring;
 use crate::rings::{member, ring_of};
 use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source};
 
@@ -197,10 +198,10 @@ fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
     }
 }
 
-/// A session on one of four nodes whose ring has renewals, and 100 keys of which that node is a
-/// replica, or is not, as requested.
-fn with_renewals(is_replica: bool) -> (Model, Vec<String>) {
-    let ring = Arc::new(ring_of((1..=4).map(member)).with_all_features());
+/// A session on one of four nodes whose ring has just switched on a feature, and 100 keys of which
+/// that node is a replica, or is not, as requested.
+fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
+    let ring = Arc::new(Ring { protocol: feature.protocol(), ..ring_of((1..=4).map(member)) });
     let view =
         View { me: ring.members[0].number, ring, rolled_back: false, peers: BTreeMap::new() };
     let mut model = Model::new();
@@ -213,14 +214,37 @@ fn with_renewals(is_replica: bool) -> (Model, Vec<String>) {
 
 #[test]
 fn renewals_on_a_replica_do_not_wait_for_room_for_values() {
-    let (mut model, keys) = with_renewals(true);
-    keys.iter().for_each(|key| model.send(&format!("EXPIRE {key} 10")));
-    assert_eq!(model.in_flight.len(), 100);
+    for (feature, is_replica) in [(Feature::Renewals, true), (Feature::Coordinator, false)] {
+        let (mut model, keys) = with_feature(feature, is_replica);
+        keys.iter().for_each(|key| model.send(&format!("EXPIRE {key} 10")));
+        assert_eq!(model.in_flight.len(), 100);
+    }
+}
+
+#[test]
+fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
+    for command in ["DEL k", "SET k v GET", "SET k v KEEPTTL", "EXPIRE k 9", "GETEX k PERSIST"] {
+        let (mut model, _) = with_feature(Feature::Coordinator, false);
+        model.send(command);
+        let Some((number, wire::Request::Operation(operation))) = model.in_flight.pop() else {
+            panic!("{command} is no operation")
+        };
+        assert!(matches!(operation.action, Action::Commands(it) if it.is_read_and_write));
+        let refusal = wire::FailureReason::NoReplicaReachable { level: wire::Level::Quorum };
+        model.session.answer(
+            number,
+            Response::Failure(refusal),
+            0,
+            &mut model.in_flight,
+            &mut model.out,
+        );
+        assert!(model.in_flight.pop().is_some(), "{command} gives up");
+    }
 }
 
 #[test]
 fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
-    let (mut model, keys) = with_renewals(false);
+    let (mut model, keys) = with_feature(Feature::Renewals, false);
     model.send(&format!("EXPIRE {} 10", keys[0]));
     let Some((number, wire::Request::Get(_))) = model.in_flight.pop() else { panic!("no read") };
     let Response::GetReply(reply) = got(Some("ann".into())) else { panic!("no reply") };

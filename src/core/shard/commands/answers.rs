@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Coordinator;
 use super::group::{Group, Job};
 use crate::causality::{DotSet, Meta, Value};
-use crate::ring::{Slot, Token};
+use crate::ring::Token;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
 use crate::shard::replies::ReplyTo;
@@ -58,15 +58,16 @@ fn counter_reply(
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Forgets a group. Its requests are the caller's to answer.
-    pub(super) fn end_group(&mut self, id: u64, slot: Slot) {
+    pub(super) fn end_group(&mut self, id: u64, token: Token) {
         self.state.groups.remove(id);
-        self.state.behind.remove(&(slot, id));
-        self.leave_queue(id, slot);
+        self.state.behind.remove(&(token.slot(), id));
+        self.release_key(id, token);
+        self.leave_queue(id, token.slot());
     }
 
     /// Ends a group, and all of its requests.
     pub(super) fn fail_group(&mut self, id: u64, group: Group, reason: &FailureReason) {
-        self.end_group(id, group.slot());
+        self.end_group(id, group.token);
         for job in group.finished.into_iter().chain(group.jobs) {
             self.fail_job(job, group.token, reason.clone());
         }
@@ -75,7 +76,7 @@ impl<D: Disk> Coordinator<'_, D> {
     /// Ends a group whose key this node no longer has. Its requests go on to the replicas, unless
     /// they have written something.
     pub(super) fn pass_on_group(&mut self, id: u64, group: Group) {
-        self.end_group(id, group.slot());
+        self.end_group(id, group.token);
         self.state.surveys.remove(&(group.token, id));
         for job in group.finished.into_iter().chain(group.jobs) {
             let (reply_to, deadline) = (job.request.reply_to, job.request.deadline);

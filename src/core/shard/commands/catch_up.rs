@@ -37,9 +37,7 @@ impl<D: Disk> Coordinator<'_, D> {
             Stage::CatchingUp(until) => until,
             _ if group.survey.ahead.is_empty() => return self.run_group(id, group),
             _ => {
-                let share =
-                    if group.terms.options.available { self.core.config.hedge_divisor } else { 1 };
-                let until = now + group.deadline.saturating_sub(now) / share;
+                let until = now + self.patience_to_catch_up(&group);
                 group.stage = Stage::CatchingUp(until);
                 group.had.union(clock);
                 // A write that a later one has overtaken is not in flight.
@@ -75,6 +73,19 @@ impl<D: Disk> Coordinator<'_, D> {
         self.run_group(id, group);
     }
 
+    /// How long a group waits for the writes that other replicas have.
+    fn patience_to_catch_up(&self, group: &Group) -> Duration {
+        let left = group.deadline.saturating_sub(self.core.now.elapsed);
+        // A full replica cannot pull, and a delete that would make room must not depend on that.
+        if group.terms.is_read_and_write && !self.core.can_accept_pages() {
+            return left.min(IN_FLIGHT_WAIT);
+        }
+        match group.terms.options.available || group.terms.is_read_and_write {
+            true => left / self.core.config.hedge_divisor,
+            false => left,
+        }
+    }
+
     fn pull_for(&mut self, group: &Group) {
         // One at a time, because the first replica often has all that the others have.
         if let Some((member, _)) = group.survey.ahead.first() {
@@ -99,7 +110,7 @@ impl<D: Disk> Coordinator<'_, D> {
         match group.stage {
             Stage::Gathering => self.begin_survey(id, group),
             Stage::Queued => self.on_queued_timer(id, group),
-            Stage::Paused => self.run_group(id, group),
+            Stage::Paused | Stage::BehindOwner => self.run_group(id, group),
             Stage::CatchingUp(until) => {
                 let (now, clock) =
                     (self.core.now.elapsed, self.core.store.clock(group.token.slot()));
@@ -127,9 +138,11 @@ impl<D: Disk> Coordinator<'_, D> {
             _ if !view.is_replica(group.token.slot()) => self.pass_on_group(id, group),
             // The replica that is ahead may have left the set, and may drop its copy.
             Stage::CatchingUp(_) => self.begin_survey(id, group),
-            Stage::Gathering | Stage::Queued | Stage::Surveying | Stage::Paused => {
-                self.state.groups.restore(id, group)
-            }
+            Stage::Gathering
+            | Stage::Queued
+            | Stage::Surveying
+            | Stage::Paused
+            | Stage::BehindOwner => self.state.groups.restore(id, group),
         }
     }
 

@@ -60,6 +60,8 @@ pub(super) enum Stage {
     Surveying,
     /// The writes that other replicas have, at most until this time.
     CatchingUp(Duration),
+    /// The group that owns its key.
+    BehindOwner,
     /// Its timer, while other keys have their turn.
     Paused,
     /// The acknowledgements of its batch.
@@ -86,6 +88,8 @@ pub(in crate::shard) struct Group {
     pub(super) had: DotSet,
     /// If the survey is to find out that a clock is stable, that clock.
     pub(super) stabilises: Option<DotSet>,
+    /// When the group stops waiting for the owner of its key, once it has begun to.
+    pub(super) waits_until: Option<Duration>,
     /// If the requests are serial, how far they have got.
     pub(super) turn: Option<Box<TurnState>>,
 }
@@ -106,6 +110,7 @@ impl Group {
             asks_majority: false,
             had: DotSet::EMPTY,
             stabilises: None,
+            waits_until: None,
             turn: None,
         }
     }
@@ -121,9 +126,10 @@ impl Group {
     }
 
     /// Whether the survey goes on with the replicas that it can reach. A sloppy write needs no
-    /// quorum of replicas, so neither does its survey.
+    /// quorum of replicas, so neither does its survey, unless that stands for a read.
     pub(super) fn makes_do(&self) -> bool {
-        self.terms.options.available || self.terms.write.is_some_and(|(_, strict)| !strict)
+        let is_sloppy = self.terms.write.is_some_and(|(_, strict)| !strict);
+        self.terms.options.available || is_sloppy && !self.terms.is_read_and_write
     }
 }
 

@@ -15,6 +15,7 @@
 //! and one batch. So a hot key costs two round trips and one fsync for many requests.
 //!
 //! Serial requests form groups too, but agree with a majority on what they write (`paxos`).
+//! Other writes wait for an open decision, and for a command in several steps (`key_queue`).
 //!
 //! Invariant: a request's survey begins after the request has arrived, and once a request has
 //! written anything it is never refused. Not here: how the types are stored (`crate::types`).
@@ -22,6 +23,7 @@
 mod answers;
 mod catch_up;
 mod group;
+mod key_queue;
 mod paxos;
 mod replica;
 mod run;
@@ -44,6 +46,7 @@ use crate::ring::{Epoch, Slot, Token};
 use crate::storage::Disk;
 
 use group::{Group, OpenSurvey};
+use key_queue::{KeyQueue, QueuedWrite};
 use replica::HeldAck;
 use sweep::Sweeper;
 
@@ -62,6 +65,9 @@ pub(super) struct State {
     /// The groups of serial requests in each slot. Only the first one runs.
     queues: BTreeMap<Slot, VecDeque<u64>>,
     next_sweep_of_marks: Duration,
+    /// The queues of the keys that a group owns.
+    key_queues: foldhash::HashMap<Token, KeyQueue>,
+    pub(super) queued_writes: Waiting<QueuedWrite>,
 }
 
 /// The state of the commands, and the parts that they use, for one event.

@@ -126,8 +126,11 @@ impl<D: Disk> Coordinator<'_, D> {
             Some(Decline::ReadOnly)
         } else {
             let adds = batch.adds();
-            let is_full =
-                core.check_disk(batch.bytes(), adds).is_err() || adds && core.is_key_memory_full();
+            let needs_memory = |(key, _): &(Key, _)| {
+                key.is_subkey() && core.is_key_memory_full() || core.check_key_memory(key).is_err()
+            };
+            let is_full = core.check_disk(batch.bytes(), adds).is_err()
+                || adds && batch.deltas.iter().any(needs_memory);
             is_full.then_some(Decline::Full)
         }
     }

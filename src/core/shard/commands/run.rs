@@ -67,12 +67,13 @@ struct Round {
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one batch. The local copy is up to date.
-    pub(super) fn run_group(&mut self, id: u64, mut group: Group) {
+    pub(super) fn run_group(&mut self, id: u64, group: Group) {
         let (token, slot) = (group.token, group.token.slot());
         // The ring may have changed during the survey.
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
             return self.pass_on_group(id, group);
         }
+        let Some(mut group) = self.queue_group(id, group) else { return };
         if !std::mem::take(&mut group.had).is_within(self.core.store.clock(slot)) {
             return self.fail_group(id, group, &FailureReason::ReplicaReset);
         }
@@ -122,6 +123,7 @@ impl<D: Disk> Coordinator<'_, D> {
     /// Replicates what a round has written, or answers at once if that is nothing. The replicas
     /// acknowledge the batch when they also have `needs`.
     fn end_round(&mut self, id: u64, mut group: Group, round: Round, needs: DotSet) {
+        self.update_ownership(id, &group);
         if round.draft.deltas.is_empty() {
             self.answer_finished(&mut group, None);
             group.asks_majority |= round.needs_majority;
@@ -132,7 +134,11 @@ impl<D: Disk> Coordinator<'_, D> {
             };
         }
         let plan = round.plan.and_then(Result::ok).expect("nothing is written without a plan");
-        let needs = if holds(Rule::BatchInOrder) { needs } else { DotSet::EMPTY };
+        // Like a plain write, the change of a plain value says in its context what it depends on.
+        // So a replica that is full and behind can still acknowledge a delete.
+        let is_plain = group.terms.is_read_and_write
+            && round.draft.deltas.iter().all(|(key, _)| !key.is_subkey());
+        let needs = if holds(Rule::BatchInOrder) && !is_plain { needs } else { DotSet::EMPTY };
         let batch = WriteBatch {
             key: group.key.clone(),
             owed_to: None,
@@ -186,7 +192,9 @@ impl<D: Disk> Coordinator<'_, D> {
         let bytes =
             commands.size() as u64 + records * (RECORD_BYTES + group.key.as_bytes().len() as u64);
         // A delete may use the disk's reserve, which is too small for the generous estimate.
-        self.core.check_disk(if adds { bytes } else { 0 }, adds)?;
+        let takes_room =
+            adds || commands.is_read_and_write && !commands.commands.iter().all(clears);
+        self.core.check_disk(if takes_room { bytes } else { 0 }, takes_room)?;
         if adds && !job.has_begun {
             self.core.check_member_memory()?;
         }
@@ -218,6 +226,14 @@ impl<D: Disk> Coordinator<'_, D> {
         let writes = group.terms.write.is_some();
         // A replica that has not answered may have a longer TTL record.
         let is_confirmed = group.survey.is_majority || !holds(Rule::ExpiryAsksMajority);
+        // A local read hides the value without waiting for another zone.
+        if has_expired
+            && !is_confirmed
+            && group.terms.is_read_and_write
+            && group.terms.options.local
+        {
+            return Ending::Failed(FailureReason::ExpiryInDoubt);
+        }
         if has_expired
             && writes
             && !is_confirmed
@@ -268,10 +284,15 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         let stable = self.state.stable_clock(group.slot(), epoch);
         let written_before = round.draft.deltas.len();
+        // The overwrite is in the local copy already, and a replica has reported subkeys.
+        let is_repeated = !job.has_begun && job.request.has_written && group.terms.options.routed;
         let Job { request, results, progress, has_deleted_expired, .. } = job;
         let mut execution =
             Execution::new(self.core, key, &request.commands, (now_ms, stable), &mut round.draft);
         let ended = (|| {
+            if is_repeated && holds(Rule::OverwriteOnce) && execution.confirm_overwrite() {
+                return Ok(());
+            }
             match &request.form {
                 ReplyForm::Sweep(runs) if sweeps_runs => execution.delete_void_runs(runs),
                 _ if deletes => execution.delete_expired(progress)?,
@@ -321,8 +342,9 @@ impl<D: Disk> Coordinator<'_, D> {
     /// Lets other keys have their turn if a group has more to do, and otherwise ends it.
     fn pause_or_end(&mut self, id: u64, mut group: Group) {
         if group.jobs.is_empty() {
-            return self.state.groups.remove(id);
+            return self.end_group(id, group.token);
         }
+        self.update_ownership(id, &group);
         group.stage = Stage::Paused;
         self.state.groups.rearm(id, self.core.now.elapsed + STEP_PAUSE);
         self.state.groups.restore(id, group);

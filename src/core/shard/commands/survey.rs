@@ -137,8 +137,13 @@ impl<D: Disk> Coordinator<'_, D> {
     /// Finds out whether all replicas have the local clock of a key's slot on their disks, unless
     /// that is being done already or cannot succeed.
     pub(super) fn stabilise(&mut self, token: Token, key: &Key) {
-        let (slot, terms) =
-            (token.slot(), Terms { read: Level::All, write: None, options: Options::NONE });
+        let slot = token.slot();
+        let terms = Terms {
+            read: Level::All,
+            write: None,
+            options: Options::NONE,
+            is_read_and_write: false,
+        };
         let is_of_slot = |group: &Group| group.stabilises.is_some() && group.token.slot() == slot;
         if !self.reaches_all(slot) || self.state.groups.any(is_of_slot) {
             return;

@@ -32,6 +32,7 @@ use super::flow_control::pacing::Pacer;
 use super::flow_control::rejection::RejectionCache;
 use super::flow_control::relays::Relays;
 use super::flow_control::slow_peers::SlowPeers;
+use super::in_flight::client_routes::ClientRoutes;
 use super::in_flight::continuations::{AfterRead, Ready};
 use super::in_flight::loads::Loads;
 use super::in_flight::reply_to::ReplyTo;
@@ -78,6 +79,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) listeners: changes::Listeners,
     /// The IDs of the requests that wait for a change, by the receivers of their answers.
     pub(super) waits: BTreeMap<ReplyTo, u64>,
+    pub(super) client_routes: ClientRoutes,
     /// The slots in which this shard's actor has begun a run since the process started.
     pub(super) slots_with_runs: BTreeSet<Slot>,
     /// The dropped slots in which this shard's actor has runs.
@@ -139,6 +141,7 @@ impl<D: Disk> Core<D> {
             orders: orders::Orders::default(),
             listeners: changes::Listeners::default(),
             waits: BTreeMap::new(),
+            client_routes: ClientRoutes::default(),
             slots_with_runs: BTreeSet::new(),
             abandoned_runs: BTreeSet::new(),
             marked: marked_slots(&store),

@@ -11,12 +11,15 @@
 //! that has all that its writer had seen.
 
 use super::{Execution, Hidden, Progress, Stop, Visible};
-use crate::causality::{Dot, Entry, Meta, Value, later};
+use crate::causality::{Delta, Dot, Entry, Meta, Value, later};
 use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{DataType, Section, Subkey, TtlRecord, TtlRecords, base_of};
+use crate::types::{
+    DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, TtlSource, base_of,
+    missed_deadline,
+};
 
 impl<D: Disk> Execution<'_, D> {
     /// The key of the TTL record's entry, and its values.
@@ -179,7 +182,34 @@ impl<D: Disk> Execution<'_, D> {
         self.record_ttl_of_number(&expired)?;
         self.delete_values(self.key, &self.entry(self.key), &expired)?;
         self.repeat_outlived_ttl()?;
+        self.pass_ttl_to_kept_values()?;
         self.delete_unused_ttl_records(true)
+    }
+
+    /// Passes the TTL records on to the values that have replaced their members with `KEEPTTL`, but
+    /// had not seen them.
+    fn pass_ttl_to_kept_values(&mut self) -> Result<(), Stop> {
+        let has_only_records =
+            self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
+        let plain = self.entry(self.key);
+        if !has_only_records || plain.values().is_empty() || !holds(Rule::KeptTtlFollows) {
+            return Ok(());
+        }
+        let (_, records) = self.stored_ttl_records()?;
+        for (dot, value) in self.shown_values()? {
+            let keeps = TtlSource::named_by(&value.meta) == Some(TtlSource::SUBKEYS)
+                && !plain.renewals().renews(dot);
+            let changes = records.iter().filter(|_| keeps);
+            let changes =
+                changes.map(|(dot, it)| TtlChange { dot: *dot, deadline: it.meta.expires_at() });
+            if let Some(deadline) = missed_deadline(&value.meta, changes, self.core.now.wall_ms) {
+                let renewal =
+                    plain.renewals().next(dot, deadline, &self.clock().bases(), self.now_ms);
+                let renewals = [(self.mint(), renewal)].into_iter().collect();
+                self.apply(self.key.clone(), Delta::renew(renewals));
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the renewal of an expired number as a TTL record, because the first increment of that

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::{Execution, Progress, Stop};
-use crate::causality::{Delta, Entry, later};
+use crate::causality::{Delta, Entry, Meta, Value, later};
 use crate::key::Key;
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{DataType, Section, Subkey};
+use crate::types::{DataType, Section, Subkey, TtlSource};
 use crate::wire::{CommandResult, Conditions, Description, Expiry};
 
 impl<D: Disk> Execution<'_, D> {
@@ -198,6 +198,7 @@ impl<D: Disk> Execution<'_, D> {
             let deadline = current
                 .unwrap_or_else(|| self.deadline_by(expiry, None).or(self.default_deadline()));
             progress.before = Some((old, deadline));
+            progress.kept = if current.is_some() { Some(self.ttl_source()?) } else { None };
         }
         let deadline = progress.before.as_ref().and_then(|(_, deadline)| *deadline);
         if self.has_passed(deadline) {
@@ -206,7 +207,21 @@ impl<D: Disk> Execution<'_, D> {
         self.delete_subkeys(progress)?;
         self.step(value.len())?;
         let context = self.context_of(self.key, &self.entry(self.key));
-        self.write(self.key.clone(), value.clone(), deadline, context);
+        match progress.kept.filter(|_| self.request.operation.is_none()) {
+            Some(source) => {
+                let operation = source.operation(self.next_dot());
+                let meta = Meta { operation, ..self.meta(deadline, context) };
+                self.write_with(self.key.clone(), Value { meta, bytes: value.clone() })
+            }
+            None => self.write(self.key.clone(), value.clone(), deadline, context),
+        };
         Ok(progress.before.take().expect("it was noted above").0)
+    }
+
+    /// The source of the TTL of a key that exists.
+    fn ttl_source(&mut self) -> Result<TtlSource, Stop> {
+        let values = self.shown_values()?;
+        let newest = values.iter().max_by_key(|(dot, value)| (value.meta.stamp, *dot));
+        Ok(newest.map_or(TtlSource::SUBKEYS, |(dot, value)| TtlSource::of_value(*dot, &value.meta)))
     }
 }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::{Execution, Stop};
-use crate::causality::{Dot, Value, as_shown};
+use crate::causality::{Dot, DotSet, Value, as_shown};
 use crate::shard::local_replica::written::written_with;
 use crate::storage::Disk;
 use crate::types::{DataType, Section, Subkey};
@@ -81,6 +81,21 @@ impl<D: Disk> Execution<'_, D> {
         let renewals = plain.dots().flat_map(|dot| plain.renewals().of(dot).map(|(dot, _)| *dot));
         let below = self.subkey_dots(true).ok_or(Stop::TooLarge)?;
         Ok(Version::of(plain.dots().chain(renewals).chain(below)).bits())
+    }
+
+    /// Ends an overwrite without writing its value again, if this shard has written all that the key
+    /// has. The overwrite has then replaced everything older, and repeating it would undo later
+    /// commands. Returns whether that is so.
+    pub(in crate::shard) fn confirm_overwrite(&mut self) -> bool {
+        let plain = self.entry(self.key);
+        let is_all_own = self.subkey_dots(true).is_some_and(|below| {
+            plain.dots().chain(below).all(|dot| self.core.writes_as(dot.actor))
+        });
+        if is_all_own {
+            // This deletes nothing, but its batch brings the replicas up to the local copy.
+            self.delete_covered(self.key.clone(), DotSet::EMPTY);
+        }
+        is_all_own
     }
 
     /// The dots that the subkeys show, unless there are more than a serial operation may visit.

@@ -6,11 +6,14 @@
 //! only paused or busy is spared in the same way. A lagging node is busy catching up, and each of
 //! its stale answers would cost a read repair.
 //!
+//! A peer that has not answered a routed request for a while is sent a *probe*, which it can answer
+//! at once. That tells a peer that is busy from one that is *silent*.
+//!
 //! Invariant: this only decides an order. A slow peer is still asked when its answer is needed, and
 //! any message from it ends its slowness. Not here: which members are down (`control`), and when a
 //! read is hedged (`pacing`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ring::MemberNumber;
@@ -20,6 +23,8 @@ const SLOW_AFTER: Duration = Duration::from_millis(3);
 /// A peer that has missed writes is avoided for this long. After that, a read shows whether it has
 /// caught up.
 const LAGGING_FOR: Duration = Duration::from_millis(100);
+/// A routed request waits this long before its coordinator is probed. No peer is probed more often.
+pub(in crate::shard) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The peers that are asked last. There are few, so plain lists are enough.
 #[derive(Debug, Default)]
@@ -29,6 +34,12 @@ pub(in crate::shard) struct SlowPeers {
     awaited: Vec<(MemberNumber, Duration)>,
     /// The peers that have missed writes, each with the time until which it is avoided.
     lagging: Vec<(MemberNumber, Duration)>,
+    /// The peers that have sent nothing since they were probed, each with the time of that probe.
+    probed: Vec<(MemberNumber, Duration)>,
+    /// The peers that have said that they are stopping.
+    stopping: Vec<MemberNumber>,
+    /// When each peer may be probed again.
+    next_probes: BTreeMap<MemberNumber, Duration>,
 }
 
 impl SlowPeers {
@@ -44,7 +55,7 @@ impl SlowPeers {
     /// Records that a request has waited for these peers in vain.
     pub(in crate::shard) fn mark_late(&mut self, members: &BTreeSet<MemberNumber>) {
         for member in members {
-            self.on_message(*member);
+            self.awaited.retain(|(other, _)| other != member);
             self.awaited.push((*member, Duration::ZERO));
         }
     }
@@ -55,6 +66,50 @@ impl SlowPeers {
         if let Some(index) = self.awaited.iter().position(|(other, _)| *other == member) {
             self.awaited.swap_remove(index);
         }
+        if !self.probed.is_empty() {
+            self.forget_probe(member);
+        }
+    }
+
+    /// Records a probe of a peer, unless it was probed just now. Returns whether to send it.
+    pub(in crate::shard) fn begin_probe(&mut self, member: MemberNumber, now: Duration) -> bool {
+        let next = self.next_probes.entry(member).or_default();
+        if now < *next {
+            return false;
+        }
+        *next = now + PROBE_INTERVAL;
+        if self.probed_at(member).is_none() {
+            self.probed.push((member, now));
+        }
+        true
+    }
+
+    #[cold]
+    fn forget_probe(&mut self, member: MemberNumber) {
+        self.probed.retain(|(other, _)| *other != member);
+    }
+
+    /// Records that a peer is stopping.
+    pub(in crate::shard) fn mark_stopping(&mut self, member: MemberNumber) {
+        self.stopping.push(member);
+    }
+
+    /// Whether a peer has said on its current connection that it is stopping.
+    #[inline]
+    pub(in crate::shard) fn is_stopping(&self, member: MemberNumber) -> bool {
+        self.stopping.contains(&member)
+    }
+
+    /// Forgets what only holds for the lost connection to a peer.
+    pub(in crate::shard) fn on_lane_lost(&mut self, member: MemberNumber) {
+        self.forget_probe(member);
+        self.stopping.retain(|other| *other != member);
+    }
+
+    /// When a peer was first probed, if it has sent nothing since.
+    #[inline]
+    pub(in crate::shard) fn probed_at(&self, member: MemberNumber) -> Option<Duration> {
+        self.probed.iter().find(|(other, _)| *other == member).map(|(_, at)| *at)
     }
 
     /// Whether a peer is slow.

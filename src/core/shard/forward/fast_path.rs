@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Forward, Forwards, timeout_of_replica};
+use super::preference::is_silent;
+use super::{Forward, Forwards, Preference, first_wait, timeout_of_replica};
 use crate::causality::open_borrowed;
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
@@ -42,6 +43,8 @@ pub(super) struct Buffers {
 pub(in crate::shard) struct FastForward {
     origin: Origin,
     token: Token,
+    /// Whether the request has gone to its preferred replica.
+    is_routed: bool,
     began: Duration,
     /// The client's timeout, which the frame does not have.
     timeout_ms: u32,
@@ -70,14 +73,15 @@ fn qualifies<D: Disk>(
             && put.context.is_none_or(|it| open_borrowed(core.secret(), put.key, it).is_some())
             && !(options.local && put.strict && !view.ring.counts_by_zone())
     };
-    !view.is_replica(token.slot())
+    (options.routed || !view.is_replica(token.slot()))
         && put.is_none_or(is_plain)
         && (!options.local || zones::replicas_needed(view, token.slot(), level, options).is_ok())
 }
 
 impl Forwards {
     /// Forwards a client's read or write, to which its bucket's policy has been applied. Returns
-    /// `false`, and sends nothing, if the request needs the slow path.
+    /// `false`, and sends nothing, if the request needs the slow path. The preferred replica of a
+    /// routed write must be another node that is up, and has no unanswered probe.
     #[inline(never)]
     pub(in crate::shard) fn forward_fast<D: Disk>(
         &mut self,
@@ -98,15 +102,20 @@ impl Forwards {
         }
         let (began, timeout) = (core.now.elapsed, core.config.timeout(timeout_ms));
         let mut buffers = self.buffers.pop().unwrap_or_default();
-        self.order_replicas(core, (token, options), true, &mut buffers.replicas);
         let view = core.view.as_ref().expect("admitted only with a ring");
+        if options.routed {
+            let preference = Preference { slot: token.slot(), scope: options.scope(), options };
+            preference.order(view, |it| is_silent(core, it), &mut buffers.replicas);
+        } else {
+            self.order_replicas(core, (token, options), true, &mut buffers.replicas);
+        }
         // A local request is changed for a replica in another zone.
         let is_in_scope = |it: &MemberNumber| zones::is_in_scope(view, options, *it);
         let Some(replica) = buffers.replicas.first().copied().filter(is_in_scope) else {
             self.recycle(buffers);
             return false;
         };
-        let id = self.begin(core, token, Some(replica));
+        let id = self.begin(core, token, options, Some(replica));
         let final_options = options.with_by_policy(false).with_no_default_ttl(false);
         let (flags, slot, epoch) =
             (final_options.to_flags() | FLAG_FORWARDED, token.slot(), core.epoch());
@@ -128,8 +137,10 @@ impl Forwards {
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
-        let forward = FastForward { origin, token, began, timeout_ms, buffers };
-        self.fast.insert(id, began + timeout / core.config.hedge_divisor, bytes as u32, forward);
+        let is_routed = options.routed;
+        let forward = FastForward { origin, token, is_routed, began, timeout_ms, buffers };
+        let wake = began + first_wait(options, timeout / core.config.hedge_divisor);
+        self.fast.insert(id, wake, bytes as u32, forward);
         true
     }
 
@@ -154,7 +165,9 @@ impl Forwards {
             Some(())
         });
         core.send_encoded(to, frame.expect("it has come in a frame"));
-        self.count_down(forward.token);
+        if !forward.is_routed {
+            self.count_down(forward.token);
+        }
         self.recycle(forward.buffers);
         true
     }
@@ -188,9 +201,12 @@ impl Forwards {
             is_safe_to_retry: spec.effect == SideEffect::None,
             pending: BTreeSet::from([fast.replica()]),
             untried: fast.buffers.replicas[1..].iter().copied().collect(),
+            passed_over: Vec::new(),
+            preferred: fast.is_routed.then(|| fast.replica()),
             wait_until: None,
             deadline: fast.began + timeout,
             hedge_delay: timeout / core.config.hedge_divisor,
+            hedge_at: fast.began + timeout / core.config.hedge_divisor,
             failure: None,
             request,
         };

@@ -1,4 +1,6 @@
-//! Forwards a request to a replica when this node is not a replica of its key.
+//! Forwards a request to a replica: because this node is none, or because the request is *routed*
+//! to the preferred replica of its key (`router`, `preference`). This node may then be among the
+//! replicas that are tried.
 //!
 //! Invariant: a write goes to a second replica only after the first has answered with a failure,
 //! which proves that it did nothing. If the connection is lost after a write was sent, the outcome
@@ -10,8 +12,11 @@
 //! When no replica can be reached, this node keeps a sloppy write as hints. It answers a read from
 //! its hints if the read is available or at level one (`ready`).
 
+mod drain;
 mod fast_path;
 mod other_zone;
+mod preference;
+mod router;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, VecDeque};
@@ -20,6 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
+use super::flow_control::slow_peers::PROBE_INTERVAL;
 use super::hints::Hints;
 use super::in_flight::continuations::Ready;
 use super::in_flight::typed::timeout_ms;
@@ -36,6 +42,19 @@ use crate::wire::{
 
 use fast_path::{Buffers, FastForward};
 use other_zone::{answer_from_other_zone, request_for_other_zone};
+use preference::{is_silent, probe};
+
+pub(super) use drain::Drains;
+pub(super) use preference::{Preference, can_coordinate};
+pub(super) use router::{RoutedRequest, Router};
+
+/// The replicas to which a request may go.
+struct Route {
+    /// Those that are up, in the order in which they are asked.
+    replicas: Vec<MemberNumber>,
+    /// The preferred replica of a routed request.
+    preferred: Option<MemberNumber>,
+}
 
 /// A client's request that was forwarded to a replica.
 #[derive(Debug)]
@@ -54,10 +73,16 @@ pub(super) struct Forward {
     pending: BTreeSet<MemberNumber>,
     /// The replicas that were not asked yet, in the order in which they will be.
     untried: VecDeque<MemberNumber>,
+    /// The replicas that have declined a routed request. They must take it if no other does.
+    passed_over: Vec<MemberNumber>,
+    /// The preferred replica of a routed request, until the request has gone to another.
+    preferred: Option<MemberNumber>,
     /// When the wait of a watch ends. Its timeout counts from then.
     wait_until: Option<Duration>,
     deadline: Duration,
     hedge_delay: Duration,
+    /// When the first replica is late.
+    hedge_at: Duration,
     /// The latest failure of a replica. The client gets it if no other replica does better.
     failure: Option<FailureReason>,
 }
@@ -70,7 +95,7 @@ pub(super) struct Forwards {
     /// The buffers of finished requests on the fast path, for reuse.
     buffers: Vec<Buffers>,
     /// For each token with requests in flight on either path: their number, and the replica that
-    /// the latest of them has gone to.
+    /// the latest of them has gone to. Routed requests are left out.
     by_token: foldhash::HashMap<Token, (u32, Option<MemberNumber>)>,
 }
 
@@ -83,15 +108,28 @@ impl Forwards {
         token: Token,
         request: Request,
     ) {
+        let is_ordered = request.wait_ms().is_none();
+        let mut replicas = Vec::new();
+        self.order_replicas(core, (token, request.options()), is_ordered, &mut replicas);
+        self.forward_along(core, reply_to, request, Route { replicas, preferred: None });
+    }
+
+    fn forward_along<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        reply_to: ReplyTo,
+        request: Request,
+        Route { replicas, preferred }: Route,
+    ) {
         let spec = request.spec();
         let (bytes, is_safe_to_retry) = (spec.bytes as u64, spec.effect == SideEffect::None);
-        let Keyed { level, timeout_ms, options, .. } = spec.keyed().expect("a request about a key");
+        let Keyed { key, level, timeout_ms, options, .. } =
+            spec.keyed().expect("a request about a key");
+        let token = Token::of(key);
         let timeout = core.config.timeout(timeout_ms);
         let wait_until = request.wait_ms().map(|wait_ms| core.end_of_wait(wait_ms));
         let due = wait_until.unwrap_or(core.now.elapsed);
         let deadline = due + timeout;
-        let mut replicas = Vec::new();
-        self.order_replicas(core, (token, options), wait_until.is_none(), &mut replicas);
         let hedge_delay = timeout / core.config.hedge_divisor;
         let forward = Forward {
             reply_to,
@@ -103,16 +141,19 @@ impl Forwards {
             is_safe_to_retry,
             pending: BTreeSet::new(),
             untried: replicas.into(),
+            passed_over: Vec::new(),
+            preferred,
             wait_until,
             deadline,
             hedge_delay,
+            hedge_at: due + hedge_delay,
             failure: None,
         };
-        let id = self.begin(core, token, None);
+        let id = self.begin(core, token, options, None);
         if wait_until.is_some() {
             core.waits.insert(reply_to, id);
         }
-        self.waiting.begin(id, due + hedge_delay, bytes);
+        self.waiting.begin(id, due + first_wait(options, hedge_delay), bytes);
         self.try_next_replica(core, id, forward);
     }
 
@@ -132,7 +173,7 @@ impl Forwards {
         }
         let hop = request.hop_mut().expect("a request about a key");
         *hop.timeout_ms = timeout_ms(core.now.elapsed, deadline);
-        self.forward(core, reply_to, token, request);
+        self.forward(core, reply_to, token, unrouted(request));
     }
 
     /// Counts a new request with its replica, if that is chosen already. Returns its ID.
@@ -140,18 +181,23 @@ impl Forwards {
         &mut self,
         core: &mut Core<D>,
         token: Token,
+        options: Options,
         to: Option<MemberNumber>,
     ) -> u64 {
         core.metrics.forwards += 1;
-        let (count, latest) = self.by_token.entry(token).or_default();
-        (*count, *latest) = (*count + 1, to.or(*latest));
+        if !options.routed {
+            let (count, latest) = self.by_token.entry(token).or_default();
+            (*count, *latest) = (*count + 1, to.or(*latest));
+        }
         core.ids.draw()
     }
 
     /// Forgets a request that has ended on the slow path.
-    fn end(&mut self, id: u64, token: Token) {
+    fn end(&mut self, id: u64, forward: &Forward) {
         self.waiting.remove(id);
-        self.count_down(token);
+        if !forward.options.routed {
+            self.count_down(forward.token);
+        }
     }
 
     fn count_down(&mut self, token: Token) {
@@ -199,8 +245,14 @@ impl Forwards {
     /// pending.
     fn try_next_replica<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
         let is_hedge = !forward.pending.is_empty();
+        if forward.options.routed && forward.advance_route(core) {
+            return self.coordinate_here(core, id, forward);
+        }
         send_to_next_replica(core, id, &mut forward);
-        if !is_hedge && let Some((_, latest)) = self.by_token.get_mut(&forward.token) {
+        if !is_hedge
+            && !forward.options.routed
+            && let Some((_, latest)) = self.by_token.get_mut(&forward.token)
+        {
             *latest = forward.pending.first().copied().or(*latest);
         }
         if forward.pending.is_empty() {
@@ -210,8 +262,31 @@ impl Forwards {
         }
     }
 
+    /// Ends the forwarding of a routed request whose next replica is this node.
+    fn coordinate_here<D: Disk>(&mut self, core: &mut Core<D>, id: u64, mut forward: Forward) {
+        self.end(id, &forward);
+        let hop = forward.request.hop_mut().expect("a request about a key");
+        *hop.timeout_ms = timeout_ms(core.now.elapsed, forward.deadline);
+        core.ready.push_back(Ready::Coordinate(forward.reply_to, Box::new(forward.request)));
+    }
+
+    /// Handles a replica that leaves a routed request to the next one.
+    pub(super) fn on_declined<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        mut forward: Forward,
+        from: MemberNumber,
+    ) {
+        if !forward.pending.remove(&from) {
+            return self.waiting.restore(id, forward);
+        }
+        forward.passed_over.push(from);
+        self.try_next_replica(core, id, forward);
+    }
+
     fn give_up_on_replicas<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
-        self.end(id, forward.token);
+        self.end(id, &forward);
         core.ready.push_back(Ready::NoReplica(forward.reply_to, forward.request, forward.failure));
     }
 
@@ -230,12 +305,12 @@ impl Forwards {
         }
         match message {
             // The replica did nothing, for a reason that may not apply to another replica.
-            Response::Failure(failure) if is_node_specific(failure.code()) => {
+            Response::Failure(failure) if is_node_specific(failure.code(), forward.options) => {
                 forward.failure = Some(failure);
                 self.try_next_replica(core, id, forward);
             }
             answer => {
-                self.end(id, forward.token);
+                self.end(id, &forward);
                 let answer = match forward.out_of_scope.contains(&from) {
                     true => answer_from_other_zone(answer, needed(core, &forward)),
                     false => answer,
@@ -247,7 +322,7 @@ impl Forwards {
 
     /// Tells the client of a watch that no change was seen, and lets the replicas forget it.
     pub(super) fn end_watch<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
-        self.end(id, forward.token);
+        self.end(id, &forward);
         for replica in forward.pending {
             core.send(replica, Head::key(forward.token, id), WaitMessage::EndWait);
         }
@@ -280,8 +355,18 @@ impl Forwards {
         id: u64,
         mut forward: Forward,
     ) {
-        core.slow_peers.mark_late(&forward.pending);
         let over = core.now.elapsed >= forward.deadline;
+        if forward.options.routed && !over {
+            let key = forward.request.spec().keyed().expect("a request about a key").key;
+            forward.pending.iter().for_each(|replica| probe(core, *replica, key));
+            let is_late = core.now.elapsed >= forward.hedge_at
+                || forward.pending.iter().all(|replica| is_silent(core, *replica));
+            if !(forward.is_safe_to_retry && is_late) {
+                self.waiting.rearm(id, (core.now.elapsed + PROBE_INTERVAL).min(forward.deadline));
+                return self.waiting.restore(id, forward);
+            }
+        }
+        core.slow_peers.mark_late(&forward.pending);
         match (forward.is_safe_to_retry, over) {
             (false, true) => self.reply_unknown(core, id, forward),
             (true, true) => {
@@ -302,7 +387,10 @@ impl Forwards {
                 let wake = (core.now.elapsed + forward.hedge_delay).min(forward.deadline);
                 self.waiting.rearm(id, wake);
                 // An available read has no time to try the replicas one by one.
-                while forward.options.available && !forward.untried.is_empty() {
+                while forward.options.available
+                    && !forward.options.routed
+                    && !forward.untried.is_empty()
+                {
                     send_to_next_replica(core, id, &mut forward);
                 }
                 self.try_next_replica(core, id, forward);
@@ -312,7 +400,7 @@ impl Forwards {
 
     /// Tells the client that a replica may have applied the write, and that no answer will come.
     fn reply_unknown<D: Disk>(&mut self, core: &mut Core<D>, id: u64, forward: Forward) {
-        self.end(id, forward.token);
+        self.end(id, &forward);
         core.metrics.unknowns += 1;
         let reply = PutReply {
             outcome: Outcome::Unknown,
@@ -325,6 +413,46 @@ impl Forwards {
         };
         core.reply(forward.reply_to, forward.token, Response::PutReply(reply));
     }
+}
+
+impl Forward {
+    /// Moves the replica that gets a routed request next to the front of `untried`. Returns whether
+    /// that is this node.
+    fn advance_route<D: Disk>(&mut self, core: &mut Core<D>) -> bool {
+        let view = core.view.as_ref().expect("admitted only with a ring");
+        let next = loop {
+            let next = self.untried.front().copied();
+            // Another zone gives only a short answer, so it comes after those that have declined.
+            let is_last_resort = next.is_none_or(|it| !zones::is_in_scope(view, self.options, it));
+            if is_last_resort && !self.passed_over.is_empty() {
+                self.passed_over.drain(..).rev().for_each(|it| self.untried.push_front(it));
+                self.request = unrouted(self.request.clone());
+                continue;
+            }
+            let Some(next) = next else { return false };
+            let declines = next == view.me
+                && self.request.options().routed
+                && !can_coordinate(core, self.token.slot(), self.options.scope());
+            if view.is_up(next) && !declines {
+                break next;
+            }
+            self.untried.pop_front();
+            self.passed_over.extend(declines.then_some(next));
+        };
+        core.metrics.diverted += u64::from(self.preferred.take_if(|it| *it != next).is_some());
+        core.is_me(next)
+    }
+}
+
+/// The request as one that any replica coordinates.
+fn unrouted(request: Request) -> Request {
+    let options = request.options().with_routed(false);
+    request.with_options(options)
+}
+
+/// How long a request waits before its timer first fires.
+fn first_wait(options: Options, hedge_delay: Duration) -> Duration {
+    if options.routed { hedge_delay.min(PROBE_INTERVAL) } else { hedge_delay }
 }
 
 /// Sends the request to the next replica that is up. Does nothing if there is none.
@@ -388,10 +516,11 @@ fn timeout_of_replica(left: Duration) -> u32 {
 }
 
 /// Whether a failure is caused by the state of one node, so that another replica may succeed.
-fn is_node_specific(code: FailureCode) -> bool {
+fn is_node_specific(code: FailureCode, options: Options) -> bool {
     match code {
+        // Load must not give a key a second coordinator.
+        FailureCode::Overloaded => !options.routed,
         FailureCode::NotReady
-        | FailureCode::Overloaded
         | FailureCode::ReadOnly
         | FailureCode::DiskFull
         | FailureCode::Damaged

@@ -25,7 +25,7 @@ pub(super) fn request_for_other_zone(mut request: Request) -> Request {
             unreachable!("only requests about a key are forwarded")
         }
     }
-    let options = request.options().with_local(false);
+    let options = request.options().with_local(false).with_routed(false);
     request.with_options(options)
 }
 

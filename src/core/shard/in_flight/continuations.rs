@@ -107,6 +107,10 @@ pub(in crate::shard) enum Ready {
     Corrupt(Slot, Key),
     /// No replica took this forwarded request. The failure is that of the last one that refused it.
     NoReplica(ReplyTo, Request, Option<FailureReason>),
+    /// A routed request has waited, and is now coordinated here.
+    Coordinate(ReplyTo, Box<Request>),
+    /// The group or the write with this ID may leave the queue of its key.
+    Dequeued(u64),
     /// A hint was removed, which a leaving node may be waiting for.
     HintRemoved,
     /// A read has met expired values, which must be deleted.
@@ -115,6 +119,8 @@ pub(in crate::shard) enum Ready {
     InternalRequestEnded(u64, bool),
     /// The read before a renewal has ended.
     Renew(Box<PendingRenewal>),
+    /// A value has arrived that needs a renewal of the value which it replaced.
+    MissedRenewal(MissedRenewal),
     /// A plain request has met a key with subkeys. A read brings its survey along.
     Typed(Box<(TypedRequest, Option<Survey>)>),
     /// The survey of the group with this ID has met its level.
@@ -159,6 +165,14 @@ pub(in crate::shard) struct PendingRenewal {
     pub(in crate::shard) deadline: Duration,
     /// How many replicas answered and how many were needed, if an available read was short.
     pub(in crate::shard) shortfall: Option<(u8, u8)>,
+}
+
+/// A deadline for a value that was written with `KEEPTTL`.
+#[derive(Debug)]
+pub(in crate::shard) struct MissedRenewal {
+    pub(in crate::shard) key: Key,
+    pub(in crate::shard) value: Dot,
+    pub(in crate::shard) deadline: Option<u64>,
 }
 
 /// Expired values that a read hides.

@@ -5,7 +5,9 @@
 //! - `loads` tracks reads from the disk.
 //! - `continuations` describes what happens after a disk read or an fsync.
 //! - `reply_to` says where the reply to a request goes.
+//! - `client_routes` says which replica has the operations of a connection for a key.
 
+pub(super) mod client_routes;
 pub(super) mod continuations;
 pub(super) mod fault;
 pub(super) mod loads;

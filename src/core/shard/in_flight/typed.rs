@@ -26,6 +26,8 @@ pub(in crate::shard) struct Terms {
     /// The level of the write and whether it is strict, unless the commands only read.
     pub(in crate::shard) write: Option<(Level, bool)>,
     pub(in crate::shard) options: Options,
+    /// See [`Commands::is_read_and_write`].
+    pub(in crate::shard) is_read_and_write: bool,
 }
 
 /// The kind of answer that a request needs.
@@ -80,8 +82,10 @@ impl TypedRequest {
         (read, options): (Level, Options),
         deadline: Duration,
     ) -> Self {
-        let (terms, commands) =
-            (Terms { read, write: None, options }, Commands::new(commands, read, ""));
+        let (terms, commands) = (
+            Terms { read, write: None, options, is_read_and_write: false },
+            Commands::new(commands, read, ""),
+        );
         TypedRequest { reply_to, form, key, terms, commands, deadline, has_written: false }
     }
 
@@ -93,7 +97,8 @@ impl TypedRequest {
         deadline: Duration,
     ) -> Self {
         let write = commands.writes().then_some((put.level, put.strict));
-        let terms = Terms { read: commands.read, write, options };
+        let is_read_and_write = commands.is_read_and_write;
+        let terms = Terms { read: commands.read, write, options, is_read_and_write };
         TypedRequest { reply_to, form, key: put.key, terms, commands, deadline, has_written: false }
     }
 

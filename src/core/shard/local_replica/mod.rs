@@ -13,6 +13,7 @@ mod canary_dedup;
 mod capacity;
 mod durability;
 mod fast_path;
+mod kept_ttl;
 mod recovery;
 mod turns;
 mod unreadable;
@@ -133,6 +134,9 @@ impl<D: Disk> Core<D> {
                  lists them",
                 self.config.siblings_max
             );
+        }
+        if before > 0 {
+            self.note_missed_renewals(slot, key, &entry);
         }
         self.entry_counts.changed(slot, key, before, &entry);
         // A deleted key leaves no entry. The delete log lets anti-entropy tell a replica which key

@@ -53,6 +53,7 @@ impl<D: Disk> Core<D> {
                 self.send(member, Head::key(token, request), message)
             }
             ReplyTo::Client(origin) => {
+                self.client_routes.end(origin, token);
                 // Counted here, because only the forwarding node knows that an answer from another
                 // zone is short.
                 let spec = message.spec();

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use crate::types::{Content, DataType};
 use crate::wire::{Command, CommandResult, Condition, Conditions, Expiry, Increment, LeaseCommand};
 
-/// Parses `get`, `getex MS`, `setnx V`, `incr N`, `del`, `expire MS`, `ttl`, `sadd M`, `srem M`,
-/// `smembers`, `scard` or `acquire HOLDER`.
+/// Parses `get`, `getex MS`, `setnx V`, `setxx V`, `keepttl V`, `incr N`, `del`, `expire MS`,
+/// `persist`, `ttl`, `sadd M …`, `srem M`, `smembers`, `scard` or `acquire HOLDER`.
 pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
     let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
     let member = Bytes::from(argument.to_owned());
@@ -16,10 +16,12 @@ pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
         "get" => Command::GET,
         "getex" => Command::Get { expiry: Expiry::In(argument.parse()?) },
         "ttl" => Command::Describe,
-        "setnx" => {
-            let (condition, expiry) = (Condition::Absent, Expiry::Never);
-            Command::SetIf { condition, value: member, expiry, get: false }
+        "setnx" | "setxx" => {
+            let condition = if name == "setnx" { Condition::Absent } else { Condition::Present };
+            Command::SetIf { condition, value: member, expiry: Expiry::Never, get: false }
         }
+        "keepttl" => Command::Set { value: member, expiry: Expiry::Kept, get: false },
+        "persist" => Command::Expire { expiry: Expiry::Never, conditions: Conditions::default() },
         "incr" => {
             let by = Increment::Integer(argument.parse()?);
             Command::increment(DataType::String, Bytes::new(), by)
@@ -29,7 +31,10 @@ pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
             let expiry = Expiry::In(argument.parse()?);
             Command::Expire { expiry, conditions: Conditions::default() }
         }
-        "sadd" => Command::put(DataType::Set, vec![(member, Content::EMPTY)]),
+        "sadd" => {
+            let members = argument.split(' ').map(|it| (it.to_owned().into(), Content::EMPTY));
+            Command::put(DataType::Set, members.collect())
+        }
         "srem" => Command::Remove { data_type: DataType::Set, members: vec![member] },
         "smembers" => Command::all(DataType::Set, false),
         "scard" => Command::Count { data_type: DataType::Set },

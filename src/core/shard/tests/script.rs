@@ -4,14 +4,17 @@
 //! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
 //!         [zones=a,a,b,…] [unswitched] [step=N] [transaction=N]
+//!         [routing]                commands go to their preferred replica
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
+//!         [routed]                 as a Redis client sends it
 //! delete n1 k …                    takes the options of put
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
 //!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
-//! do n1 k "incr 5" "get" … [level=L] [strict] [multi] [serial] [begin]
+//! do n1 k "incr 5" "get" … [level=L] [strict] [multi] [serial] [begin] [plain]
 //!                                  sends commands, waits a moment, and shows only the answer
 //!                                  with `begin`, no time passes
+//!                                  with `plain`, they stand for a plain read and write
 //!                                  all of these take [local] [available]
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
@@ -49,7 +52,7 @@
 //!   give-up n1                     an operator gives up the data of a member
 //!
 //! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1
-//! explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
+//! diverted n1 · explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
 //! ```
 
 use std::collections::BTreeMap;
@@ -151,6 +154,7 @@ impl ScriptRunner {
             plan.zones = zones.split(',').map(str::to_owned).collect();
         }
         plan.is_switched = !args.has("unswitched");
+        plan.is_routing = args.has("routing");
         if args.has("scrub") {
             plan.config.scrub_interval = Duration::from_secs(3);
         }
@@ -200,12 +204,14 @@ impl ScriptRunner {
 
     fn send_commands(&mut self, args: &Args) -> Result<(), Box<dyn Error>> {
         let is_command = |word: &&String| {
-            !["strict", "local", "available", "multi", "serial", "begin"].contains(&word.as_str())
+            !["strict", "local", "available", "multi", "serial", "begin", "plain"]
+                .contains(&word.as_str())
         };
         let parsed = args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it));
         let Put { key, level, strict, writer, timeout_ms, .. } = self.put_of(args, None)?;
         let mut commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
         commands.is_transaction = args.has("multi");
+        commands.is_read_and_write = args.has("plain");
         commands.is_serial |= args.has("serial");
         let operation = Operation::new(key, Action::Commands(commands))
             .with_level(level, strict)
@@ -252,6 +258,7 @@ impl ScriptRunner {
             self.wanted.insert(request, name.clone());
         }
         let options = crate::wire::Options::NONE.with_local(args.has("local"));
+        let options = options.with_routed(args.has("routed"));
         let message = message.with_options(options.with_available(args.has("available")));
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
         self.cluster().client(args.node(0)?, frame);
@@ -527,6 +534,11 @@ impl goldenscript::Runner for ScriptRunner {
                 let metrics = self.cluster().shard(node, slot).metrics();
                 let (writes, resends) = (metrics.relayed_writes, metrics.relay_resends);
                 shown = format!("n{node} relayed writes={writes} resends={resends}\n");
+            }
+            "diverted" => {
+                let node = args.node(0)?;
+                let diverted = self.cluster().shard(node, Token(0).slot()).metrics().diverted;
+                shown = format!("n{node} diverted={diverted}\n");
             }
             "answer" => shown = self.explained()?,
             "explain" => {

@@ -17,7 +17,8 @@ import { hex, percentEncoded } from './bytes.js';
  *   keys: number, bytes: number, conflicts: number, hints_pending: number}} Status
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean}} Member
  * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
- * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null}} Policy
+ * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null,
+ *   coordinator?: string}} Policy
  * @typedef {{id: string, time_ms: number, keys: number | null, disk_bytes: number | null, disk_free_bytes: number | null, hints_pending: number,
  *   copied_bytes: number, requests_ok: number, requests_failed: number, latency_bounds: number[], latency_counts: number[]}} Figures
  * @typedef {{id: string, figures: Figures | null}} MemberFigures

@@ -14,7 +14,8 @@ const address = (query) => `#/keys?${new URLSearchParams(query)}`;
 const unanswered = (missing) => (missing.length ? [notice('warn', `No answer from ${missing.join(', ')}, so some keys may be missing here.`)] : []);
 
 /** @type {(policy: api.Policy) => string} */
-const options = (it) => [it.strict && 'strict', it.local && 'local', it.available && 'available', it.ttl_ms && `TTL ${it.ttl_ms / 1000} s`].filter(Boolean).join(', ');
+const options = (it) => [it.strict && 'strict', it.local && 'local', it.available && 'available', it.ttl_ms && `TTL ${it.ttl_ms / 1000} s`,
+  it.coordinator === 'any' && 'coordinator any'].filter(Boolean).join(', ');
 
 /**
  * A bucket has the policy with its name, or else the one with the longest prefix.

@@ -8,6 +8,7 @@ mod differences;
 mod introspection;
 #[cfg(feature = "lua")]
 mod lua;
+mod races;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -76,6 +76,7 @@ impl<D: Disk> Coordinator<'_, D> {
             read: Level::Quorum,
             write: Some((Level::Quorum, true)),
             options: Options::NONE,
+            is_read_and_write: false,
         };
         let mut group = Group::new(request.key.clone(), terms, deadline);
         (group.stage, group.turn) = (Stage::Queued, Some(Box::default()));
@@ -111,12 +112,13 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         match group.jobs.iter().map(|job| job.request.deadline).min() {
             Some(next) => self.rest(id, group, Stage::Queued, next),
-            None => self.end_group(id, group.slot()),
+            None => self.end_group(id, group.token),
         }
     }
 
     /// Lets a group wait for its timer.
     fn rest(&mut self, id: u64, group: Group, stage: Stage, until: Duration) {
+        self.update_ownership(id, &group);
         self.state.groups.rearm(id, until);
         self.state.groups.restore(id, Group { stage, ..group });
     }

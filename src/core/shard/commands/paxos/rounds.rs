@@ -54,7 +54,7 @@ impl<D: Disk> Coordinator<'_, D> {
             requeue(&mut group);
         }
         if group.jobs.is_empty() && group.finished.is_empty() {
-            return self.end_group(id, group.slot());
+            return self.end_group(id, group.token);
         }
         match may_look {
             true => self.in_turn(id, group, |it, id, group, _| it.read(id, group, Phase::Looking)),

@@ -46,8 +46,11 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) partitions: u16,
     /// The zone of each node. Further nodes have none.
     pub(in crate::shard) zones: Vec<String>,
-    /// Whether the ring has switched to the newest protocol.
+    /// Whether the ring has switched to a protocol with data types and serial operations.
     pub(in crate::shard) is_switched: bool,
+    /// Whether commands go to their preferred replica. Otherwise the ring stays at the protocol
+    /// before, so that a test chooses the coordinator.
+    pub(in crate::shard) is_routing: bool,
     pub(in crate::shard) policies: crate::ring::Policies,
 }
 
@@ -66,6 +69,7 @@ impl Default for Plan {
             partitions: 1,
             zones: Vec::new(),
             is_switched: true,
+            is_routing: false,
             policies: Default::default(),
         }
     }
@@ -141,8 +145,10 @@ impl Cluster {
             restores: Vec::new(),
             ..ring_of((1..=plan.nodes).map(member))
         };
-        if plan.is_switched {
+        if plan.is_routing {
             ring = ring.with_all_features();
+        } else if plan.is_switched {
+            ring.protocol = crate::ring::Feature::Serial.protocol();
         }
         for (member, zone) in ring.members.iter_mut().zip(&plan.zones) {
             member.zone.clone_from(zone);

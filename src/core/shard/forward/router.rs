@@ -1,0 +1,140 @@
+//! Sends the routed requests of this node's clients to the replicas that coordinate them.
+//!
+//! A request is held back in two cases. While a probe of its replica is unanswered, sending it
+//! would risk an unknown outcome. And while earlier operations of its connection for the key are in
+//! flight on another route, it could overtake them.
+//!
+//! Invariant: a request that is held back has had no effect, and keeps its order with the others of
+//! its connection for its key. Not here: the order of the replicas (`preference`).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::preference::{Preference, can_coordinate, is_silent, probe};
+use super::{Forwards, Route};
+use crate::ring::{MemberNumber, Scope, Token};
+use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::shard::event::Origin;
+use crate::shard::in_flight::client_routes::ClientKey;
+use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::typed::timeout_ms;
+use crate::shard::replies::ReplyTo;
+use crate::storage::Disk;
+use crate::wire::{FailureReason, Kind, Request};
+
+/// The interval at which the requests that are held back are looked at again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A client's request for the preferred replica of its key.
+#[derive(Debug)]
+pub(in crate::shard) struct RoutedRequest {
+    pub(in crate::shard) origin: Origin,
+    pub(in crate::shard) token: Token,
+    /// See [`Preference::scope`].
+    pub(in crate::shard) scope: Scope,
+    pub(in crate::shard) request: Request,
+    pub(in crate::shard) arrived: Duration,
+}
+
+/// The routed requests that are held back.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Router {
+    held: VecDeque<RoutedRequest>,
+    held_keys: foldhash::HashSet<ClientKey>,
+    held_bytes: u64,
+    next_retry: Duration,
+}
+
+impl Router {
+    /// How many requests are held back.
+    pub(in crate::shard) fn len(&self) -> usize {
+        self.held.len()
+    }
+
+    /// The bytes of those requests.
+    pub(in crate::shard) fn bytes(&self) -> u64 {
+        self.held_bytes
+    }
+
+    /// When [`Router::retry`] has work.
+    pub(in crate::shard) fn next_deadline(&self) -> Option<Duration> {
+        (!self.held.is_empty()).then_some(self.next_retry)
+    }
+
+    /// Routes the requests that are held back again, if that is due.
+    pub(in crate::shard) fn retry<D: Disk>(&mut self, core: &mut Core<D>, forwards: &mut Forwards) {
+        if self.next_deadline().is_some_and(|due| due <= core.now.elapsed) {
+            for routed in std::mem::take(self).held {
+                self.route(core, forwards, routed);
+            }
+        }
+    }
+
+    /// Forwards a request, has it coordinated here, or holds it back.
+    pub(in crate::shard) fn route<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        forwards: &mut Forwards,
+        routed: RoutedRequest,
+    ) {
+        let RoutedRequest { origin, token, scope, arrived, .. } = routed;
+        let keyed = routed.request.spec().keyed().expect("a request about a key");
+        let now = core.now.elapsed;
+        let timeout = core.config.timeout(keyed.timeout_ms);
+        if now >= arrived + timeout {
+            let reason = FailureReason::NoReplicaReachable { level: keyed.level };
+            return core.refuse(ReplyTo::Client(origin), token, reason);
+        }
+        // A request with a short timeout cannot wait until a replica counts as silent.
+        let is_impatient = now >= arrived + timeout / core.config.hedge_divisor;
+        let is_probed = |it: MemberNumber| core.slow_peers.probed_at(it).is_some();
+        let is_skipped = |it: MemberNumber| is_silent(core, it) || is_impatient && is_probed(it);
+        let view = core.view.as_ref().expect("admitted only with a ring");
+        let preference = Preference { slot: token.slot(), scope, options: keyed.options };
+        let preferred = preference.preferred(view);
+        let mut replicas = Vec::new();
+        preference.order(view, is_skipped, &mut replicas);
+
+        let first = replicas.first().copied();
+        let client_key = ClientKey::of(origin, token);
+        let awaits_probe = first.is_some_and(|it| is_probed(it) && !is_skipped(it));
+        let would_overtake = self.held_keys.contains(&client_key)
+            || core.client_routes.replica_of(client_key).is_some_and(|it| Some(it) != first);
+        if awaits_probe || would_overtake && holds(Rule::RouteInOrder) {
+            return self.hold_back(routed, now);
+        }
+        // The earlier probe may have been lost, and then nothing might end the silence.
+        for silent in Vec::from_iter(replicas.iter().copied().filter(|it| is_probed(*it))) {
+            probe(core, silent, keyed.key);
+        }
+        // A plain write is routed only for a Redis client, which sends one request for a key at a
+        // time.
+        if let Some(first) = first.filter(|_| routed.request.kind() != Kind::Put) {
+            core.client_routes.begin(origin, token, first);
+        }
+        let is_own = first.is_some_and(|it| core.is_me(it))
+            && can_coordinate(core, token.slot(), keyed.options.scope());
+        let mut request = routed.request;
+        if now > arrived {
+            let hop = request.hop_mut().expect("a request about a key");
+            *hop.timeout_ms = timeout_ms(now, arrived + timeout);
+        }
+        let reply_to = ReplyTo::Client(origin);
+        if is_own {
+            core.metrics.diverted += u64::from(first != preferred);
+            core.ready.push_back(Ready::Coordinate(reply_to, Box::new(request)));
+        } else {
+            forwards.forward_along(core, reply_to, request, Route { replicas, preferred });
+        }
+    }
+
+    fn hold_back(&mut self, routed: RoutedRequest, now: Duration) {
+        if self.held.is_empty() {
+            self.next_retry = now + RETRY_INTERVAL;
+        }
+        self.held_keys.insert(ClientKey::of(routed.origin, routed.token));
+        self.held_bytes += routed.request.spec().bytes as u64;
+        self.held.push_back(routed);
+    }
+}

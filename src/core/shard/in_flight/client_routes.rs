@@ -1,0 +1,63 @@
+//! The replica that has the routed operations of each client's connection for each key.
+//!
+//! A connection may send several operations for a key without waiting. If the key's route changes
+//! between two of them, the later must not overtake the earlier. Not here: holding it back
+//! (`forward::router`).
+
+use std::collections::hash_map::Entry;
+
+use foldhash::HashMap;
+
+use crate::ring::{MemberNumber, Token};
+use crate::shard::event::Origin;
+
+/// A connection and a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(in crate::shard) struct ClientKey {
+    driver: u16,
+    connection: u64,
+    token: Token,
+}
+
+impl ClientKey {
+    pub(in crate::shard) fn of(origin: Origin, token: Token) -> Self {
+        ClientKey { driver: origin.driver, connection: origin.connection, token }
+    }
+}
+
+#[derive(Debug)]
+struct Route {
+    replica: MemberNumber,
+    /// The client's IDs of the operations in flight.
+    requests: foldhash::HashSet<u64>,
+}
+
+/// The routes of all operations in flight.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct ClientRoutes(HashMap<ClientKey, Route>);
+
+impl ClientRoutes {
+    /// The replica to which a connection's operations for a key have gone, if any is in flight.
+    pub(in crate::shard) fn replica_of(&self, key: ClientKey) -> Option<MemberNumber> {
+        self.0.get(&key).map(|route| route.replica)
+    }
+
+    /// Records that an operation goes to this replica.
+    pub(in crate::shard) fn begin(&mut self, origin: Origin, token: Token, replica: MemberNumber) {
+        let new = || Route { replica, requests: Default::default() };
+        let route = self.0.entry(ClientKey::of(origin, token)).or_insert_with(new);
+        route.requests.insert(origin.request);
+    }
+
+    /// Records that a client's request of any kind has been answered.
+    pub(in crate::shard) fn end(&mut self, origin: Origin, token: Token) {
+        if !self.0.is_empty()
+            && let Entry::Occupied(mut route) = self.0.entry(ClientKey::of(origin, token))
+        {
+            route.get_mut().requests.remove(&origin.request);
+            if route.get().requests.is_empty() {
+                route.remove();
+            }
+        }
+    }
+}
