@@ -115,6 +115,11 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ExpiryNeedsMajority, "a_write_without_a_majority_deletes_nothing_as_expired"),
     (Rule::EndedTtlStays, "a_write_that_raced_with_a_ttl_expires"),
     (Rule::TtlAgain, "a_key_that_outlives_its_ttl_gets_it_again"),
+    (Rule::KeptTtlFollows, "a_write_that_keeps_the_ttl_gets_the_one_that_it_missed"),
+    (Rule::OneCoordinator, "commands_go_to_the_preferred_replica"),
+    (Rule::KeyQueue, "writes_wait_for_an_open_decision"),
+    (Rule::OverwriteOnce, "an_overwrite_does_not_undo_a_later_command"),
+    (Rule::RouteInOrder, "a_connection_keeps_its_order_when_the_route_changes"),
     (Rule::ListAsksAgain, "a_list_asks_again_after_a_slow_member"),
     (Rule::ListNamesTtl, "a_list_has_a_collection_that_one_replica_hides"),
     (Rule::SerialWholeTurn, "a_serial_read_shows_no_part_of_a_turn"),
@@ -243,6 +248,10 @@ pub(crate) const ALL_FEATURES: &[Rule] = &[
     Rule::SerialWholeTurn,
 ];
 
+/// The rules of the preferred coordinator.
+const ROUTING: &[Rule] =
+    &[Rule::OneCoordinator, Rule::KeyQueue, Rule::OverwriteOnce, Rule::RouteInOrder];
+
 /// The rules of watches and of the feed.
 const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
 
@@ -269,6 +278,9 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::SerialNoGap,
     Rule::SerialClaimEpoch,
     Rule::NoProposalsListed,
+    Rule::KeptTtlFollows,
+    Rule::OverwriteOnce,
+    Rule::RouteInOrder,
 ];
 
 /// Histories of the ring register are short, so its rules get this many times as many runs.
@@ -313,6 +325,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if TYPES.contains(&rule) => Profile::Types,
         _ if SERIAL.contains(&rule) => Profile::Serial,
         _ if ALL_FEATURES.contains(&rule) => Profile::All,
+        _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if ZONES.contains(&rule) => Profile::Zones,
         _ if SITES.contains(&rule) => Profile::Sites,

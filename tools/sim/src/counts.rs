@@ -178,6 +178,8 @@ counts! {
     ok_calls "ok calls",
     /// Calls with an unknown outcome.
     unknown_calls "unknown calls",
+    /// Routed calls of a run without faults that were put in a serial order.
+    exact_calls "routed calls in order",
     /// Serial calls that were put in a linear order.
     ordered_calls "serial calls in order",
     /// Those of them in runs in which a disk has lost data.

@@ -123,6 +123,12 @@ fn histories_with_all_features_keep_every_promise() {
 }
 
 #[test]
+fn routed_commands_are_exact_without_faults_and_keep_every_promise_with_them() {
+    let counts = clean(0..600, profile(Profile::Routed)).counts;
+    assert!(counts.exact_calls > 0 && counts.unknown_calls > 0, "vacuous: {counts}");
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

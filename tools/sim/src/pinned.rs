@@ -22,6 +22,8 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::EndedTtlStays, 0),
     (Rule::TtlAgain, 0),
     (Rule::SerialWholeTurn, 15),
+    (Rule::OneCoordinator, 0),
+    (Rule::KeyQueue, 0),
     (Rule::SerialHigher, 12),
     (Rule::SerialOver, 21),
     (Rule::SerialOnce, 0),

@@ -106,12 +106,15 @@ pub(crate) fn member(
     }
 }
 
-/// The founding ring, with every feature on, as nodes of this release found it.
+/// The founding ring, with every feature on that the mix uses.
 pub(crate) fn ring(mix: &Mix) -> Ring {
     let founder = |place| member(mix, place, MemberNumber(place as u16 + 1), 1, Epoch(1));
     let members = (0..mix.shards.len()).map(founder).collect();
     let settings = Settings { copies: mix.copies, ..Settings::default() };
     let mut ring = found(ClusterId(1), Secret([7; 16]), members, settings).with_all_features();
+    if !mix.is_routing {
+        ring.protocol = ringdove::ring::Feature::Serial.protocol();
+    }
     if let Some(sites) = &mix.sites {
         // No key is written yet, so partitions can be at their goals from the start.
         ring.set_copies(&sites.copies);

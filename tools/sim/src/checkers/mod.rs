@@ -16,6 +16,7 @@
 //! - [`residue`]: a deleted key leaves nothing, and no live record names it.
 //! - [`commands`]: an increment or a member stays until a reset sees it or it expires, and no
 //!   longer.
+//! - [`exact`]: while nothing fails, the routed writes of a key have a serial order.
 //! - [`kept_ttl`]: a write that races with a TTL does not leave its key without one.
 //! - [`listings`]: a list has every key that a quorum read is sure to find.
 //!
@@ -34,6 +35,7 @@ pub(crate) mod commands;
 mod convergence;
 mod deadlines;
 mod effect;
+pub(crate) mod exact;
 mod expired;
 mod graph;
 pub(crate) mod kept_ttl;

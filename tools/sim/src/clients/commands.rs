@@ -27,6 +27,8 @@ use crate::random::SimRng;
 pub(crate) const DRIVER: u16 = 1;
 /// The least and greatest TTL, in milliseconds.
 const TTL_MS: (u64, u64) = (50, 4_000);
+/// The same where writes must have a serial order. These TTLs end after the last call.
+const LONG_TTL_MS: (u64, u64) = (8_000, 12_000);
 /// How likely a change of the TTL takes it away.
 const PERSISTS: f64 = 0.1;
 /// How likely a serial write of a string or a field has a condition.
@@ -106,7 +108,9 @@ impl Callers {
         let has_plain_form = match deed {
             Deed::Read => types[0] == DataType::String,
             Deed::Write { cell, .. } => types[cell] == DataType::String,
-            Deed::Delete | Deed::Expire(_) => true,
+            Deed::Delete => true,
+            // Redis clients send a command for that.
+            Deed::Expire(_) => !mix.is_exact,
             Deed::Increment { .. } | Deed::Remove { .. } => false,
         };
         let mut call = Call {
@@ -198,8 +202,9 @@ impl Callers {
     }
 
     fn choose_deed(&mut self, cluster: &mut Cluster, id: CallId, key: usize) -> Deed {
-        let (deeds, ttl_ms) =
-            self.stage.map_or((cluster.command_mix().deeds, TTL_MS), |it| (it.deeds, it.ttl_ms));
+        let mix = cluster.command_mix();
+        let ttl_ms = if mix.is_exact { LONG_TTL_MS } else { TTL_MS };
+        let (deeds, ttl_ms) = self.stage.map_or((mix.deeds, ttl_ms), |it| (it.deeds, it.ttl_ms));
         let kind = self.rng.weighted(&deeds);
         let key = &mut cluster.calls.keys[key];
         let cell = self.rng.index(key.amounts.len());
@@ -229,6 +234,7 @@ impl Callers {
         let (id, node, key) = (call.id, call.node, &cluster.calls.keys[call.key]);
         let wall_start_ms = (WALL_START_MS + cluster.nodes[node].wall_skew_ms) as u64;
         let message = request(&cluster.calls, &parts, wall_start_ms, timeout_ms as u32);
+        let message = as_from_redis(cluster, message, id);
         // Plain operations count their requests from 1.
         let request = 1 << 40 | id as u64;
         let (slot, token) = (key.at.slot, key.at.token);
@@ -288,6 +294,28 @@ impl Callers {
         }
         session.into_iter().for_each(|session| self.think(cluster, session));
     }
+}
+
+/// Makes a request as a Redis client would, if the run has routing. With faults that applies to
+/// every other request.
+fn as_from_redis(cluster: &Cluster, mut request: Request, id: usize) -> Request {
+    let is_exact = cluster.mix.commands.as_ref().is_some_and(|mix| mix.is_exact);
+    if !cluster.mix.is_routing || !is_exact && id % 2 == 1 {
+        return request;
+    }
+    match &mut request {
+        Request::Put(write) => write.options.routed = true,
+        Request::Operation(Operation { action: Action::Commands(commands), .. }) => {
+            let reads_and_writes = matches!(
+                commands.commands.last(),
+                Some(Command::Delete | Command::Expire { .. } | Command::Set { .. })
+            );
+            commands.is_read_and_write =
+                reads_and_writes && !commands.is_serial && !commands.is_transaction;
+        }
+        _ => {}
+    }
+    request
 }
 
 /// The name of a cell's member.

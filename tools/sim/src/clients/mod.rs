@@ -337,7 +337,9 @@ impl Clients {
                 forwarded: false,
             }),
         };
-        let message = message.with_options(options);
+        // Every other write stands for that of a Redis client. Without routing a node ignores that.
+        let is_routed = matches!(message, Request::Put(_)) && self.requests % 2 == 0;
+        let message = message.with_options(options.with_routed(is_routed));
         let waiting = Waiting {
             op: id,
             node: op.node,

@@ -94,6 +94,8 @@ pub(crate) struct CommandMix {
     pub(crate) plain: f64,
     /// Whether `members_per_step` is so small that a request takes several steps.
     pub(crate) is_stepped: bool,
+    /// Whether all writes must have a serial order, because they are routed and nothing fails.
+    pub(crate) is_exact: bool,
     /// How many digits an amount has after the point. Those of a score are binary.
     pub(crate) places: u32,
     /// How far a node's clock is ahead of the true time, at most.
@@ -103,6 +105,14 @@ pub(crate) struct CommandMix {
 }
 
 impl Mix {
+    /// Reduces the plain workload to a few puts and gets of one key.
+    pub(super) fn make_room_for_commands(&mut self) {
+        let plain = &mut self.workload;
+        (plain.slots, plain.keys_per_slot, plain.ops) = (1, 1, plain.ops / 8);
+        // The observer attributes a dot without a value to the plain delete or renewal in flight.
+        (plain.kinds[4], plain.kinds[5], plain.ttls, plain.renewals) = (0.0, 0.0, 0.0, 0.0);
+    }
+
     /// Draws the mix of another profile, and adds commands to it.
     pub(super) fn draw_with_commands(seed: u64, nodes: Option<usize>, variant: Variant) -> Mix {
         let rng = &mut SimRng::new(seed, "commands mix");
@@ -113,10 +123,7 @@ impl Mix {
             }
             (_, faults_of) => (faults_of, Mix::draw(seed, nodes, faults_of)),
         };
-        let plain = &mut mix.workload;
-        (plain.slots, plain.keys_per_slot, plain.ops) = (1, 1, plain.ops / 8);
-        // The observer attributes a dot without a value to the plain delete or renewal in flight.
-        (plain.kinds[4], plain.kinds[5], plain.ttls, plain.renewals) = (0.0, 0.0, 0.0, 0.0);
+        mix.make_room_for_commands();
         let resets = rng.pick(&[0.0, 0.3, 1.0, 1.0]);
         let ttls = rng.pick(&[0.0, 0.0, 1.5]);
         let (resets, ttls) = match variant {
@@ -165,6 +172,7 @@ impl Mix {
             holders: 0,
             plain: rng.pick(&[0.0, 0.4]),
             is_stepped,
+            is_exact: false,
             places: 0,
             skew: Duration::ZERO,
             stages: Vec::new(),

@@ -162,9 +162,12 @@ pub(super) fn draw_faults(
         let rng = if older { &mut *rng } else { &mut *more };
         let allowed = match profile {
             Profile::Mixed | Profile::Still | Profile::Lanes | Profile::Zones => older || some_more,
-            Profile::Sites | Profile::Types | Profile::Serial | Profile::Watches | Profile::All => {
-                older || some_more
-            }
+            Profile::Sites
+            | Profile::Types
+            | Profile::Serial
+            | Profile::Watches
+            | Profile::All
+            | Profile::Routed => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),
             Profile::Crashes => !fault.of_network() && !fault.of_disks(),

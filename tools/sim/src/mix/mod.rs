@@ -8,6 +8,7 @@
 mod all;
 mod commands;
 mod faults;
+mod routed;
 mod sites;
 mod stages;
 mod watches;
@@ -78,6 +79,9 @@ pub enum Profile {
     /// Every feature on the same keys, with listings and short pauses, under the faults of another
     /// profile.
     All,
+    /// Like another profile, but commands go to their preferred replica. Every fifth history has no
+    /// faults, and its writes must have a serial order.
+    Routed,
 }
 
 /// How the network behaves apart from splits.
@@ -154,6 +158,8 @@ pub(crate) struct Mix {
     pub(crate) takes_new_id: bool,
     /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
+    /// Whether commands and some plain writes go to the preferred replica of their key.
+    pub(crate) is_routing: bool,
     /// The distances and copies of the zones, if the run has sites.
     pub(crate) sites: Option<Sites>,
     /// The limits and intervals of every shard.
@@ -168,6 +174,7 @@ impl Mix {
             Profile::Serial => return Mix::draw_with_commands(seed, nodes, Variant::Serial),
             Profile::Watches => return Mix::draw_with_watches(seed, nodes),
             Profile::All => return Mix::draw_with_all(seed, nodes),
+            Profile::Routed => return Mix::draw_routed(seed, nodes),
             _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
@@ -199,6 +206,7 @@ impl Mix {
             moves: draw_moves(seed, profile, nodes),
             takes_new_id: false,
             led: matches!(profile, Profile::Led | Profile::Sites),
+            is_routing: false,
             sites: None,
             commands: None,
             watches: None,
@@ -291,7 +299,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
-        Profile::Types | Profile::Serial | Profile::Watches | Profile::All => 0.3,
+        Profile::Types | Profile::Serial | Profile::Watches | Profile::All | Profile::Routed => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -311,7 +319,9 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
-        Profile::Types | Profile::Serial | Profile::Watches | Profile::All => false,
+        Profile::Types | Profile::Serial | Profile::Watches | Profile::All | Profile::Routed => {
+            false
+        }
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -369,7 +379,8 @@ impl Conditions {
             | Profile::Types
             | Profile::Serial
             | Profile::Watches
-            | Profile::All => rng.chance(0.6),
+            | Profile::All
+            | Profile::Routed => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

@@ -11,7 +11,7 @@ use ringdove::types::DataType;
 
 use crate::calls::{Call, Deed};
 use crate::checkers::commands::{Circumstances, check};
-use crate::checkers::{Violation, kept_ttl, leases, listings, serial};
+use crate::checkers::{Violation, exact, kept_ttl, leases, listings, serial};
 use crate::history::Outcome;
 use crate::world::World;
 
@@ -73,6 +73,12 @@ impl World {
             cluster.violations.extend(listed.err());
             if disks_kept && cluster.mix.moves.is_none() {
                 cluster.violations.extend(kept_ttl::check(calls, run, &mut cluster.counts).err());
+            }
+            if mix.is_exact {
+                match exact::check(calls) {
+                    Ok(ordered) => cluster.counts.exact_calls += ordered,
+                    Err(violation) => cluster.violations.push(violation),
+                }
             }
             if mix.holders > 0 || mix.serial.contains(&1.0) {
                 let found = self.check_serial_calls().err();

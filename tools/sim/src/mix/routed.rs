@@ -1,0 +1,71 @@
+//! The mixes of the profile `routed`, in which commands go to the preferred replica of their key.
+//!
+//! All other profiles keep the ring at the protocol before, so that every replica coordinates. That
+//! is what a bucket with `--coordinator any` does, and what failures lead to.
+
+use std::time::Duration;
+
+use ringdove::wire::Level;
+
+use super::commands::Variant;
+use super::{COPIES, Mix, Profile};
+use crate::random::SimRng;
+
+/// The profiles whose clients and faults a history draws from.
+const BASES: [Profile; 10] = [
+    Profile::All,
+    Profile::All,
+    Profile::All,
+    Profile::Types,
+    Profile::Types,
+    Profile::Serial,
+    Profile::Mixed,
+    Profile::Renewals,
+    Profile::Zones,
+    Profile::Sites,
+];
+
+impl Mix {
+    /// Draws the mix of another profile, or for every fifth seed one without faults.
+    pub(super) fn draw_routed(seed: u64, nodes: Option<usize>) -> Mix {
+        let rng = &mut SimRng::new(seed, "routed mix");
+        let mut mix = match seed % 5 {
+            0 => Mix::draw_exact(seed, nodes, rng),
+            _ => Mix::draw(seed, nodes, rng.pick(&BASES)),
+        };
+        // The stages of a directed history choose the coordinators of their calls.
+        if mix.commands.as_ref().is_some_and(|commands| !commands.stages.is_empty()) {
+            mix = Mix::draw_with_commands(seed, nodes, Variant::Ordinary);
+        }
+        Mix { is_routing: true, ..mix }
+    }
+
+    /// A healthy cluster in which many clients write the same keys at once, through all nodes.
+    fn draw_exact(seed: u64, nodes: Option<usize>, rng: &mut SimRng) -> Mix {
+        let variant = rng.pick(&[Variant::Ordinary, Variant::Fractions, Variant::SeveralTypes]);
+        let drawn = Mix::draw_with_commands(seed, nodes, variant).commands;
+        let mut commands = drawn.expect("it was drawn with commands");
+        let nodes = nodes.unwrap_or_else(|| rng.pick(&[COPIES, COPIES, 4, 5]));
+        let mut mix = Mix::draw(seed, Some(nodes), Profile::Calm);
+        mix.make_room_for_commands();
+        // All calls must have ended before the first TTL does.
+        mix.disks.sync = rng.pick(&[(100, 1_000), (1_000, 5_000)]);
+        mix.disks.read = (50, 500);
+        mix.conditions.delay.1 = mix.conditions.delay.1.min(5_000);
+        if commands.is_stepped {
+            mix.config.members_per_step = rng.pick(&[2, 3, 5]);
+        } else {
+            commands.serial.fill_with(|| rng.pick(&[0.0, 0.3, 0.6]));
+            commands.transactions = rng.pick(&[0.0, 0.3]);
+        }
+        commands.faults_of = Profile::Calm;
+        commands.is_exact = true;
+        commands.sessions = rng.pick(&[3, 6]);
+        commands.calls = commands.calls.min(60);
+        commands.think = Duration::from_millis(rng.pick(&[1, 5]));
+        commands.deeds = [1.0, 4.0, 2.0, 1.0, 1.5, rng.pick(&[0.0, 1.5])];
+        commands.levels = vec![Level::Quorum];
+        commands.plain = 0.4;
+        Mix { commands: Some(commands), ..mix }
+    }
+}
