@@ -40,6 +40,20 @@ keep_writing() {
 }
 has_written() { [ "$(wc -l <acknowledged.tsv)" -ge "$1" ]; }
 
+has_types=$("$OLD" counter --help >/dev/null 2>&1 && echo true || echo false)
+counted=0
+# count PEER: adds to one counter with the command line and with Redis commands, which take other paths.
+count() {
+    local reply
+    counted=$((counted + 2))
+    at "$1" counter add hits >/dev/null
+    exec 3<>"/dev/tcp/127.0.0.1/${PORT[$1]}"
+    printf 'AUTH %s\r\nSET s 1\r\nEXPIRE s 99\r\nSET s 2 KEEPTTL GET\r\nDEL s\r\nINCR hits\r\nQUIT\r\n' "$(cat writer)" >&3
+    reply=$(tr -d '\r' <&3 | xargs)
+    exec 3>&-
+    expect "Redis commands" "+OK +OK :1 \$1 1 :1 :$counted +OK" echo "$reply"
+}
+
 # check ROUND
 check() {
     local peer RINGDOVE
@@ -51,6 +65,7 @@ check() {
             expect "the expiry time" "$expires" expiry $peer
             expect "a token" v1 env -u RINGDOVE_SECRET_FILE "$RINGDOVE" --endpoint "127.0.0.1:${PORT[peer]}" get w1 --token-file token
             at $peer put latest "$1 $peer $RINGDOVE" -w all --strict >/dev/null
+            ! $has_types || count $peer
             expect "a new write" "$1 $peer $RINGDOVE" at $(((peer + 1) % 3)) get latest -r one
         done
     done
@@ -83,6 +98,7 @@ say "three nodes of the old release, with a secret"
 "$OLD" secret new >secret
 export RINGDOVE_SECRET_FILE=$HOME_DIR/secret
 "$OLD" token new --role read >token
+"$OLD" token new --role write >writer
 for peer in 0 1 2; do start_peer $peer; done
 all_see_each_other
 seq 2000 | sed 's/.*/w&\tv&/' >words.tsv
@@ -112,7 +128,7 @@ say "ann holds the switch, so bob can go back"
 eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
 restart 1 "$OLD"
 check back
-expect "a counter before the switch" 7 exit_code "$NEW" --endpoint "$SEEDS" counter add visits
+expect "a new setting before the switch" 7 exit_code "$NEW" --endpoint "$SEEDS" bucket set pages --coordinator any
 restart 1 "$NEW"
 
 say "the protocol is switched"
