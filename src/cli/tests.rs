@@ -256,8 +256,8 @@ fn golden_status() {
     status.missing = ["c", "d", "e"].map(str::to_owned).to_vec();
     status.sentences = says(&[
         "ALARM: c has a different ring of epoch 1 than this node. Ring changes have stopped.",
-        "Unavailable: 56 of 80 partitions have no quorum of replicas. Reads of their keys work at level `one` \
-         only. Start the members that are down.",
+        "Unavailable: 56 of 80 partitions have no quorum of replicas. Reads of their keys work only at level `one` \
+         or with --available. Start the members that are down.",
     ]);
     golden("status-unavailable.txt", &status_text(&status, None, WIDTH, Paint::Plain));
     status.cluster_id.clear();

@@ -8,6 +8,7 @@ mod bursts;
 mod client_lists;
 mod continuity;
 mod coordination;
+mod cut_off;
 mod disks;
 mod endpoints;
 mod expiry;

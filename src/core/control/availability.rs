@@ -142,8 +142,8 @@ impl Availability {
                  one for every key. Start the members that are down."
             ),
             Availability { unavailable, .. } => format!(
-                "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Reads of their keys work at level \
-                 `one` only. Start the members that are down."
+                "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Reads of their keys work only at \
+                 level `one` or with --available. Start the members that are down."
             ),
         }
     }

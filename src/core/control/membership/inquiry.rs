@@ -68,6 +68,9 @@ pub(super) struct Inquiry {
     nacks: usize,
     /// Whether there was a sign of the member in this round, other than an ack to this node.
     reached: bool,
+    /// Whether a relay reported an ack in any round. The member's own probes are signs too, but
+    /// they also arrive at a node whose datagrams are all lost.
+    reached_by_relay: bool,
     /// When this node begins to doubt the member. It is `Duration::MAX` until the next round if the
     /// node already doubts it, or had a sign.
     doubt_at: Now,
@@ -125,6 +128,7 @@ impl Membership {
             of_this_round: 0,
             nacks: 0,
             reached: false,
+            reached_by_relay: false,
             doubt_at: now + DOUBT_DELAY,
             first: true,
             silent: 0,
@@ -155,6 +159,7 @@ impl Membership {
         let (reached, first) = (inquiry.reached, inquiry.first);
         inquiry.silent = if reached { 0 } else { inquiry.silent + 1 };
         let (silent, misses) = (inquiry.silent, inquiry.misses);
+        let reached_by_relay = inquiry.reached_by_relay;
         // The member runs and only the direct path failed, which is evidence of packet loss.
         if reached && first {
             self.detector.record_loss(1.0);
@@ -173,6 +178,7 @@ impl Membership {
         // Only the link between the two nodes is broken, which is no reason to suspect the member.
         if reached && unreachable {
             known.unreachable = true;
+            known.reached_by_relay = reached_by_relay;
             self.detector.inquiries.remove(&of);
             return;
         }
@@ -285,6 +291,7 @@ impl Membership {
         // An ack proves that the member runs, whichever round it is from. A nack counts only for
         // its own round.
         if errand.answered {
+            inquiry.reached_by_relay = true;
             self.note_sign_of_life(errand.target);
         } else if errand.seq == inquiry.seq {
             inquiry.nacks += 1;

@@ -47,8 +47,10 @@ pub(in crate::control) struct RemoteMember {
     /// Whether this node and its relays have had no ack for a while. No other member has been told
     /// yet.
     pub doubted: bool,
-    /// Whether other members reach it, but this node does not.
+    /// Whether there are signs that it runs, but it does not answer this node's probes.
     pub unreachable: bool,
+    /// Whether a relay reached it in the inquiry that last found it unreachable.
+    pub reached_by_relay: bool,
     /// Whether it was up when the view was last published.
     pub up: bool,
     /// Since when it has been up, or down.
@@ -112,6 +114,7 @@ impl RemoteMember {
             last_heard: None,
             doubted: false,
             unreachable: false,
+            reached_by_relay: false,
             up: false,
             since: now,
             lane: None,

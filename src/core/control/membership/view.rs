@@ -227,7 +227,7 @@ fn liveness_log(known: &RemoteMember, now: Now) -> Effect {
     let ago = heard.map_or(String::new(), |ago| format!(", last heard {ago} ms ago"));
     let why = match known.state() {
         Some(MemberState::Left) => "it was stopped",
-        Some(MemberState::Alive) if known.unreachable => {
+        Some(MemberState::Alive) if known.unreachable && known.reached_by_relay => {
             "it is unreachable from this node, but not from others"
         }
         Some(MemberState::Alive | MemberState::Suspect | MemberState::Down) | None => {

@@ -133,7 +133,11 @@ impl Diagnosis<'_> {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if self.locked_out.contains(&addr) => Problem::OtherSecret { name, addr },
             _ if leaves => Problem::LeavingDown { name },
-            Some(MemberState::Alive) if known.unreachable => Problem::LinkDown { name, addr },
+            Some(MemberState::Alive) if known.unreachable => {
+                // What a relay said is out of date once this node has lost the other members, too.
+                let has_relay = self.members.others.values().any(RemoteMember::usable);
+                Problem::LinkDown { name, addr, is_relayed: known.reached_by_relay && has_relay }
+            }
             Some(MemberState::Left) => Problem::Stopped { name, addr, back },
             _ => Problem::Down { name, addr, back },
         };

@@ -93,8 +93,9 @@ pub(in crate::control) enum Problem {
     Down { name: String, addr: SocketAddr, back: RecoveryAdvice },
     /// A member was shut down cleanly.
     Stopped { name: String, addr: SocketAddr, back: RecoveryAdvice },
-    /// A member answers others, but not this node.
-    LinkDown { name: String, addr: SocketAddr },
+    /// A member runs, but does not answer this node. `is_relayed` says that it is known to answer
+    /// others.
+    LinkDown { name: String, addr: SocketAddr, is_relayed: bool },
     /// The data connections of a member are not open, and it is too early to say why.
     Unreachable { name: String, addr: SocketAddr },
     /// A member answers heartbeats, but takes no data.

@@ -222,7 +222,12 @@ impl Problem {
                 Words::fact(format!("{name} ({addr}) is down: it was stopped."))
                     .remedy(back.words())
             }
-            Problem::LinkDown { name, addr } => Words::fact(format!(
+            Problem::LinkDown { name, addr, is_relayed: false } => {
+                Words::fact(format!("{name} ({addr}) is unreachable from this node."))
+                    .effect("No other member confirms that it answers, so this node may be cut off.")
+                    .remedy(format!("Check the network between this node and {addr}."))
+            }
+            Problem::LinkDown { name, addr, is_relayed: true } => Words::fact(format!(
                 "{name} ({addr}) is unreachable from this node, but not from others."
             ))
             .effect("Data for it goes through other members.")
