@@ -95,6 +95,44 @@ fn commands_go_on_with_the_reachable_replicas_and_say_so() {
 }
 
 #[test]
+fn short_answers_about_data_types_say_so_in_json() {
+    let mut three = Three::start();
+    let lines = [
+        "counter add c 1",
+        "counter get c",
+        "map set m f 1",
+        "map increment m f 1",
+        "map get m f",
+        "map list m",
+        "map count m",
+        "map remove m f",
+        "set add s a",
+        "set has s a",
+        "set list s",
+        "sorted add z a 1",
+        "sorted score z a",
+        "sorted rank z a",
+        "sorted list z",
+    ];
+    let json = |three: &Three, line: &str| three.at(0).typed(&format!("{line} -o json")).with(0);
+    for line in lines {
+        assert_eq!(json(&three, line).json().get("short"), None, "{line}");
+    }
+    for node in [1, 2] {
+        assert_eq!(three.peers[node].take().expect("it runs").stop(), 0);
+    }
+    for line in lines {
+        assert_eq!(json(&three, &format!("{line} --available")).json()["short"], true, "{line}");
+    }
+    assert_eq!(json(&three, "explain c").json()["short"], true);
+
+    let dir = directory();
+    let listed = json(&three, "set list s --available").out;
+    let imported = Peer::start(dir.path()).fed(&["import", "-"], listed.as_bytes()).with(0);
+    assert!(!imported.err.contains("short"), "{}", imported.err);
+}
+
+#[test]
 fn a_change_whose_leader_dies_is_unknown_and_its_repeat_waits_for_the_next_leader() {
     let mut three = Three::start();
     let members = three.at(0).run(&["members", "-o", "json"]).with(0).json();

@@ -107,6 +107,10 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
             "not a JSON object with a key and a value (column {column})"
         ))
     })?;
+    // In the output of `set list` and its relatives, this field describes the read.
+    if said.data_type.is_some() {
+        ignored.retain(|it| *it != ignored_field("short"));
+    }
     let wrong = |why: &str| RecordError::Record(why.to_owned());
     let key = match (said.key, said.key_base64) {
         (Some(key), None) => key.into_bytes(),

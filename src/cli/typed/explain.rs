@@ -5,11 +5,10 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use super::lines::{KeyJson, MemberJson};
+use super::lines::{KeyJson, MemberJson, answer_line};
 use super::origins::{Explained, Origin};
 use crate::cli::columns::plain_columns;
 use crate::cli::paint::Paint;
-use crate::cli::render::json_line;
 use crate::cli::type_names::noun;
 use crate::cli::words::{self, count, preview};
 use crate::key::Key;
@@ -66,7 +65,7 @@ impl Explained {
             false => (None, Some(count), Some(all.collect())),
         };
         let (key, expires_at) = (KeyJson::new(key, data_type), expires_at.map(words::time));
-        json_line(&Whole { key, counter, count, members, expires_at })
+        answer_line(&Whole { key, counter, count, members, expires_at }, self.is_short)
     }
 }
 

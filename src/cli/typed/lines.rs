@@ -143,9 +143,21 @@ fn with_types(line: impl Serialize, types: KeyTypes) -> String {
     }
 }
 
+/// An answer as a line of JSON, with `"short": true` if its request fell short of its level.
+pub(crate) fn answer_line(answer: &impl Serialize, is_short: bool) -> String {
+    #[derive(Serialize)]
+    struct Line<T> {
+        #[serde(flatten)]
+        answer: T,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        short: bool,
+    }
+    json_line(&Line { answer, short: is_short })
+}
+
 /// A counter or a collection as one document.
-pub(crate) fn whole_line(key: &Key, value: &TypedValue) -> String {
-    json_line(&line(KeyJson::new(key, value.data_type), value, &value.members, None))
+pub(crate) fn whole_line(key: &Key, value: &TypedValue, is_short: bool) -> String {
+    answer_line(&line(KeyJson::new(key, value.data_type), value, &value.members, None), is_short)
 }
 
 fn line<'a>(

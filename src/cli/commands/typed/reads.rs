@@ -8,9 +8,9 @@ use crate::cli::connection::{connect, key_error, key_of, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::render::{json_line, key_command, key_text};
+use crate::cli::render::{key_command, key_text};
 use crate::cli::type_names::{family, read_command};
-use crate::cli::typed::lines::{MemberJson, whole_line};
+use crate::cli::typed::lines::{MemberJson, answer_line, whole_line};
 use crate::cli::typed::{self, note_short};
 use crate::cli::words::preview;
 use crate::client::{RequestError, Terms};
@@ -39,7 +39,7 @@ impl<'a> Reader<'a> {
 
     /// Prints the sum of a counter.
     pub(super) async fn sum(&self, output: &mut Output) -> Result<Exit, CliError> {
-        let [CommandResult::Description(about), CommandResult::Content(content)] =
+        let ([CommandResult::Description(about), CommandResult::Content(content)], is_short) =
             self.send([Command::Describe, Command::GET], output).await?
         else {
             return Err(wrong_answer());
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
         }
         let value = self.value(vec![(Bytes::new(), content)], about.expires_at);
         output.print(match output.format {
-            Format::Json => whole_line(&self.key, &value),
+            Format::Json => whole_line(&self.key, &value, is_short),
             Format::Table => format!("{}\n", key_text(&sum)),
         });
         Ok(Exit::Ok)
@@ -61,13 +61,17 @@ impl<'a> Reader<'a> {
     pub(super) async fn member(&self, name: Bytes, output: &mut Output) -> Result<Exit, CliError> {
         let (data_type, members) = (self.data_type, vec![name.clone()]);
         let lookup = Command::Lookup { data_type, members, contents: true };
-        let [CommandResult::Contents(mut found)] = self.send([lookup], output).await? else {
+        let ([CommandResult::Contents(mut found)], is_short) = self.send([lookup], output).await?
+        else {
             return Err(wrong_answer());
         };
         let content = found.pop().flatten().ok_or_else(|| self.no_member(&name))?;
         match (output.format, content) {
             (Format::Json, content) => {
-                output.print(json_line(&MemberJson::new(data_type, Some(&name), Some(&content))));
+                output.print(answer_line(
+                    &MemberJson::new(data_type, Some(&name), Some(&content)),
+                    is_short,
+                ));
             }
             (Format::Table, _) if data_type == DataType::Set => {}
             (Format::Table, Content::Score(score)) => output.print(format!("{score}\n")),
@@ -93,13 +97,13 @@ impl<'a> Reader<'a> {
             rank: u64,
         }
         let rank = Command::Rank { member: name.clone(), reverse };
-        let [CommandResult::Rank(found)] = self.send([rank], output).await? else {
+        let ([CommandResult::Rank(found)], is_short) = self.send([rank], output).await? else {
             return Err(wrong_answer());
         };
         let (rank, score) = found.ok_or_else(|| self.no_member(&name))?;
         let member = MemberJson::new(self.data_type, Some(&name), Some(&Content::Score(score)));
         output.print(match output.format {
-            Format::Json => json_line(&Rank { member, rank }),
+            Format::Json => answer_line(&Rank { member, rank }, is_short),
             Format::Table => format!("{rank}\n"),
         });
         Ok(Exit::Ok)
@@ -111,11 +115,11 @@ impl<'a> Reader<'a> {
         count: Command,
         output: &mut Output,
     ) -> Result<Exit, CliError> {
-        let [CommandResult::Count(count)] = self.send([count], output).await? else {
+        let ([CommandResult::Count(count)], is_short) = self.send([count], output).await? else {
             return Err(wrong_answer());
         };
         output.print(match output.format {
-            Format::Json => json_line(&serde_json::json!({ "count": count })),
+            Format::Json => answer_line(&serde_json::json!({ "count": count }), is_short),
             Format::Table => format!("{count}\n"),
         });
         Ok(Exit::Ok)
@@ -123,8 +127,10 @@ impl<'a> Reader<'a> {
 
     /// Prints the members that a command lists.
     pub(super) async fn list(&self, list: Command, output: &mut Output) -> Result<Exit, CliError> {
-        let [CommandResult::Description(about), CommandResult::Members { mut members, .. }] =
-            self.send([Command::Describe, list], output).await?
+        let (
+            [CommandResult::Description(about), CommandResult::Members { mut members, .. }],
+            is_short,
+        ) = self.send([Command::Describe, list], output).await?
         else {
             return Err(wrong_answer());
         };
@@ -133,7 +139,7 @@ impl<'a> Reader<'a> {
             members.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         }
         if output.format == Format::Json {
-            output.print(whole_line(&self.key, &self.value(members, about.expires_at)));
+            output.print(whole_line(&self.key, &self.value(members, about.expires_at), is_short));
             return Ok(Exit::Ok);
         }
         let mut is_escaped = false;
@@ -154,16 +160,17 @@ impl<'a> Reader<'a> {
         Ok(Exit::Ok)
     }
 
+    /// Returns the results, and whether the request fell short of its level.
     async fn send<const N: usize>(
         &self,
         commands: [Command; N],
         output: &mut Output,
-    ) -> Result<[CommandResult; N], CliError> {
+    ) -> Result<([CommandResult; N], bool), CliError> {
         let client = connect(self.common).await?;
         let ran = typed::run(&client, &self.key, commands, self.terms).await;
         let (results, is_short) = ran.map_err(|error| key_error(&self.key, error))?;
         note_short(is_short, output);
-        Ok(results)
+        Ok((results, is_short))
     }
 
     fn value(&self, members: Vec<(Bytes, Content)>, expires_at: Option<u64>) -> TypedValue {

@@ -8,9 +8,8 @@ use crate::cli::connection::{connect, key_error, key_of, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::render::json_line;
 use crate::cli::type_names::read_command;
-use crate::cli::typed::lines::MemberJson;
+use crate::cli::typed::lines::{MemberJson, answer_line};
 use crate::cli::typed::{self, note_short};
 use crate::cli::words::{count, grouped};
 use crate::client::Terms;
@@ -46,16 +45,15 @@ impl<'a> Writer<'a> {
     ) -> Result<Exit, CliError> {
         let increment = Command::increment(self.data_type, member.clone(), by);
         let advice = "repeating the command may count it twice, so read the key first";
-        let CommandResult::Content(Some(sum)) = self.send(increment, advice, output).await? else {
+        let (CommandResult::Content(Some(sum)), is_short) =
+            self.send(increment, advice, output).await?
+        else {
             return Err(wrong_answer());
         };
         match output.format {
             Format::Json => {
-                output.print(json_line(&MemberJson::new(
-                    self.data_type,
-                    Some(&member),
-                    Some(&sum),
-                )));
+                let member = MemberJson::new(self.data_type, Some(&member), Some(&sum));
+                output.print(answer_line(&member, is_short));
             }
             Format::Table => output.print([&sum.into_bytes()[..], b"\n"].concat()),
         }
@@ -69,11 +67,13 @@ impl<'a> Writer<'a> {
         output: &mut Output,
     ) -> Result<Exit, CliError> {
         let (written, put) = (members.len() as u64, Command::put(self.data_type, members));
-        let CommandResult::Written { added, .. } = self.send(put, REPEAT, output).await? else {
+        let (CommandResult::Written { added, .. }, is_short) =
+            self.send(put, REPEAT, output).await?
+        else {
             return Err(wrong_answer());
         };
         output.print(match output.format {
-            Format::Json => json_line(&json!({ "written": written, "added": added })),
+            Format::Json => answer_line(&json!({ "written": written, "added": added }), is_short),
             Format::Table => {
                 let (ok, written) = (output.paint.good("ok"), self.members(written));
                 format!("{ok} {written} written, {} new\n", grouped(added))
@@ -89,11 +89,12 @@ impl<'a> Writer<'a> {
         output: &mut Output,
     ) -> Result<Exit, CliError> {
         let remove = Command::Remove { data_type: self.data_type, members };
-        let CommandResult::Count(removed) = self.send(remove, REPEAT, output).await? else {
+        let (CommandResult::Count(removed), is_short) = self.send(remove, REPEAT, output).await?
+        else {
             return Err(wrong_answer());
         };
         output.print(match output.format {
-            Format::Json => json_line(&json!({ "removed": removed })),
+            Format::Json => answer_line(&json!({ "removed": removed }), is_short),
             Format::Table => {
                 format!("{} {} removed\n", output.paint.good("ok"), self.members(removed))
             }
@@ -108,13 +109,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Sends a command once. `if_unknown` is the advice after an unknown outcome.
+    /// Sends a command once. `if_unknown` is the advice after an unknown outcome. Also returns
+    /// whether the request fell short of its level.
     async fn send(
         &self,
         command: Command,
         if_unknown: &str,
         output: &mut Output,
-    ) -> Result<CommandResult, CliError> {
+    ) -> Result<(CommandResult, bool), CliError> {
         let client = connect(self.common).await?;
         let ran = typed::run(&client, &self.key, [command], self.terms).await;
         let ([result], is_short) = ran.map_err(|error| {
@@ -127,7 +129,7 @@ impl<'a> Writer<'a> {
             failure
         })?;
         note_short(is_short, output);
-        Ok(result)
+        Ok((result, is_short))
     }
 }
 
