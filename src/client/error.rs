@@ -12,6 +12,10 @@ use super::invalid::InvalidRequest;
 use super::response::PutResponse;
 use crate::wire::{CommandError, FailureReason, legacy};
 
+/// Words in the refusal of a node whose native front is off. The refusal has the same code as one
+/// of credentials.
+const NATIVE_CLOSED: &str = "takes no clients of the native protocol";
+
 /// Why a request did not succeed, with the reason as a type. It is the error of a client from
 /// [`Client::open`](super::Client::open).
 ///
@@ -204,10 +208,15 @@ impl RequestError {
 
     /// The remedy for an error whose reason has none of its own.
     pub(super) fn general_remedy(&self) -> &'static str {
+        let wants_credentials =
+            |it: &DialFailure| it.access_denied && !it.why.contains(NATIVE_CLOSED);
         match self {
-            Self::Unreachable { .. } if self.is_locked_out() => {
+            Self::Unreachable { tried } if tried.iter().any(wants_credentials) => {
                 "use the cluster's secret file, or a token that `ringdove token new --role write` \
                  makes with it"
+            }
+            Self::Unreachable { .. } if self.is_locked_out() => {
+                "use another node, or restart this one with `native` among its --fronts"
             }
             Self::Unreachable { .. } => {
                 "check the addresses, and that a node listens at one of them"
