@@ -59,6 +59,8 @@ pub use network::links::Links;
 #[cfg(feature = "fuzzing")]
 pub(crate) use network::socket_owner::owner_in as socket_owner_in;
 pub use node::Node;
+#[cfg(feature = "cli")]
+pub(crate) use node::OwnStatus;
 
 // The types that the items above name, so that a program needs none of the internal modules.
 #[doc(inline)]

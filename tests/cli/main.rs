@@ -32,6 +32,7 @@ mod resolve;
 mod secret;
 mod silent;
 mod stable;
+mod starting;
 #[path = "../tools/mod.rs"]
 mod tools;
 mod ttls;

@@ -180,7 +180,7 @@ impl Peer {
         let lines = lines_of(child.stdout.take().expect("piped"));
         let mut peer = Peer { child, _pages: pages, lines, addr: String::new() };
         let listening = peer.says("listening on ");
-        let words: Vec<&str> = listening.split([' ', ',']).collect();
+        let words: Vec<&str> = listening.split([' ', ',', ';']).collect();
         peer.addr = words[2].to_owned();
         peer
     }

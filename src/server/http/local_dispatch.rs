@@ -7,8 +7,6 @@ use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, Pending
 use crate::server::requests::validation::{Destination, validate};
 use crate::server::state::context::NodeContext;
 use crate::shard::event::Origin;
-#[cfg(feature = "http")]
-use crate::wire::Question;
 use crate::wire::{FailureReason, Request, Response};
 
 impl LocalClient {
@@ -32,22 +30,6 @@ impl LocalClient {
             client.answer(request, Response::Failure(failure));
         }
         Ok(answer)
-    }
-
-    /// Asks only the control machine, which answers from its own state. A status from it lacks the
-    /// counts that the shards of all members provide.
-    #[cfg(feature = "http")]
-    pub(in crate::server) async fn ask_control(
-        context: &NodeContext,
-        question: Question,
-    ) -> Result<Response, Stopped> {
-        let client = &context.local_client;
-        let Some((request, answer)) = client.begin() else { return Err(Stopped) };
-        let origin = Origin { driver: 0, connection: LOCAL_CONNECTION, request };
-        if !context.control.ask(origin, question) {
-            client.answer(request, Response::Failure(FailureReason::QueueFull));
-        }
-        answer.reply().await
     }
 }
 

@@ -4,6 +4,8 @@
 //! durable and replayed every shard's log. However a node stops, its next start resumes its place
 //! in the cluster.
 
+#[cfg(feature = "cli")]
+mod own_status;
 mod peers;
 mod salvage;
 mod startup;
@@ -46,6 +48,8 @@ use crate::control::{Control, ControlConfig};
 use crate::ring::NodeId;
 use crate::rt;
 use crate::wire::HintStats;
+#[cfg(feature = "cli")]
+pub(crate) use own_status::OwnStatus;
 use peers::Peers;
 use salvage::report_kept;
 use startup::{Startup, log_ends};
@@ -72,6 +76,9 @@ const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(4);
 /// ```
 pub struct Node {
     context: Arc<NodeContext>,
+    /// The address of the node's sockets.
+    #[cfg(feature = "cli")]
+    listen: SocketAddr,
     counters: Vec<Arc<Counters>>,
     running: Option<Running>,
     failed: async_channel::Receiver<String>,
@@ -225,7 +232,14 @@ impl Node {
         // The background tasks share one handle, so that a stop cancels all of them at once.
         let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets));
         let running = Some(Running { drivers, control, accepting, directory, positions });
-        Ok(Node { context, counters, running, failed })
+        Ok(Node {
+            context,
+            #[cfg(feature = "cli")]
+            listen: addr,
+            counters,
+            running,
+            failed,
+        })
     }
 
     /// The address at which other nodes reach this one.
@@ -279,6 +293,23 @@ impl Node {
     ) -> impl Fn() -> Option<crate::security::Credentials> + use<> {
         let secrets = Arc::clone(&self.context.secrets);
         move || secrets.current().map(|security| security.secrets().clone().into())
+    }
+
+    /// The address on which the node listens, with the port that it got if it asked for any.
+    #[cfg(feature = "cli")]
+    pub(crate) fn listen_addr(&self) -> SocketAddr {
+        self.listen
+    }
+
+    /// A way for this process to get its node's status without a connection.
+    #[cfg(feature = "cli")]
+    pub(crate) fn own_status(&self) -> OwnStatus {
+        OwnStatus(Arc::clone(&self.context))
+    }
+
+    #[cfg(all(test, feature = "http"))]
+    pub(in crate::server) fn context(&self) -> Arc<NodeContext> {
+        Arc::clone(&self.context)
     }
 
     /// Whether the node has a secret whose file also lets callers without it in.

@@ -6,6 +6,7 @@ mod fronts;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,9 +23,12 @@ use crate::cli::settings::Settings;
 use crate::cli::words::{count, list};
 use crate::rt;
 use crate::security::Credentials;
-use crate::server::{Links, Node, NodeConfig, NodeOptions, SECURE, StartError, SyncMode};
+use crate::server::{
+    Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
+};
 use crate::shell;
 use crate::storage::StoreError;
+use crate::wire::Status;
 
 /// The interval at which the node is polled until it serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -66,13 +70,12 @@ pub(crate) fn start(
     let sentence = format!("ringdove {} as {}", env!("CARGO_PKG_VERSION"), node.name());
     report_event(output, "node", addr, &sentence);
     let at = node.addr();
-    let listening = match &settings.advertise {
+    let listen = node.listen_addr();
+    let sentence = &match &settings.advertise {
         None => format!("listening on {at}, for clients and peers"),
-        Some(_) => {
-            format!("listening on {}; clients and peers use {at}", settings.listen)
-        }
+        Some(_) => format!("listening on {listen}; clients and peers use {at}"),
     };
-    report_event(output, "listening", addr, &listening);
+    Event { event: "listening", addr, listen: Some(listen), sentence }.report(output);
     // These lines are for people. A program has the address from the event `listening`.
     if output.format == Format::Table {
         for line in fronts::describe(&settings, &node) {
@@ -102,10 +105,18 @@ pub(crate) fn start(
     let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
     let (name, format) = (options_of(&settings).advertised_name, output.format);
     let credentials = node.own_credentials();
-    let watch = rt::spawn(async move {
-        report_startup(asking, credentials, addresses::wait_until_reachable(at, name).await, format)
-            .await
-    });
+    let watch = match settings.fronts.native {
+        true => rt::spawn(async move {
+            let addr = addresses::wait_until_reachable(at, name).await;
+            report_startup(asking, credentials, addr, format).await
+        }),
+        false => {
+            let advice = "the native front is off, so the ringdove command needs another node";
+            let progress =
+                Progress { addr: at, format, advice: advice.into(), said: String::new() };
+            rt::spawn(report_startup_in_process(node.own_status(), progress))
+        }
+    };
     let impatience = rt::spawn(exit_on_second_interrupt());
     let ended = node.run_until_signal();
     rt::block_on(impatience.cancel());
@@ -293,22 +304,13 @@ async fn report_startup(
             shell::path(std::path::absolute(file).as_ref().unwrap_or(file))
         )
     });
-    let mut said = String::new();
+    let advice = format!("try: ringdove --endpoint {endpoint}{secret} status");
+    let mut progress = Progress { addr, format, advice, said: String::new() };
     loop {
         if let Ok(client) = connect_with(&common, credentials()).await {
             while let Ok(status) = client.status().await {
-                let mut output = Output::standard(format);
-                if !status.cluster_id.is_empty() && status.waiting.is_empty() {
-                    let sentence = format!(
-                        "serving cluster {}, {}; try: ringdove --endpoint {endpoint}{secret} status",
-                        status.cluster_id,
-                        count(status.members.into(), "member", "members"),
-                    );
-                    return report_event(&mut output, "serving", Some(addr), &sentence);
-                }
-                if said != status.waiting {
-                    said.clone_from(&status.waiting);
-                    report_event(&mut output, "waiting", Some(addr), &said);
+                if progress.report(&status).is_break() {
+                    return;
                 }
                 rt::sleep(POLL_INTERVAL).await;
             }
@@ -317,20 +319,67 @@ async fn report_startup(
     }
 }
 
+/// [`report_startup`] for a node that would refuse this command's connection.
+async fn report_startup_in_process(node: OwnStatus, mut progress: Progress) {
+    while node.get().await.is_none_or(|status| progress.report(&status).is_continue()) {
+        rt::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The reports of a node that does not serve yet.
+struct Progress {
+    addr: SocketAddr,
+    format: Format,
+    /// What the user is told once the node serves.
+    advice: String,
+    /// What the node was last said to wait for.
+    said: String,
+}
+
+impl Progress {
+    /// Reports what is new in a status. Breaks once the node serves.
+    fn report(&mut self, status: &Status) -> ControlFlow<()> {
+        let mut output = Output::standard(self.format);
+        if !status.cluster_id.is_empty() && status.waiting.is_empty() {
+            let members = count(status.members.into(), "member", "members");
+            let sentence =
+                format!("serving cluster {}, {members}; {}", status.cluster_id, self.advice);
+            report_event(&mut output, "serving", Some(self.addr), &sentence);
+            return ControlFlow::Break(());
+        }
+        if self.said != status.waiting {
+            self.said.clone_from(&status.waiting);
+            report_event(&mut output, "waiting", Some(self.addr), &self.said);
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// A line of the node's output.
+#[derive(Serialize)]
+struct Event<'a> {
+    event: &'a str,
+    /// The address at which clients and peers reach the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    addr: Option<SocketAddr>,
+    /// The address of the node's sockets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    listen: Option<SocketAddr>,
+    sentence: &'a str,
+}
+
+impl Event<'_> {
+    fn report(self, output: &mut Output) {
+        let sentence = &*redacted(self.sentence);
+        match output.format {
+            Format::Table => output.print(format!("{sentence}\n")),
+            Format::Json => output.print(json_line(&Event { sentence, ..self })),
+        }
+        output.flush();
+    }
+}
+
 /// Reports an event, with the node's address once it has one.
 fn report_event(output: &mut Output, event: &str, addr: Option<SocketAddr>, sentence: &str) {
-    #[derive(Serialize)]
-    struct EventJson<'a> {
-        event: &'a str,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        addr: Option<String>,
-        sentence: &'a str,
-    }
-    let sentence = &*redacted(sentence);
-    let told = EventJson { event, addr: addr.map(|addr| addr.to_string()), sentence };
-    match output.format {
-        Format::Table => output.print(format!("{sentence}\n")),
-        Format::Json => output.print(json_line(&told)),
-    }
-    output.flush();
+    Event { event, addr, listen: None, sentence }.report(output);
 }
