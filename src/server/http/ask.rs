@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::connection::Connection;
+use super::timeouts::Timeouts;
 use crate::http::problem::Problem;
 use crate::http::ring_changes;
 use crate::http::typed::errors::wrong_type;
@@ -23,11 +24,6 @@ use crate::wire::{
     Question, Request, RequestOutcome, Response, SideEffect,
 };
 
-/// How long after a request's own timeout the front stops waiting for the shard.
-const DEADLINE_GRACE: Duration = Duration::from_secs(10);
-/// How long the front waits for the answer to a question about the cluster.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(120);
-
 /// The node, and the rights of the client that sent a request.
 #[derive(Clone)]
 pub(super) struct RequestContext {
@@ -37,6 +33,7 @@ pub(super) struct RequestContext {
     pub(super) from: Option<SocketAddr>,
     /// The connection on which the request came.
     pub(super) connection: Arc<Connection>,
+    pub(super) timeouts: Timeouts,
 }
 
 impl RequestContext {
@@ -89,12 +86,8 @@ pub(super) struct Deadline {
 
 impl Deadline {
     /// The deadline of a request that starts now.
-    pub(super) fn of(request: &Request) -> Self {
-        let spec = request.spec();
-        let time = spec.keyed().map_or(QUESTION_TIMEOUT, |keyed| {
-            Duration::from_millis(keyed.timeout_ms.into()) + DEADLINE_GRACE
-        });
-        Deadline { at: Instant::now() + time, effect: spec.effect }
+    pub(super) fn of(request: &Request, timeouts: &Timeouts) -> Self {
+        Deadline { at: Instant::now() + timeouts.for_reply(request), effect: request.spec().effect }
     }
 
     /// The deadline of a request that may also wait this long for a change.
@@ -146,8 +139,8 @@ pub(super) async fn ask_with_wait(
     let key = message.spec().keyed().map(|keyed| (keyed.key.clone(), keyed.options));
     let is_serial = kind != MetricLabel::Watch
         && message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
-    let reply =
-        Deadline::of(&message).extended(wait).wait(LocalClient::ask(context, message)).await;
+    let deadline = Deadline::of(&message, &context.timeouts).extended(wait);
+    let reply = deadline.wait(LocalClient::ask(context, message)).await;
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.http.timings.record(kind, outcome, began.elapsed());
@@ -202,7 +195,8 @@ mod tests {
             (Request::Question(change), 504, true),
             (Request::Question(Question::Status), 503, false),
         ] {
-            let passed = Deadline { at: Instant::now(), ..Deadline::of(&message) };
+            let passed =
+                Deadline { at: Instant::now(), ..Deadline::of(&message, &Timeouts::default()) };
             let problem = rt::block_on(passed.wait(pending::<()>())).unwrap_err();
             assert_eq!((problem.status.as_u16(), problem.partly_written), (status, may_happen));
             assert_eq!(rt::block_on(passed.wait(ready(7))), Ok(7), "a reply that has come counts");

@@ -264,7 +264,7 @@ impl Batch {
             return self.in_flight.push_back(PendingLine::Rejected(problem));
         }
         let (kind, began, deadline) =
-            (message.spec().label, Instant::now(), Deadline::of(&message));
+            (message.spec().label, Instant::now(), Deadline::of(&message, &self.context.timeouts));
         let options = message.options();
         match LocalClient::start(&self.context, message) {
             Ok(pending) => {

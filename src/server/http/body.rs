@@ -19,8 +19,6 @@ use crate::http::problem::Problem;
 use crate::rt;
 use crate::server::state::http_state::{BodyBudget, Reservation};
 
-/// How long the body of one request may take.
-const BODY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How much of a refused request's body is read, and for how long, to keep its connection open.
 const DISCARD_BYTES: usize = 64 * 1024;
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
@@ -90,6 +88,7 @@ impl Upload {
         &mut self,
         budget: &BodyBudget,
         most: usize,
+        timeout: Duration,
     ) -> Result<(Bytes, Reservation), Problem> {
         let Some(body) = &mut self.body else { return Err(Problem::wrong_answer()) };
         let too_large = || {
@@ -105,8 +104,8 @@ impl Upload {
         }
         self.waits = false;
         let all = collect(budget, body, most, too_large);
-        rt::timeout(BODY_TIMEOUT, all).await.unwrap_or_else(|_| {
-            let message = format!("the body took longer than {BODY_TIMEOUT:?}; nothing was done");
+        rt::timeout(timeout, all).await.unwrap_or_else(|_| {
+            let message = format!("the body took longer than {timeout:?}; nothing was done");
             Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again"))
         })
     }

@@ -4,7 +4,7 @@
 //! The limits, and what happens beyond them:
 //!
 //! - The head of a request may have 64 KiB and 100 headers (431).
-//! - A head, and the pause between two requests, may take 60 s (the connection closes).
+//! - A head, together with the pause before it, may take 60 s (the connection closes).
 //! - The body of a PUT may have the 8 MiB of a value (413, before it is read).
 //! - A body may take 120 s, and a batch may pause for 60 s (408).
 //! - The node's own threads have the request's `timeout` plus 10 s, or 120 s without one (503, or
@@ -43,6 +43,9 @@ mod metrics;
 mod policies;
 mod requests;
 mod serial;
+#[cfg(test)]
+mod tests;
+mod timeouts;
 mod typed;
 mod waiting;
 
@@ -60,6 +63,7 @@ use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 use self::ask::RequestContext;
 use self::connection::Connection;
+use self::timeouts::Timeouts;
 use crate::rt::{self, TcpStream};
 use crate::security::Stream;
 use crate::server::auth::access::Access;
@@ -68,8 +72,6 @@ use crate::server::state::context::NodeContext;
 
 /// The most bytes of a request's first line and headers.
 const HEAD_BYTES: usize = 64 * 1024;
-/// How long a connection may take for the head of its next request, idle time included.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a client has to read the last answer before its connection closes.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stream has for its last event when the node stops.
@@ -82,18 +84,28 @@ pub(in crate::server) async fn serve(
     context: Arc<NodeContext>,
     _permit: Permit,
 ) -> io::Result<()> {
+    serve_within(stream, access, context, Timeouts::default()).await
+}
+
+async fn serve_within(
+    stream: Stream,
+    access: Access,
+    context: Arc<NodeContext>,
+    timeouts: Timeouts,
+) -> io::Result<()> {
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
     let from = socket.peer_addr().ok();
     let client = Arc::new(Connection::new(socket.clone()));
     let service = service_fn(|request| {
         let (access, connection) = (access.clone(), Arc::clone(&client));
-        let context = RequestContext { context: Arc::clone(&context), access, from, connection };
+        let context =
+            RequestContext { context: Arc::clone(&context), access, from, connection, timeouts };
         async move { Ok::<_, Infallible>(requests::answer(context, request).await) }
     });
     let connection = http1::Builder::new()
         .timer(SmolTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
+        .header_read_timeout(timeouts.head)
         // A client may half-close after its last request, and still wait for the responses.
         .half_close(true)
         .max_buf_size(HEAD_BYTES)

@@ -398,5 +398,5 @@ async fn read_body(
 ) -> Result<(Bytes, Reservation), Problem> {
     let invalidated =
         async { Err(context.secrets.wait_until(|_| context.credentials_error()).await) };
-    body.read(&context.http.body_budget, most).or(invalidated).await
+    body.read(&context.http.body_budget, most, context.timeouts.body).or(invalidated).await
 }
