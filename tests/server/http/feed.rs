@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use ringdove::server::{Limits, Node, NodeConfig};
 use serde_json::{Value, json};
 
 use super::{Answer, Http, JSON, ask, await_waiting, serial_cluster};
@@ -173,6 +174,65 @@ fn a_client_that_reads_late_misses_nothing_and_holds_up_nobody() {
     assert_eq!(ask(addr, "PUT /v1/kv/other/large", &[], &vec![0; 8 << 20]).status, 200);
     assert!(late.keys_until(&wanted) == wanted);
     cluster.nodes[0].take().unwrap().stop();
+}
+
+/// The number of changes that a stream sends at a time, for each time, when it starts behind
+/// `count` changes whose keys begin with `prefix`.
+fn pages_of_a_backlog(addr: SocketAddr, prefix: &str, count: usize) -> Vec<usize> {
+    let before = eventually("the feed works", || {
+        let page = ask(addr, "GET /v1/changes/b", &[], b"");
+        if page.status == 200 { Ok(page.json()) } else { Err(page.text()) }
+    });
+    let mut unseen = write(addr, prefix, count);
+    let cursor = before["next"].as_str().expect("a cursor");
+    let mut events = Events::open(addr, &format!("/v1/changes/b?after={cursor}"), &[]);
+    let mut pages = Vec::new();
+    let mut changes = 0;
+    while !unseen.is_empty() {
+        let last_id = events.last_id.clone();
+        if let Some(key) = events.next().data["key"].as_str() {
+            unseen.remove(key);
+            changes += 1;
+        }
+        // Only the last event of a page has an ID.
+        if events.last_id != last_id {
+            pages.push(std::mem::take(&mut changes));
+        }
+    }
+    pages
+}
+
+#[test]
+fn a_stream_takes_up_to_256_changes_at_a_time() {
+    let cluster = serial_cluster(&[1]);
+    let pages = pages_of_a_backlog(cluster.addrs[0], "k", 1_000);
+    assert_eq!(pages.iter().max(), Some(&256), "{pages:?}");
+}
+
+#[test]
+fn a_stream_takes_fewer_changes_at_a_time_beyond_a_quarter_of_the_request_bytes() {
+    let prefix = "k".repeat(500);
+    // Of the pages of 1, 4, 16 and 64 changes, only the last is large enough to be counted. Its
+    // size is this, and a few hundred bytes for the digits in the keys and for the cursor.
+    let event = format!(
+        "event: change\ndata: {}\n\n",
+        json!({"bucket": "b", "key": prefix, "conflict": false})
+    );
+    let page_bytes = 64 * event.len() as u64;
+    let largest_page = |quarter: u64| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let config = NodeConfig {
+            listen: crate::free_addr(),
+            shards: Some(1),
+            limits: Limits { request_bytes: 4 * quarter, ..Limits::default() },
+            pages: Some(directory.path().to_owned()),
+            ..NodeConfig::new(directory.path().join("n"))
+        };
+        let node = Node::start(config).expect("a node");
+        pages_of_a_backlog(node.addr(), &prefix, 1 + 4 + 16 + 64).into_iter().max()
+    };
+    assert_eq!(largest_page(page_bytes + 512), Some(64));
+    assert!(largest_page(page_bytes).is_some_and(|changes| changes < 64));
 }
 
 #[test]

@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use super::feed::Events;
 use super::{ABSENT, Answer, Http, JSON, ask, await_waiting, serial_cluster};
 use crate::eventually;
@@ -191,4 +193,59 @@ fn waits_leave_room_for_other_clients_and_abandoned_ones_free_theirs() {
     drop((poll, streams));
     await_waiting(addr, 0);
     assert_eq!(Events::open(addr, "/v1/changes", &[]).next().name, "ready");
+}
+
+/// The node has a process of its own, so that each process needs only one end of the connections.
+#[test]
+#[ignore = "needs a hard limit of 12,000 open files"]
+fn a_node_serves_10_000_clients_of_which_5_000_wait() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    assert!(maximum.is_none_or(|files| files >= 12_000), "`ulimit -Hn` is {maximum:?}");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("the hard limit");
+    let directory = tempfile::tempdir().expect("a directory");
+    let addr = crate::free_addr();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+    command.args(["start", "--shards", "1", "--data", "data", "--listen", &addr.to_string()]);
+    command.current_dir(&directory).env("RINGDOVE_PAGES", directory.path());
+    let mut node = Process(command.stdout(Stdio::piped()).spawn().expect("it runs"));
+    let mut lines = BufReader::new(node.0.stdout.as_mut().expect("piped")).lines();
+    assert!(lines.any(|line| line.expect("text").starts_with("serving cluster")));
+
+    let mut first = Http::to(addr);
+    let absent = first.ask("GET /v1/kv/b/k?wait=1s", &[], b"");
+    let mut polls = Vec::new();
+    while polls.len() < 5_000 {
+        // More at once could overflow the listen queue.
+        polls.extend((0..100).map(|_| poll_after(addr, "k", &absent)));
+        let line = format!("ringdove_http_waiting_requests {}\n", polls.len());
+        eventually("all polls wait", || {
+            let metrics = first.ask("GET /metrics", &[], b"").text();
+            if metrics.contains(&line) { Ok(()) } else { Err(metrics) }
+        });
+    }
+    let above = first.ask("GET /v1/kv/b/k?wait=1m", &[("if-none-match", ABSENT)], b"");
+    assert_eq!(above.problem(), "503 too_many_waiting");
+
+    let ping = || {
+        let mut redis = Http::to(addr);
+        redis.send(b"PING\r\n");
+        match redis.line() {
+            reply if reply == "+PONG" => Ok(redis),
+            refusal => Err(refusal),
+        }
+    };
+    let others = (1 + polls.len()..10_000).map(|_| ping().expect("a client below the limit"));
+    let mut others = Vec::from_iter(others);
+    assert_eq!(ping().err().as_deref(), Some("-ERR max number of clients reached"));
+    let mut above = Http::to(addr);
+    assert_eq!(above.ask("GET /health/live", &[], b"").status, 503);
+    others.pop();
+    eventually("a client that has left makes room", ping);
+
+    assert_eq!(first.ask("PUT /v1/kv/b/k", &[], b"v").status, 200);
+    for poll in &mut polls {
+        assert_eq!(poll.line(), "HTTP/1.1 200 OK");
+    }
+    // The end that closes first keeps its port for a minute, and other tests need ports.
+    drop(node);
 }
