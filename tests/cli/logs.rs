@@ -1,6 +1,10 @@
-//! `RINGDOVE_LOG`: levels, and a regular expression after a `/`.
+//! What a node logs, and `RINGDOVE_LOG`: levels, and a regular expression after a `/`.
 
 use std::fs::File;
+
+use ringdove::client::{Client, ClientOptions};
+use ringdove::key::Key;
+use ringdove::rt;
 
 use super::process::{Peer, directory, ringdove};
 
@@ -35,4 +39,26 @@ fn an_invalid_pattern_is_reported_and_hides_nothing() {
         "{log}"
     );
     assert!(log.contains("SIGTERM"), "{log}");
+}
+
+#[test]
+fn a_node_warns_of_a_key_with_17_33_and_65_siblings() {
+    let home = directory();
+    let log = home.path().join("log");
+    let mut start = ringdove(&["start", "--listen", "127.0.0.1:0", "--sync", "os", "--data"]);
+    start.arg(home.path().join("data")).stderr(File::create(&log).expect("a log"));
+    let node = Peer::run_by(start);
+    node.says("serving cluster ");
+    let connect = rt::block_on(Client::connect(&[&node.addr], ClientOptions::default()));
+    let client = connect.expect("a client");
+    let key = Key::new("default", b"cart").expect("a key");
+    for sibling in 1..=128 {
+        rt::block_on(client.put(&key, sibling.to_string()).blind().send()).expect("a write");
+    }
+    assert_eq!(node.stop(), 0);
+    let log = std::fs::read_to_string(log).expect("a log");
+    let counts = log.lines().filter_map(|line| {
+        line.split_once("cart has ")?.1.split_once(" conflicting values").map(|it| it.0)
+    });
+    assert_eq!(Vec::from_iter(counts), ["17", "33", "65"], "{log}");
 }
