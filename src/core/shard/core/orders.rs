@@ -35,15 +35,29 @@ pub(in crate::shard) struct CachedOrder {
 }
 
 /// The orders of a shard.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::shard) struct Orders {
     by_key: BTreeMap<Position, CachedOrder>,
     /// The keys, by the last use of their orders.
     by_use: BTreeMap<u64, Position>,
     members: usize,
+    members_max: usize,
     uses: u64,
     /// Orders that are freed in steps, because freeing a million members takes too long for one.
     discarded: Vec<CachedOrder>,
+}
+
+impl Default for Orders {
+    fn default() -> Self {
+        Orders {
+            by_key: BTreeMap::new(),
+            by_use: BTreeMap::new(),
+            members: 0,
+            members_max: MEMBERS_MAX,
+            uses: 0,
+            discarded: Vec::new(),
+        }
+    }
 }
 
 impl Orders {
@@ -58,7 +72,7 @@ impl Orders {
 
     /// Keeps an order, and discards those that were used longest ago if there are too many members.
     pub(in crate::shard) fn keep(&mut self, at: Position, order: CachedOrder) {
-        while self.members > MEMBERS_MAX
+        while self.members > self.members_max
             && let Some((_, oldest)) = self.by_use.pop_first()
         {
             self.discard(&oldest);
@@ -125,5 +139,46 @@ impl Orders {
             members -= size;
             self.discarded.pop();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Score;
+
+    /// Reads a sorted set with this many members, and returns whether its order had been kept.
+    fn read(orders: &mut Orders, name: &str, members: usize) -> bool {
+        let key = Key::new("default", name.as_bytes()).expect("a key");
+        let at = (Token::of(&key), key);
+        let mut cached = orders.take(&at);
+        let was_kept = cached.unbuilt_from.take().is_none();
+        (0..members).for_each(|it| cached.order.set(&it.to_be_bytes(), Some(Score::MAX)));
+        orders.keep(at, cached);
+        was_kept
+    }
+
+    #[test]
+    fn orders_are_kept_up_to_the_limit_and_the_least_recently_read_goes_first() {
+        assert_eq!(Orders::default().members_max, 2_000_000, "the limit of the manual");
+        for (members, is_kept) in [(40, true), (41, false)] {
+            let mut orders = Orders { members_max: 100, ..Orders::default() };
+            read(&mut orders, "often", 60);
+            read(&mut orders, "once", members);
+            assert!(read(&mut orders, "often", 60));
+            read(&mut orders, "last", 1);
+            assert_eq!(orders.has_discarded(), !is_kept);
+            assert!(read(&mut orders, "often", 60));
+            assert_eq!(read(&mut orders, "once", members), is_kept);
+        }
+    }
+
+    #[test]
+    fn the_order_that_was_read_last_is_kept_whatever_its_size() {
+        let mut orders = Orders { members_max: 100, ..Orders::default() };
+        read(&mut orders, "large", 101);
+        assert!(read(&mut orders, "large", 101));
+        read(&mut orders, "small", 1);
+        assert!(!read(&mut orders, "large", 101));
     }
 }
