@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{Lua51, Outcome, PATIENT, run, run_with};
-use crate::resp::Interpreter;
 use crate::resp::ScriptValue::{Array, Integer};
+use crate::resp::{Interpreter, Program};
 use crate::wire::ScriptBudget;
 use crate::wire::ScriptFailure::{Memory, Reply, Steps, Time};
 
@@ -32,6 +32,29 @@ fn each_limit_allows_what_is_just_below_it() {
         };
         assert_eq!([ends(below), ends(above)], [Ok(true), Err(failure)], "{source}");
     }
+}
+
+/// The command uses up a given CPU time, so the result does not depend on the machine's speed.
+#[cfg(unix)]
+#[test]
+fn a_script_may_take_100_ms_of_cpu_time_however_long_its_thread_waits() {
+    let cpu_time = || {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+        Duration::try_from(time).expect("a time")
+    };
+    let computing = |ms| {
+        let source = b"redis.call('work') for i = 1, 10 do end return 1";
+        let program = Program { source, keys: &["key".into()], arguments: &[] };
+        let mut budget = ScriptBudget::FULL;
+        Lua51::default().run(program, &mut budget, &mut |_| {
+            std::thread::sleep(Duration::from_millis(110));
+            let end = cpu_time() + Duration::from_millis(ms);
+            while cpu_time() < end {}
+            Ok(Integer(0))
+        })
+    };
+    // The interpreter's own work needs a part of the time.
+    assert_eq!([80, 101].map(computing), [Ok(Integer(1)), Err(Time)]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Limits, and tests that scripts cannot express well.
 
 mod extremes;
+mod scripts;
 
 use std::time::Duration;
 

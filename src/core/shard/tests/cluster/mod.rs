@@ -252,6 +252,13 @@ impl Cluster {
         host.shard.as_ref().expect("the node runs")
     }
 
+    /// Lets the shards that are running now run scripts.
+    pub(in crate::shard) fn set_script_engine(&mut self, engine: &Arc<dyn wire::ScriptEngine>) {
+        for shard in self.hosts.values_mut().filter_map(|host| host.shard.as_mut()) {
+            shard.set_script_engine(Arc::clone(engine));
+        }
+    }
+
     pub(in crate::shard) fn runs(&self, node: u16) -> bool {
         self.hosts[&(node, 0)].shard.is_some()
     }
