@@ -256,3 +256,37 @@ fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
     let Action::Renew(renew) = operation.action else { panic!("no renewal") };
     assert_eq!(renew.only, "token");
 }
+
+/// A deadline from this node's clock could pass while the request travels, and would then delete
+/// the key.
+#[test]
+fn a_relative_expiry_is_sent_as_a_ttl_and_an_absolute_one_as_a_deadline() {
+    const SENT_MS: u64 = 1_000_000;
+    const ARRIVED_MS: u64 = SENT_MS + 3_000;
+    let table = [
+        ("PEXPIRE # 5", ARRIVED_MS + 5),
+        ("EXPIRE # 1", ARRIVED_MS + 1_000),
+        ("GETEX # PX 5", ARRIVED_MS + 5),
+        ("GETEX # EX 1", ARRIVED_MS + 1_000),
+        ("PEXPIREAT # 1000005", SENT_MS + 5),
+        ("GETEX # PXAT 1000005", SENT_MS + 5),
+    ];
+    for is_replica in [true, false] {
+        for (form, deadline) in table {
+            let (mut model, keys) = with_renewals(is_replica);
+            model.now_ms = SENT_MS;
+            model
+                .values
+                .insert(Key::new("default", keys[0].as_bytes()).expect("a key"), "v".into());
+            model.send(&form.replace('#', &keys[0]));
+            if let [(_, wire::Request::Get(_))] = model.in_flight[..] {
+                model.serve(0);
+            }
+            let Some((_, wire::Request::Operation(operation))) = model.in_flight.pop() else {
+                panic!("{form}: no renewal")
+            };
+            let Action::Renew(renew) = operation.action else { panic!("{form}: no renewal") };
+            assert_eq!(renew.deadline_at(ARRIVED_MS), Some(deadline), "{form}, {is_replica}");
+        }
+    }
+}
