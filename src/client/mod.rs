@@ -70,7 +70,9 @@
 //! Every node takes every request, and forwards it if it is not a replica of the key. A busy client
 //! saves that hop. After its first hundred requests it fetches the ring, and from then on it sends
 //! such requests to a replica in the zone of the node that it is connected to. It follows changes
-//! of the ring, and closes these connections after a minute without requests.
+//! of the ring, and closes these connections after a minute without requests. Writes to counters
+//! and collections, changes of a TTL and serial operations may still take a hop, to the preferred
+//! replica of their key.
 //!
 //! A request goes to the connected node instead if no such replica is up, accepts a connection at
 //! the address that `ringdove members` shows, and answers promptly. So does a request that a

@@ -57,8 +57,8 @@ impl<E: From<RequestError>> Client<E> {
 /// The node reads the deadlines of the key's values, tests the conditions, and writes a *renewal*
 /// for each value. It does not write the values, so it never undoes a concurrent write or delete.
 ///
-/// All conditions that are set must hold. They are not atomic across nodes: two concurrent requests
-/// may both find theirs met, and then the later deadline wins.
+/// All conditions that are set must hold. Two requests with different coordinators, as during a
+/// failure, may both find theirs met, and then the later deadline wins.
 ///
 /// The bucket's policy applies if neither level is named. Otherwise each level is a quorum by
 /// default.

@@ -164,8 +164,8 @@ Examples:
   ringdove set has tags/tea green
   ringdove set list tags/tea
 
-If one client adds a member while another removes it, the member stays. `expire` and `delete` apply
-to the whole set. To write a plain value, use `ringdove put`.";
+If one side of a split adds a member while the other removes it, the member stays. `expire` and
+`delete` apply to the whole set. To write a plain value, use `ringdove put`.";
 
 /// The arguments of `set`.
 #[derive(Debug, Clone, Args)]

@@ -33,7 +33,9 @@ pub struct Counter<'a, E = ClientError>(pub(super) Handle<'a, E>);
 impl<'a, E: From<RequestError>> Counter<'a, E> {
     /// Adds an amount, which may be negative, and gives the sum. A missing key counts as 0.
     ///
-    /// Concurrent increments may get the same sum, so a counter is no source of unique IDs.
+    /// Concurrent increments get different sums while nothing fails. They may get the same sum
+    /// during a failure, at level `one`, in different sites of a local bucket, and in a bucket
+    /// whose coordinator is `any`.
     pub fn add(&self, amount: i64) -> CommandRequest<'a, i64, E> {
         let add = Command::increment(DataType::String, Bytes::new(), Increment::Integer(amount));
         self.0.request(add, |result| results::integer(results::sum(result)?))

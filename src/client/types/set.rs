@@ -7,7 +7,8 @@ use crate::client::{ClientError, RequestError};
 use crate::types::{Content, Contribution, DataType};
 use crate::wire::{Command, CommandResult};
 
-/// A set of members. If one client adds a member while another removes it, the member stays.
+/// A set of members. If one side of a split adds a member while the other removes it, the member
+/// stays.
 ///
 /// ```no_run
 /// # use ringdove::client::{Client, Key, RequestError};

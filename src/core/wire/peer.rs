@@ -126,7 +126,8 @@ pub enum Decline {
     /// Data on the disk cannot be read.
     Damaged,
     /// The write is stored but does not count, because this new replica has not copied enough from
-    /// the old ones.
+    /// the old ones. As the answer to a routed request: the replica has done nothing, and leaves
+    /// the request to the next one.
     Unsettled,
 }
 
