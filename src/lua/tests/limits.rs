@@ -44,9 +44,9 @@ fn a_script_may_take_100_ms_of_cpu_time_however_long_its_thread_waits() {
     };
     let computing = |ms| {
         let source = b"redis.call('work') for i = 1, 10 do end return 1";
-        let program = Program { source, keys: &["key".into()], arguments: &[] };
+        let program = Program { bucket: "default", source, keys: &["key".into()], arguments: &[] };
         let mut budget = ScriptBudget::FULL;
-        Lua51::default().run(program, &mut budget, &mut |_| {
+        Lua51.run(program, &mut budget, &mut |_| {
             std::thread::sleep(Duration::from_millis(110));
             let end = cpu_time() + Duration::from_millis(ms);
             while cpu_time() < end {}

@@ -273,7 +273,7 @@ fn a_relative_expiry_is_sent_as_a_ttl_and_an_absolute_one_as_a_deadline() {
     ];
     for is_replica in [true, false] {
         for (form, deadline) in table {
-            let (mut model, keys) = with_renewals(is_replica);
+            let (mut model, keys) = with_feature(Feature::Renewals, is_replica);
             model.now_ms = SENT_MS;
             model
                 .values
