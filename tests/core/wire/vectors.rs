@@ -31,7 +31,7 @@ const HEADER: [(&str, usize); 8] = [
 
 fn path(kind: Kind) -> PathBuf {
     let name = format!("{:03}-{}.txt", kind.number(), kind.name());
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../vectors/wire").join(name)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../vectors/wire").join(name)
 }
 
 /// The bytes in hex, one annotated field a line.
@@ -105,7 +105,7 @@ fn every_kind_has_a_vector_and_keeps_to_it() {
 #[test]
 fn renewals_keep_to_their_vectors() {
     for (name, sample) in with_renewals() {
-        let name = format!("../vectors/renewal-{name}.txt");
+        let name = format!("../../vectors/renewal-{name}.txt");
         check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
     }
 }
@@ -113,7 +113,7 @@ fn renewals_keep_to_their_vectors() {
 #[test]
 fn the_forms_of_data_types_keep_to_their_vectors() {
     for (name, sample) in with_types() {
-        let name = format!("../vectors/types-{name}.txt");
+        let name = format!("../../vectors/types-{name}.txt");
         check(&Path::new(env!("CARGO_MANIFEST_DIR")).join(name), &sample);
     }
 }
@@ -122,7 +122,7 @@ fn the_forms_of_data_types_keep_to_their_vectors() {
 fn versions_leases_and_watches_keep_to_their_vectors() {
     for (name, sample) in with_leases().into_iter().chain(with_watches()) {
         check(
-            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../vectors/{name}.txt")),
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../vectors/{name}.txt")),
             &sample,
         );
     }
@@ -139,7 +139,7 @@ fn a_ttl_is_a_field_since_protocol_7_and_part_of_the_name_before() {
     fields[1].0 = "options: strict, has a value, a context, a TTL and a deadline";
     fields.splice(7..7, [("ttl: 90,000 ms", 3), ("deadline", 6)]);
     let sample = Sample { spoken: Spoken::Request(new.clone()), fields };
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../vectors/ttl-put.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../vectors/ttl-put.txt");
     let frozen = check_bytes(&path, &sample);
     assert_eq!(Frame::split(&mut frozen.as_slice().into()), Ok(Some(new.clone())));
 
@@ -195,7 +195,7 @@ fn an_explanation_has_its_dots_as_text_like_the_first_release() {
     let Spoken::Message(frame) = sample(Kind::Answer).spoken else { panic!("a message") };
     let message = Message::Answer(Answer::Explain(explanation));
     let sample = Sample { spoken: Spoken::Message(Frame { message, ..frame }), fields: vec![] };
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../vectors/explanation.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../vectors/explanation.txt");
     check(&path, &sample);
 }
 
@@ -244,7 +244,7 @@ fn an_earlier_release_gets_only_what_it_understands() {
 
 #[test]
 fn there_is_no_vector_without_a_kind() {
-    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../vectors/wire");
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../vectors/wire");
     let known: Vec<PathBuf> = Kind::ALL.iter().map(|kind| path(*kind)).collect();
     for file in std::fs::read_dir(dir).expect("the folder is there") {
         let path = file.expect("readable").path();
