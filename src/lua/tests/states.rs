@@ -20,7 +20,7 @@ local function visit(name, value)
   for key in pairs(value) do keys[#keys + 1] = key end
   table.sort(keys, function(a, b) return tostring(a) < tostring(b) end)
   for _, key in ipairs(keys) do visit(name .. "." .. tostring(key), rawget(value, key)) end
-  lines[#lines + 1] = name .. " has " .. #value .. tostring(ipairs(value)(value, 0))
+  lines[#lines + 1] = name .. " has " .. #value .. tostring((ipairs(value)(value, 0)))
   if getmetatable(value) then visit(name .. "^", getmetatable(value)) end
 end
 visit("_G", _G)

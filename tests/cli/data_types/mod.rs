@@ -166,7 +166,8 @@ fn explain_names_the_nodes_and_a_policy_sets_levels_and_ttls() {
     assert_eq!(explained["value"], "321");
 
     let members = Vec::from_iter((0..30).map(|n| format!("m{n}"))).join(" ");
-    ok(three.at(1), &format!("set add tags {members}"));
+    ok(three.at(1), &format!("set add tags {members} -w one"));
+    ok(three.at(2), "set list tags -r all");
     let some = typed(three.at(2), "explain tags").with(0);
     assert_eq!(some.out.matches("\" is present\n  added  via bob").count(), 20, "{}", some.out);
     assert!(some.err.contains("--member"), "{}", some.err);

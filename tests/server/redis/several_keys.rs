@@ -185,9 +185,10 @@ fn a_rename_and_a_flush_in_a_split_leave_what_the_other_side_writes() {
     });
     for addr in &cluster.addrs {
         let mut redis = Redis::to(*addr);
+        run(&mut redis, "RD.LEVEL READ one");
         eventually("any node can coordinate the RENAME", || {
-            match replies(&mut redis, "RD.LEVEL READ one; SMEMBERS two; HLEN two") {
-                found if found == "OK; a; 1" => Ok(()),
+            match replies(&mut redis, "SMEMBERS two; HLEN two") {
+                found if found == "a; 1" => Ok(()),
                 found => Err(found),
             }
         });
