@@ -135,7 +135,9 @@ impl Search<'_> {
 
     fn after_part(&self, state: &State, call: &Call) -> State {
         let cell_of = |id: &CallId| self.history.all[*id].deed.adds_to().expect("an addition");
-        if call.is_conditional && state.iter().any(|id| Some(cell_of(id)) == call.deed.adds_to()) {
+        if call.is_conditional
+            && state.iter().any(|id| self.key.is_reset_by(cell_of(id), call.deed))
+        {
             return state.clone();
         }
         let kept = state.iter().filter(|id| !self.key.is_reset_by(cell_of(id), call.deed));

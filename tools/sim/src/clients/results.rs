@@ -203,6 +203,9 @@ fn record_results(
     let mut typed = reads.chain((!takes_any_type).then_some((data_type, last)));
     let are_typed_rightly = typed.all(|(data_type, result)| is_typed_rightly(data_type, result));
     expect(are_typed_rightly || !is_atomic, "is judged by a wrong type")?;
+    // A conditional write replaces nothing: no field, and for a string no content of any type.
+    let would_replace =
+        (0..contents.len()).any(|it| contents[it].is_some() && key.is_reset_by(it, call.deed));
     let agrees = match (call.deed, last) {
         (_, CommandResult::Error(CommandError::WrongType(_))) => {
             call.is_wrong_type = true;
@@ -213,11 +216,11 @@ fn record_results(
             (call.deed, call.if_version_of) = (Deed::Read, None);
             *last == CommandResult::Unmet(None)
         }
-        (Deed::Write { cell, .. }, CommandResult::Unmet(None)) => {
+        (Deed::Write { .. }, CommandResult::Unmet(None)) => {
             call.deed = Deed::Read;
-            call.is_conditional && contents[cell].is_some()
+            call.is_conditional && would_replace
         }
-        (Deed::Write { cell, .. }, _) if call.is_conditional && contents[cell].is_some() => false,
+        (Deed::Write { .. }, _) if call.is_conditional && would_replace => false,
         (Deed::Increment { cell, amount }, CommandResult::Content(Some(sum))) => {
             let mut sum = summands(calls, call, cell, sum)?;
             let before = contents[cell].as_ref().and_then(|it| key.summands(cell, it));
