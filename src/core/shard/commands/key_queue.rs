@@ -47,7 +47,7 @@ pub(super) struct KeyQueue {
 /// A plain write or a renewal in the queue of its key.
 #[derive(Debug)]
 pub(in crate::shard) enum QueuedWrite {
-    Put { reply_to: ReplyTo, write: Write, deadline: Duration },
+    Put { reply_to: ReplyTo, write: Box<Write>, deadline: Duration },
     Renewal(Box<PendingRenewal>),
 }
 
@@ -162,6 +162,7 @@ impl<D: Disk> Coordinator<'_, D> {
         let deadline = self.core.now.elapsed + self.core.config.timeout(write.put.timeout_ms);
         let waiter = Waiter { token, level: write.put.level, options: write.options, deadline };
         let Some(until) = self.end_of_wait(&waiter) else { return Some(write) };
+        let write = Box::new(write);
         self.queue_write(token, until, QueuedWrite::Put { reply_to, write, deadline });
         None
     }
@@ -220,7 +221,7 @@ impl<D: Disk> Coordinator<'_, D> {
         self.core.ready.push_front(match queued {
             QueuedWrite::Put { reply_to, mut write, deadline } => {
                 write.put.timeout_ms = timeout_ms(self.core.now.elapsed, deadline);
-                Ready::Coordinate(reply_to, Box::new(Request::Put(write)))
+                Ready::Coordinate(reply_to, Box::new(Request::Put(*write)))
             }
             QueuedWrite::Renewal(renewal) => Ready::Renew(renewal),
         });

@@ -338,7 +338,7 @@ impl Clients {
             }),
         };
         // Every other write stands for that of a Redis client. Without routing a node ignores that.
-        let is_routed = matches!(message, Request::Put(_)) && self.requests % 2 == 0;
+        let is_routed = matches!(message, Request::Put(_)) && self.requests.is_multiple_of(2);
         let message = message.with_options(options.with_routed(is_routed));
         let waiting = Waiting {
             op: id,
