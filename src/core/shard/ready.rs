@@ -54,7 +54,7 @@ impl<D: Disk> Shard<D> {
                         self.write_renewal(*renewing);
                     }
                 }
-                Ready::MissedRenewal(missed) => self.core.renew_locally(missed),
+                Ready::MissedRenewals => self.core.write_missed_renewals(),
                 Ready::Typed(typed) => self.coordinator().begin_typed(typed.0, typed.1),
                 Ready::Surveyed(id, survey) => self.coordinator().on_surveyed(id, survey),
                 Ready::Voted(id, clocks) => self.coordinator().on_voted(id, clocks),

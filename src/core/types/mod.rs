@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use amount::{Amount, Decimal, parse_integer};
 pub use cell::{Cell, Contribution, Precedence, encode_member};
-pub use kept_ttl::{TtlChange, TtlSource, missed_deadline};
+pub use kept_ttl::{KeptTtl, TtlChange, missed_renewal};
 pub use order::{Bound, Order, Range};
 pub use run::{Run, RunState};
 pub use score::Score;

@@ -171,7 +171,11 @@ fn apply_entry<D: Disk>(
     // This works on a copy of the clock. The store adds the dots when the entry is staged.
     let mut clock = core.store.clock(slot).clone();
     let mut entry = before.clone().map(|_, pointer| Body::Kept(pointer));
+    let received = delta.renewals.only(|dot| !clock.contains(dot));
     let applied = entry.apply(&mut clock, delta);
+    if count > 0 {
+        core.note_missed_renewals(slot, key, &entry, &received);
+    }
     // New deletes go into the delete log here too, so that this replica can pass them on.
     let deletes: Vec<Dot> = deletes.iter().copied().filter(|dot| !clock.contains(*dot)).collect();
     deletes.iter().for_each(|dot| clock.insert(*dot));

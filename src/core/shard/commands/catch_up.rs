@@ -95,6 +95,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Continues the groups and acknowledgements that waited for writes in a slot.
     pub(in crate::shard) fn on_clock_grown(&mut self, slot: Slot) {
+        self.core.write_missed_renewals();
         let behind = self.state.behind.range((slot, 0)..=(slot, u64::MAX));
         for id in Vec::from_iter(behind.map(|(_, id)| *id)) {
             if let Some(group) = self.state.groups.take(id) {

@@ -234,11 +234,14 @@ impl<D: Disk> Coordinator<'_, D> {
         {
             return Ending::Failed(FailureReason::ExpiryInDoubt);
         }
+        let unconfirmed = unconfirmed_expiry(&job.request.commands.commands, group.terms.options);
+        // A local write waits for another zone only if it would be refused otherwise.
+        let stays_near = group.terms.options.local && !matches!(unconfirmed, Unconfirmed::Refuse);
         if has_expired
             && writes
             && !is_confirmed
             && !group.asks_majority
-            && self.reaches_majority(group)
+            && self.reaches_majority(group, stays_near)
         {
             return Ending::NeedsMajority;
         }
@@ -246,7 +249,7 @@ impl<D: Disk> Coordinator<'_, D> {
         let commands = &job.request.commands;
         let mut deletes = has_expired && !sweeps_runs;
         if deletes && !is_confirmed {
-            match unconfirmed_expiry(&commands.commands, group.terms.options) {
+            match unconfirmed {
                 Unconfirmed::Hide => deletes = false,
                 Unconfirmed::Delete => {}
                 Unconfirmed::Refuse => {
@@ -332,10 +335,11 @@ impl<D: Disk> Coordinator<'_, D> {
         }
     }
 
-    fn reaches_majority(&self, group: &Group) -> bool {
+    /// Whether a majority of the key's replicas is up, and with `stays_near` also in this zone.
+    fn reaches_majority(&self, group: &Group, stays_near: bool) -> bool {
         let view = self.core.view.as_ref().expect("admitted only with a ring");
         let replicas = view.ring.replica_set(group.token.slot());
-        replicas.iter().filter(|it| view.is_up(**it)).count()
+        replicas.iter().filter(|it| view.is_up(**it) && (!stays_near || view.is_near(**it))).count()
             >= Level::Quorum.needed(replicas.len())
     }
 

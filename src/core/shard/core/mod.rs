@@ -39,7 +39,7 @@ use super::in_flight::reply_to::ReplyTo;
 use super::in_flight::waiting::RequestIds;
 use super::metrics::Metrics;
 use super::send_buffer::SendBuffer;
-use crate::causality::Dot;
+use crate::causality::{Dot, Renewal};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Disk, Store, ValuePointer};
@@ -74,6 +74,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) loads: Loads<AfterRead>,
     /// Continuations that can run as soon as the current step has ended.
     pub(super) ready: VecDeque<Ready>,
+    /// The renewals that the current step has found to be missing (`local_replica::kept_ttl`).
+    pub(super) missed_renewals: Vec<(Key, Renewal)>,
     pub(super) entry_counts: EntryCounts,
     pub(super) orders: orders::Orders,
     pub(super) listeners: changes::Listeners,
@@ -137,6 +139,7 @@ impl<D: Disk> Core<D> {
             unsynced: Unsynced::after(store.end().batch),
             loads: Loads::default(),
             ready: VecDeque::new(),
+            missed_renewals: Vec::new(),
             entry_counts: EntryCounts::of(&store),
             orders: orders::Orders::default(),
             listeners: changes::Listeners::default(),

@@ -17,8 +17,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{
-    DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, TtlSource, base_of,
-    missed_deadline,
+    DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, base_of, missed_renewal,
 };
 
 impl<D: Disk> Execution<'_, D> {
@@ -178,11 +177,12 @@ impl<D: Disk> Execution<'_, D> {
             }
         }
         *progress = Progress::default();
+        // This comes first, because it may save a value whose own deadline has passed.
+        self.pass_ttl_to_kept_values()?;
         let expired = self.expired_plain_values();
         self.record_ttl_of_number(&expired)?;
         self.delete_values(self.key, &self.entry(self.key), &expired)?;
         self.repeat_outlived_ttl()?;
-        self.pass_ttl_to_kept_values()?;
         self.delete_unused_ttl_records(true)
     }
 
@@ -197,14 +197,15 @@ impl<D: Disk> Execution<'_, D> {
         }
         let (_, records) = self.stored_ttl_records()?;
         for (dot, value) in self.shown_values()? {
-            let keeps = TtlSource::named_by(&value.meta) == Some(TtlSource::SUBKEYS)
-                && !plain.renewals().renews(dot);
-            let changes = records.iter().filter(|_| keeps);
-            let changes =
-                changes.map(|(dot, it)| TtlChange { dot: *dot, deadline: it.meta.expires_at() });
-            if let Some(deadline) = missed_deadline(&value.meta, changes, self.core.now.wall_ms) {
-                let renewal =
-                    plain.renewals().next(dot, deadline, &self.clock().bases(), self.now_ms);
+            let changes = records.iter().map(|(dot, it)| TtlChange {
+                dot: *dot,
+                not_before_ms: it.meta.stamp,
+                deadline: it.meta.expires_at(),
+            });
+            let now_ms = self.core.now.wall_ms;
+            if let Some(renewal) =
+                missed_renewal((dot, &value.meta), plain.renewals(), changes, now_ms)
+            {
                 let renewals = [(self.mint(), renewal)].into_iter().collect();
                 self.apply(self.key.clone(), Delta::renew(renewals));
             }

@@ -6,7 +6,7 @@ use super::{Execution, Progress, Stop};
 use crate::causality::{Delta, Entry, Meta, Value, later};
 use crate::key::Key;
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{DataType, Section, Subkey, TtlSource};
+use crate::types::{DataType, KeptTtl, Section, Subkey};
 use crate::wire::{CommandResult, Conditions, Description, Expiry};
 
 impl<D: Disk> Execution<'_, D> {
@@ -198,7 +198,7 @@ impl<D: Disk> Execution<'_, D> {
             let deadline = current
                 .unwrap_or_else(|| self.deadline_by(expiry, None).or(self.default_deadline()));
             progress.before = Some((old, deadline));
-            progress.kept = if current.is_some() { Some(self.ttl_source()?) } else { None };
+            progress.kept = if current.is_some() { Some(self.kept_ttl()?) } else { None };
         }
         let deadline = progress.before.as_ref().and_then(|(_, deadline)| *deadline);
         if self.has_passed(deadline) {
@@ -208,9 +208,9 @@ impl<D: Disk> Execution<'_, D> {
         self.step(value.len())?;
         let context = self.context_of(self.key, &self.entry(self.key));
         match progress.kept.filter(|_| self.request.operation.is_none()) {
-            Some(source) => {
-                let operation = source.operation(self.next_dot());
-                let meta = Meta { operation, ..self.meta(deadline, context) };
+            Some(kept) => {
+                let meta = self.meta(deadline, context);
+                let meta = Meta { operation: kept.operation(self.next_dot(), meta.stamp), ..meta };
                 self.write_with(self.key.clone(), Value { meta, bytes: value.clone() })
             }
             None => self.write(self.key.clone(), value.clone(), deadline, context),
@@ -218,10 +218,19 @@ impl<D: Disk> Execution<'_, D> {
         Ok(progress.before.take().expect("it was noted above").0)
     }
 
-    /// The source of the TTL of a key that exists.
-    fn ttl_source(&mut self) -> Result<TtlSource, Stop> {
+    /// Where the TTL of a key that exists comes from.
+    fn kept_ttl(&mut self) -> Result<KeptTtl, Stop> {
         let values = self.shown_values()?;
         let newest = values.iter().max_by_key(|(dot, value)| (value.meta.stamp, *dot));
-        Ok(newest.map_or(TtlSource::SUBKEYS, |(dot, value)| TtlSource::of_value(*dot, &value.meta)))
+        let kept = newest.map(|(_, value)| KeptTtl::of_value(&value.meta)).unwrap_or_default();
+        let plain = self.entry(self.key);
+        let mut changes =
+            Vec::from_iter(plain.renewals().all().iter().map(|(dot, it)| (it.deadline, *dot)));
+        if self.collection().is_some_and(|it| it.has_ttl_record() && it.is_live()) {
+            let (_, records) = self.stored_ttl_records()?;
+            changes.extend(records.iter().map(|(dot, it)| (it.meta.expires_at(), *dot)));
+        }
+        let longest = changes.iter().max_by_key(|(deadline, _)| deadline.unwrap_or(u64::MAX));
+        Ok(longest.map_or(kept, |(_, dot)| kept.changed_by(*dot)))
     }
 }

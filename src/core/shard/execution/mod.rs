@@ -31,7 +31,7 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::core::Core;
 use crate::storage::Disk;
-use crate::types::{DataType, TtlSource};
+use crate::types::{DataType, KeptTtl};
 use crate::wire::{Command, CommandError, CommandResult, Commands, ScriptBudget, ScriptFailure};
 
 /// The most members in each further step of a pass over a whole collection. The first step is
@@ -76,7 +76,7 @@ pub(super) struct Progress {
     /// The clock at the command's first pause. A delete spares what has been written since.
     seen: Option<DotSet>,
     /// The source of the TTL that the command keeps.
-    kept: Option<TtlSource>,
+    kept: Option<KeptTtl>,
 }
 
 /// The deltas that commands have made, which are replicated together.

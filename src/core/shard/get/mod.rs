@@ -496,7 +496,9 @@ impl Gets {
             if !get.has_floor(&joined) && holds(Rule::Floor) {
                 return self.wait_for_floor(core, id, get);
             }
-            let is_typed = get.is_typed(core) || get.ends_renewed_number(core, &joined);
+            let is_typed = get.is_typed(core)
+                || get.ends_renewed_number(core, &joined)
+                || get.may_miss_kept_ttl(core, &joined);
             match if is_typed { Readiness::Typed } else { readiness(core, &get, &joined) } {
                 Readiness::Typed => get.hand_over(core),
                 Readiness::Ready(dots, omitted) => {

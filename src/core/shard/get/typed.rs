@@ -8,7 +8,7 @@
 use bytes::Bytes;
 
 use super::{GetRequest, Purpose};
-use crate::causality::{Dot, Seen};
+use crate::causality::{Dot, Renewal, Seen};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
@@ -33,6 +33,30 @@ impl GetRequest {
         }
     }
 
+    /// Whether the read may leave the expiry of plain values to the commands.
+    fn may_hand_over(&self) -> bool {
+        match &self.purpose {
+            Purpose::Show | Purpose::Remove(_) => true,
+            Purpose::Renew(requested) => requested.only.is_none(),
+            Purpose::Survey(_) | Purpose::ShowPlain => false,
+        }
+    }
+
+    /// Whether the read would hide a value, although one that it has replaced has a running renewal.
+    /// A value that was written with `KEEPTTL` gets that renewal when the local copy catches up,
+    /// which the commands wait for.
+    pub(super) fn may_miss_kept_ttl<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> bool {
+        let is_orphaned = |(_, renewal): &(Dot, Renewal)| {
+            renewal.deadline.is_none_or(|at| at > self.began_ms)
+                && joined.dots().all(|dot| dot != renewal.value)
+        };
+        !self.ahead.is_empty()
+            && self.may_hand_over()
+            && self.answers.values().flat_map(|it| it.renewals.all()).any(is_orphaned)
+            && joined.dots().any(|dot| self.hides(core, joined, dot))
+            && holds(Rule::KeptTtlFollows)
+    }
+
     /// Whether the read would delete a number whose renewed TTL has ended. The commands must do
     /// that, because they keep the TTL for an increment that raced with the renewal.
     pub(super) fn ends_renewed_number<D: Disk>(
@@ -40,14 +64,9 @@ impl GetRequest {
         core: &mut Core<D>,
         joined: &Seen<()>,
     ) -> bool {
-        let may_hand_over = match &self.purpose {
-            Purpose::Show | Purpose::Remove(_) => true,
-            Purpose::Renew(requested) => requested.only.is_none(),
-            Purpose::Survey(_) | Purpose::ShowPlain => false,
-        };
         let is_ended = |dot: &Dot| joined.renewals.renews(*dot) && self.hides(core, joined, *dot);
         let ended = Vec::from_iter(joined.dots().filter(is_ended));
-        if !may_hand_over || ended.is_empty() || !self.has_majority(core) {
+        if !self.may_hand_over() || ended.is_empty() || !self.has_majority(core) {
             return false;
         }
         let local = core.local_entry(self.slot(), &self.key);

@@ -119,8 +119,8 @@ pub(in crate::shard) enum Ready {
     InternalRequestEnded(u64, bool),
     /// The read before a renewal has ended.
     Renew(Box<PendingRenewal>),
-    /// A value has arrived that needs a renewal of the value which it replaced.
-    MissedRenewal(MissedRenewal),
+    /// Values that were written with `KEEPTTL` need the renewals that they have missed.
+    MissedRenewals,
     /// A plain request has met a key with subkeys. A read brings its survey along.
     Typed(Box<(TypedRequest, Option<Survey>)>),
     /// The survey of the group with this ID has met its level.
@@ -165,14 +165,6 @@ pub(in crate::shard) struct PendingRenewal {
     pub(in crate::shard) deadline: Duration,
     /// How many replicas answered and how many were needed, if an available read was short.
     pub(in crate::shard) shortfall: Option<(u8, u8)>,
-}
-
-/// A deadline for a value that was written with `KEEPTTL`.
-#[derive(Debug)]
-pub(in crate::shard) struct MissedRenewal {
-    pub(in crate::shard) key: Key,
-    pub(in crate::shard) value: Dot,
-    pub(in crate::shard) deadline: Option<u64>,
 }
 
 /// Expired values that a read hides.

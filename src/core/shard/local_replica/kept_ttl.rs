@@ -1,61 +1,82 @@
-//! Passes a renewal on to a value that has replaced the renewed one with `KEEPTTL`, but had not
-//! seen the renewal.
+//! Passes a change of a TTL on to a value that was written with `KEEPTTL`, but had not seen it.
 //!
-//! Every replica that has such a renewal writes a new one when the value arrives, and anti-entropy
-//! spreads those. Not here: the rule (`types::kept_ttl`), and the same for TTL records
-//! (`execution::expiry`).
+//! A replica writes a renewal when it has learned of both, in either order, and anti-entropy spreads
+//! that. Not here: the rule (`types::kept_ttl`), the same for TTL records (`execution::expiry`), and
+//! reads that meet the two on different replicas (`get::typed`).
 
-use crate::causality::{Delta, DotSet, Entry, Renewal};
+use crate::causality::{Delta, Dot, Entry, Meta, Renewal, Renewals};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::in_flight::continuations::{MissedRenewal, Ready};
-use crate::storage::{Body, Disk};
-use crate::types::{TtlChange, TtlSource, missed_deadline};
+use crate::shard::in_flight::continuations::Ready;
+use crate::storage::{Body, Disk, ValuePointer};
+use crate::types::{KeptTtl, TtlChange, missed_renewal};
 
 impl<D: Disk> Core<D> {
-    /// Looks for missed renewals in the local entry of a key, before `next` replaces it.
-    pub(super) fn note_missed_renewals(&mut self, slot: Slot, key: &Key, next: &Entry<Body>) {
+    /// Looks for missed changes before `next` replaces the local entry of a key. `received` are the
+    /// renewals that are new here, including those that `next` has dropped.
+    pub(in crate::shard) fn note_missed_renewals(
+        &mut self,
+        slot: Slot,
+        key: &Key,
+        next: &Entry<Body>,
+        received: &Renewals,
+    ) {
+        if key.is_subkey() || !holds(Rule::KeptTtlFollows) {
+            return;
+        }
+        // The value of a renewal that waits may turn out to have replaced all others.
+        let waits = |(dot, it): &(Dot, Renewal)| {
+            next.value(it.value).is_none() && next.renewals().dots().any(|other| other == *dot)
+        };
         for (dot, body) in next.values() {
-            let Body::New(value) = body else { continue };
-            let Some(source) = TtlSource::named_by(&value.meta) else { continue };
-            if key.is_subkey() || next.renewals().renews(*dot) || !holds(Rule::KeptTtlFollows) {
-                continue;
-            }
-            let before = self.local_entry(slot, key);
-            let mut changes = Vec::new();
-            for (old, pointer) in before.values() {
-                let has_source = before.renewals().renews(*old)
-                    && self
-                        .store
-                        .read_now(*pointer)
-                        .is_ok_and(|it| TtlSource::of_value(*old, &it.meta) == source);
-                let renewals = before.renewals().of(*old).filter(|_| has_source);
-                changes.extend(
-                    renewals.map(|(dot, it)| TtlChange { dot: *dot, deadline: it.deadline }),
-                );
-            }
-            if let Some(deadline) =
-                missed_deadline(&value.meta, changes.into_iter(), self.now.wall_ms)
-            {
-                let missed = MissedRenewal { key: key.clone(), value: *dot, deadline };
-                self.ready.push_back(Ready::MissedRenewal(missed));
+            let of_others = received.all().iter().filter(|it| it.1.value != *dot && !waits(it));
+            let mut changes = Vec::from_iter(of_others.map(TtlChange::of_renewal));
+            let stored;
+            let meta = match body {
+                Body::New(value) if KeptTtl::named_by(&value.meta).is_some() => {
+                    let before = self.local_entry(slot, key);
+                    let of_others = before.renewals().all().iter().filter(|it| it.1.value != *dot);
+                    changes.extend(of_others.map(TtlChange::of_renewal));
+                    changes.extend(self.kept_by_siblings(&before, &value.meta));
+                    &value.meta
+                }
+                Body::Kept(pointer) if !changes.is_empty() => {
+                    let Ok(value) = self.store.read_now(*pointer) else { continue };
+                    stored = value.meta;
+                    &stored
+                }
+                _ => continue,
+            };
+            let now_ms = self.now.wall_ms;
+            let missed = missed_renewal((*dot, meta), next.renewals(), changes.into_iter(), now_ms);
+            if let Some(renewal) = missed {
+                self.missed_renewals.push((key.clone(), renewal));
+                self.ready.push_front(Ready::MissedRenewals);
             }
         }
     }
 
-    /// Writes a missed renewal to the local replica.
-    pub(in crate::shard) fn renew_locally(&mut self, missed: MissedRenewal) {
-        let MissedRenewal { key, value, deadline } = missed;
-        let slot = Token::of(&key).slot();
-        let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
-        if is_replica && self.check_disk(key.as_bytes().len() as u64, false).is_ok() {
-            // It replaces no other renewal, so the longest of all replicas' counts.
-            let context = DotSet::EMPTY;
-            let renewal = Renewal { value, began: self.now.wall_ms, deadline, context };
-            let dot = self.mint(slot);
-            self.apply(slot, &key, Delta::renew([(dot, renewal)].into_iter().collect()));
+    /// The changes that only the deadlines of a new value's siblings still show.
+    fn kept_by_siblings(&mut self, before: &Entry<ValuePointer>, value: &Meta) -> Vec<TtlChange> {
+        let counts = |dot: Dot| !value.context.contains(dot) && !before.renewals().renews(dot);
+        let siblings = before.values().iter().filter(|(dot, _)| counts(*dot));
+        let kept = |(dot, pointer): &(Dot, ValuePointer)| {
+            TtlChange::kept_by(*dot, &self.store.read_now(*pointer).ok()?.meta, value)
+        };
+        siblings.filter_map(kept).collect()
+    }
+
+    /// Writes the missed renewals to the local replica. That must precede any decision on expiry.
+    pub(in crate::shard) fn write_missed_renewals(&mut self) {
+        for (key, renewal) in std::mem::take(&mut self.missed_renewals) {
+            let slot = Token::of(&key).slot();
+            let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
+            if is_replica && self.check_disk(key.as_bytes().len() as u64, false).is_ok() {
+                let dot = self.mint(slot);
+                self.apply(slot, &key, Delta::renew([(dot, renewal)].into_iter().collect()));
+            }
         }
     }
 }

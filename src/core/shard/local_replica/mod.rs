@@ -88,7 +88,11 @@ impl<D: Disk> Core<D> {
         let mut clock = self.store.clock(slot).clone();
         let mut entry = before.map(|_, pointer| Body::Kept(pointer));
         let mut emptied: Vec<Dot> = delta.emptied().collect();
+        let received = delta.renewals.only(|dot| !clock.contains(dot));
         let applied = entry.apply(&mut clock, delta.map(|_, value| Body::New(value)));
+        if count > 0 {
+            self.note_missed_renewals(slot, key, &entry, &received);
+        }
         #[cfg(any(test, feature = "canaries"))]
         let entry = self.canary_dedup(entry);
         let others = entry.dots().any(|dot| Some(dot) != written);
@@ -134,9 +138,6 @@ impl<D: Disk> Core<D> {
                  lists them",
                 self.config.siblings_max
             );
-        }
-        if before > 0 {
-            self.note_missed_renewals(slot, key, &entry);
         }
         self.entry_counts.changed(slot, key, before, &entry);
         // A deleted key leaves no entry. The delete log lets anti-entropy tell a replica which key
