@@ -226,17 +226,20 @@ impl<D: Disk> Coordinator<'_, D> {
         let writes = group.terms.write.is_some();
         // A replica that has not answered may have a longer TTL record.
         let is_confirmed = group.survey.is_majority || !holds(Rule::ExpiryAsksMajority);
-        // A local read hides the value without waiting for another zone.
+        let unconfirmed = unconfirmed_expiry(&job.request.commands.commands, group.terms.options);
+        let is_local = group.terms.options.local;
+        let needs_majority = matches!(unconfirmed, Unconfirmed::Refuse);
+        // As two requests, it hides the value and then writes, without waiting for another zone.
         if has_expired
             && !is_confirmed
+            && is_local
+            && needs_majority
             && group.terms.is_read_and_write
-            && group.terms.options.local
         {
             return Ending::Failed(FailureReason::ExpiryInDoubt);
         }
-        let unconfirmed = unconfirmed_expiry(&job.request.commands.commands, group.terms.options);
         // A local write waits for another zone only if it would be refused otherwise.
-        let stays_near = group.terms.options.local && !matches!(unconfirmed, Unconfirmed::Refuse);
+        let stays_near = is_local && !needs_majority;
         if has_expired
             && writes
             && !is_confirmed

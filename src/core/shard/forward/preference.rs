@@ -1,8 +1,8 @@
 //! Which replica coordinates a routed request, and which ones follow if that cannot.
 //!
-//! All nodes begin with the ring's order. A node skips a replica that is down, stopping or
-//! silent. A replica
-//! that is catching up, read-only or full declines, so that all nodes go on to the same next one.
+//! All nodes begin with the ring's order. A node skips a replica that is down, stopping or silent.
+//! A replica that is catching up, read-only or full declines, so that all nodes go on to the same
+//! next one.
 //!
 //! Invariant: load changes no order. A busy replica still sends messages, and is never silent.
 
