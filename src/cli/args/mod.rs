@@ -319,6 +319,7 @@ mod tests {
         "conditions",
         "conflicts",
         "context",
+        "coordinator",
         "count",
         "cursor",
         "cursor_file",

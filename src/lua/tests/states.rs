@@ -36,7 +36,7 @@ for _, target in ipairs(tables) do
   pcall(function() target.left = "behind" end)
   pcall(function() target[1] = "behind" end)
   for _, change in ipairs(functions) do
-    for _, arguments in ipairs(stores) do pcall(change, target, unpack(arguments)) end
+    for _, arguments in ipairs(stores) do pcall(pcall, change, target, unpack(arguments)) end
   end
 end
 collectgarbage("setpause", 7)
