@@ -47,11 +47,9 @@ count() {
     local reply
     counted=$((counted + 2))
     at "$1" counter add hits >/dev/null
-    exec 3<>"/dev/tcp/127.0.0.1/${PORT[$1]}"
-    printf 'AUTH %s\r\nSET s 1\r\nEXPIRE s 99\r\nSET s 2 KEEPTTL GET\r\nDEL s\r\nINCR hits\r\nQUIT\r\n' "$(cat writer)" >&3
-    reply=$(tr -d '\r' <&3 | xargs)
-    exec 3>&-
-    expect "Redis commands" "+OK +OK :1 \$1 1 :1 :$counted +OK" echo "$reply"
+    reply=$(printf '%s\n' 'SET s 1' 'EXPIRE s 99' 'SET s 2 KEEPTTL GET' 'DEL s' 'INCR hits' |
+        REDISCLI_AUTH=$(cat writer) redis-cli --tls --insecure -p "${PORT[$1]}" | xargs)
+    expect "Redis commands" "OK 1 1 1 $counted" echo "$reply"
 }
 
 # check ROUND
@@ -73,9 +71,10 @@ check() {
 # says PEER TEXT: checks that the new release's doctor prints this.
 says() { "$NEW" --endpoint "127.0.0.1:${PORT[$1]}" doctor -o json | grep -- "$2"; }
 is_switched() { ! says "$1" 'older-release\|protocol-held\|switch-waits' && sees_up "$1" 3; }
-# refuses COMMAND ...: checks that the old release fails after the protocol was switched.
+# refuses COMMAND ...: checks that the old release fails after the protocol was switched. Where it reads
+# the ring before the directory's format, it fails on the ring's protocol.
 refuses() {
-    if timeout 20 "$OLD" "$@" >refused.log 2>&1 || ! grep -q "use a later release\|of another version" refused.log; then
+    if timeout 20 "$OLD" "$@" >refused.log 2>&1 || ! grep -q "use a later release\|of another version\|ring is none" refused.log; then
         echo "the old release did not refuse: $*" >&2
         cat refused.log >&2
         exit 1
