@@ -30,6 +30,12 @@ impl<D: Disk> Execution<'_, D> {
         if writes == 0 {
             return Ok(false);
         }
+        // A trial would find the same, but only after as much work as the limit allows.
+        let named: usize =
+            commands.iter().filter(|it| it.writes()).map(|it| it.names().count()).sum();
+        if writes > 1 && named > self.core.config.members_per_transaction {
+            return Err(Stop::TooLarge);
+        }
         // Building the order of a large sorted set takes many steps, so it comes first.
         self.prepare_order()?;
         let Cost { entries, bytes } = self.cost()?;
