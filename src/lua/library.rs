@@ -3,15 +3,17 @@
 //! Invariant: none of them calls back into Lua, so a script cannot nest their stack frames.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
-use mlua::{Lua, MultiValue, Scope, Table, Value};
+use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Scope, Table, Value};
 use sha1::Sha1;
 
-use super::errors::{coded, is_coded, message, of_function};
+use super::errors::{coded, is_coded, message, of_function, script_line};
 use super::meter::Meter;
 use super::strings::Strings;
 use super::values;
 use crate::resp::{RedisCall, ScriptValue};
+use crate::wire::ScriptBudget;
 
 /// The steps that a Redis command counts as, apart from its arguments and its reply.
 const CALL_STEPS: u64 = 50;
@@ -23,13 +25,89 @@ pub(super) fn sha1_hex(bytes: &[u8]) -> String {
     Sha1::from(bytes).digest().to_string()
 }
 
-/// The table that `begin_run` of `sandbox.lua` is called with.
-pub(super) fn host<'scope>(
+/// What the functions of a Lua state know about its current run.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) meter: Meter,
+    /// The state of `math.random`.
+    random: Cell<u64>,
+    /// The script's line at its last error.
+    pub(super) line: Cell<Option<usize>>,
+}
+
+impl Run {
+    pub(super) fn new(budget: ScriptBudget) -> Self {
+        Run { meter: Meter::start(budget), random: Cell::default(), line: Cell::default() }
+    }
+
+    /// Forgets the previous run.
+    pub(super) fn begin(&self, budget: ScriptBudget) {
+        self.meter.restart(budget);
+        self.random.set(rand::random());
+        self.line.set(None);
+    }
+}
+
+/// Makes a function that lasts as long as its Lua state.
+fn function<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
+    run: &Rc<Run>,
+    body: impl Fn(&Lua, &Run, A) -> mlua::Result<R> + 'static,
+) -> mlua::Result<Function> {
+    let run = Rc::clone(run);
+    lua.create_function(move |lua, arguments| body(lua, &run, arguments))
+}
+
+/// The table that `sandbox.lua` is called with.
+pub(super) fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
+    let search = function(lua, run, |lua, Run { meter, .. }, (subject, pattern, from, usage)| {
+        Strings { lua, meter }.search(subject, pattern, from, usage)
+    })?;
+    let substitute =
+        function(lua, run, |lua, Run { meter, .. }, (subject, pattern, with, most)| {
+            Strings { lua, meter }.substitute(subject, pattern, with, most)
+        })?;
+    let repeat = function(lua, run, |lua, Run { meter, .. }, (part, count)| {
+        Strings { lua, meter }.repeat(part, count)
+    })?;
+    let error_line =
+        function(lua, run, |lua, Run { meter, .. }, text| Strings { lua, meter }.error_line(text))?;
+    let fail = function(lua, run, |lua, run, (text, name): (Value, Option<String>)| {
+        run.meter.check_caught(&text)?;
+        let text = lua.coerce_string(text)?.map(|text| text.to_string_lossy());
+        Err::<(), _>(of_function(lua, &text.unwrap_or_default(), &name.unwrap_or_default()))
+    })?;
+    let note_refusal = function(lua, run, |_, run, ()| {
+        run.meter.note_refusal();
+        Ok(())
+    })?;
+    lua.create_table_from([
+        ("sha1hex", function(lua, run, |lua, run, all| sha1hex(lua, &run.meter, all))?),
+        ("caught", function(lua, run, |lua, run, error| caught(lua, &run.meter, error))?),
+        ("random", function(lua, run, |_, run, seed| Ok(random(&run.random, seed)))?),
+        ("search", search),
+        ("substitute", substitute),
+        ("rep", repeat),
+        ("error_line", error_line),
+        ("fail", fail),
+        ("note_refusal", note_refusal),
+    ])
+}
+
+/// The handler of a script's errors, which notes their line.
+pub(super) fn note_line(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Function> {
+    function(lua, run, |lua, run, error: Value| {
+        run.line.set(script_line(lua));
+        Ok(error)
+    })
+}
+
+/// `redis.call` and `redis.pcall`, which last for one run.
+pub(super) fn commands<'scope>(
     scope: &'scope Scope<'scope, '_>,
     meter: &'scope Meter,
     call: &'scope RefCell<&mut RedisCall<'_>>,
-) -> mlua::Result<Table> {
+) -> mlua::Result<(Function, Function)> {
     let command = |raises: bool| {
         scope.create_function(move |lua, arguments| {
             let reply = run_command(meter, call, arguments)?;
@@ -42,39 +120,7 @@ pub(super) fn host<'scope>(
             }
         })
     };
-    let search = scope.create_function(move |lua, (subject, pattern, from, usage)| {
-        Strings { lua, meter }.search(subject, pattern, from, usage)
-    })?;
-    let substitute = scope.create_function(move |lua, (subject, pattern, template, most)| {
-        Strings { lua, meter }.substitute(subject, pattern, template, most)
-    })?;
-    let repeat = scope
-        .create_function(move |lua, (part, count)| Strings { lua, meter }.repeat(part, count))?;
-    let error_line =
-        scope.create_function(move |lua, text| Strings { lua, meter }.error_line(text))?;
-    let fail = scope.create_function(move |lua, (text, name): (Value, Option<String>)| {
-        meter.check_caught(&text)?;
-        let text = lua.coerce_string(text)?.map(|text| text.to_string_lossy());
-        Err::<(), _>(of_function(lua, &text.unwrap_or_default(), &name.unwrap_or_default()))
-    })?;
-    let note_refusal = scope.create_function(move |_, ()| {
-        meter.note_refusal();
-        Ok(())
-    })?;
-    let state = Cell::new(rand::random());
-    lua.create_table_from([
-        ("call", command(true)?),
-        ("pcall", command(false)?),
-        ("sha1hex", scope.create_function(move |lua, arguments| sha1hex(lua, meter, arguments))?),
-        ("caught", scope.create_function(move |lua, error| caught(lua, meter, error))?),
-        ("random", scope.create_function(move |_, seed| Ok(random(&state, seed)))?),
-        ("search", search),
-        ("substitute", substitute),
-        ("rep", repeat),
-        ("error_line", error_line),
-        ("fail", fail),
-        ("note_refusal", note_refusal),
-    ])
+    Ok((command(true)?, command(false)?))
 }
 
 /// Seeds or advances the generator, and returns a fraction below 1. It is `lrand48` of POSIX, so a

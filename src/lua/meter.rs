@@ -15,7 +15,7 @@ use crate::wire::{ScriptBudget, ScriptFailure};
 pub(super) struct Meter {
     steps: Cell<u64>,
     reply_bytes: Cell<usize>,
-    time: Duration,
+    time: Cell<Duration>,
     cpu_at_start: Cell<Duration>,
     /// The earliest moment at which the time can be used up. Reading the CPU time is a system call,
     /// so it is not read before.
@@ -42,7 +42,7 @@ impl Meter {
         Meter {
             steps: budget.steps.into(),
             reply_bytes: budget.reply_bytes.into(),
-            time: budget.time,
+            time: budget.time.into(),
             cpu_at_start: cpu_time().into(),
             next_check: (Instant::now() + budget.time).into(),
             failure: None.into(),
@@ -50,14 +50,20 @@ impl Meter {
         }
     }
 
-    /// Forgets the time so far. Preparing a Lua state costs the same for all scripts, and must not
-    /// make them count as slow on a slow machine.
-    pub(super) fn restart_clock(&self) {
+    /// Begins another run.
+    pub(super) fn restart(&self, budget: ScriptBudget) {
+        self.steps.set(budget.steps);
+        self.reply_bytes.set(budget.reply_bytes);
+        self.time.set(budget.time);
         self.cpu_at_start.set(cpu_time());
+        self.next_check.set(Instant::now() + budget.time);
+        self.failure.set(None);
+        self.has_met_refusal.set(false);
     }
 
     pub(super) fn left(&self) -> ScriptBudget {
-        let time = self.time.saturating_sub(cpu_time().saturating_sub(self.cpu_at_start.get()));
+        let time =
+            self.time.get().saturating_sub(cpu_time().saturating_sub(self.cpu_at_start.get()));
         ScriptBudget { steps: self.steps.get(), time, reply_bytes: self.reply_bytes.get() }
     }
 

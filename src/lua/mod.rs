@@ -18,9 +18,10 @@ mod strings;
 mod tests;
 mod values;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
+use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, StdLib, Value, VmState};
 
 use crate::resp::{Interpreter, Program, RedisCall, ScriptValue};
@@ -33,7 +34,7 @@ use states::{Sandbox, new_state};
 /// long string takes milliseconds.
 const HOOK_STEPS: u32 = 4;
 /// The steps that preparing a Lua state counts as.
-const START_STEPS: u64 = 1_000;
+const START_STEPS: u64 = 200;
 /// How many bytes are compiled between two checks of the time. Some sources take quadratic time.
 const SOURCE_PIECE: usize = 256;
 /// The first byte of bytecode.
@@ -54,8 +55,11 @@ impl Interpreter for Lua51 {
         budget: &mut ScriptBudget,
     ) -> Result<Option<String>, ScriptFailure> {
         let meter = Meter::start(*budget);
-        let compiled =
-            new_state(StdLib::NONE).and_then(|lua| compile(&lua, &meter, source).map(drop));
+        let compiled = new_state(StdLib::NONE).and_then(|lua| {
+            // Building a state costs the same for all scripts, and must not make one count as slow.
+            meter.restart(*budget);
+            compile(&lua, &meter, source).map(drop)
+        });
         *budget = meter.left();
         meter.failure().map_or(Ok(compiled.err().map(|error| errors::of_compiler(&error))), Err)
     }
@@ -66,14 +70,15 @@ impl Interpreter for Lua51 {
         budget: &mut ScriptBudget,
         call: &mut RedisCall<'_>,
     ) -> Result<ScriptValue, ScriptFailure> {
-        let meter = Rc::new(Meter::start(*budget));
-        let sandbox = meter.take(START_STEPS).and_then(|()| Sandbox::take(program.bucket));
-        let ended = sandbox.and_then(|sandbox| {
-            self.run_metered(&sandbox, program, &meter, call).map(|value| (value, sandbox))
-        });
+        // Building a sandbox can only fail for lack of memory.
+        let sandbox = Sandbox::take(program.bucket, *budget).map_err(|_| ScriptFailure::Memory)?;
+        let run = Rc::clone(&sandbox.run);
+        let meter = &run.meter;
+        let ended =
+            meter.take(START_STEPS).and_then(|()| self.run_metered(&sandbox, program, call));
         *budget = meter.left();
         let value = match ended {
-            Ok((value, sandbox)) => {
+            Ok(value) => {
                 if meter.failure().is_none() {
                     sandbox.keep();
                 }
@@ -98,15 +103,15 @@ impl Interpreter for Lua51 {
 impl Lua51 {
     fn run_metered(
         &self,
-        Sandbox { lua, globals, begin_run, .. }: &Sandbox,
+        Sandbox { lua, globals, begin_run, note_line, run, .. }: &Sandbox,
         program: Program<'_>,
-        meter: &Rc<Meter>,
         call: &mut RedisCall<'_>,
     ) -> mlua::Result<ScriptValue> {
         let xpcall: Function = lua.globals().raw_get("xpcall")?;
-        let (call, line) = (RefCell::new(call), Cell::new(None));
+        let call = RefCell::new(call);
+        let meter = &run.meter;
         let ended: Result<(bool, Value), String> = lua.scope(|scope| {
-            begin_run.call::<()>(library::host(lua, scope, meter, &call)?)?;
+            begin_run.call::<()>(library::commands(scope, meter, &call)?)?;
             let script = match compile(lua, meter, program.source) {
                 Ok(script) => script,
                 Err(error) => return Ok(Err(errors::of_compiler(&error))),
@@ -115,14 +120,10 @@ impl Lua51 {
             globals.raw_set("KEYS", values::strings(lua, meter, program.keys)?)?;
             globals.raw_set("ARGV", values::strings(lua, meter, program.arguments)?)?;
             lua.gc_restart();
-            let note_line = scope.create_function(|lua, error: Value| {
-                line.set(errors::script_line(lua));
-                Ok(error)
-            })?;
-            let meter = Rc::clone(meter);
+            let run = Rc::clone(run);
             lua.set_global_hook(
                 HookTriggers::new().every_nth_instruction(HOOK_STEPS),
-                move |_, _| meter.take(HOOK_STEPS.into()).map(|()| VmState::Continue),
+                move |_, _| run.meter.take(HOOK_STEPS.into()).map(|()| VmState::Continue),
             )?;
             xpcall.call((script, note_line)).map(Ok)
         })?;
@@ -133,14 +134,14 @@ impl Lua51 {
         };
         meter.check_caught(&value)?;
         let (error, digest) = (errors::raised(&value)?, self.digest(program.source));
-        let place = line.get().map(|line| format!(", on @{SCRIPT_NAME}:{line}"));
+        let place = run.line.get().map(|line| format!(", on @{SCRIPT_NAME}:{line}"));
         let error = format!("{error} script: {digest}{}.", place.unwrap_or_default());
         meter.take_reply(error.len())?;
         Ok(ScriptValue::Error(error))
     }
 }
 
-/// Compiles a script, whose time begins here. Bytecode is refused, because Lua does not verify it.
+/// Compiles a script. Bytecode is refused, because Lua does not verify it.
 fn compile(lua: &Lua, meter: &Meter, source: &[u8]) -> mlua::Result<Function> {
     // The line feed after the flags stays, so that the lines keep their numbers.
     let flags = source.starts_with(b"#!").then(|| source.iter().position(|byte| *byte == b'\n'));
@@ -148,9 +149,15 @@ fn compile(lua: &Lua, meter: &Meter, source: &[u8]) -> mlua::Result<Function> {
     if source.first() == Some(&BYTECODE_MARK) {
         return Err(mlua::Error::runtime("attempt to load a binary chunk"));
     }
+    // A short source needs no checks of the time. Its errors are worded below.
+    if source.len() <= SOURCE_PIECE {
+        let chunk = lua.load(source).set_name(format!("@{SCRIPT_NAME}")).set_mode(ChunkMode::Text);
+        if let Ok(script) = chunk.into_function() {
+            return Ok(script);
+        }
+    }
     let load: Function = lua.globals().raw_get("load")?;
     let mut pieces = source.chunks(SOURCE_PIECE);
-    meter.restart_clock();
     let (script, error): (Option<Function>, Value) = lua.scope(|scope| {
         let read = scope.create_function_mut(|lua, ()| {
             meter.take(0)?;

@@ -9,17 +9,18 @@
 -- CVE-2025-46817 (an overflow in `unpack`) and CVE-2025-46819 (an overflow in the lexer, by a huge
 -- source). So scripts must never get `load`, `loadstring` or the original `unpack`.
 
--- The functions of `library.rs`, which each run brings anew.
-local host, caught, fail, note_refusal, search
+-- The functions of `library.rs`.
+local host = ...
+local caught, fail, note_refusal, search = host.caught, host.fail, host.note_refusal, host.search
 local error, pcall, select, tonumber, tostring, type = error, pcall, select, tonumber, tostring, type
 local next, pairs, rawget, rawset, unpack = next, pairs, rawget, rawset, unpack
-local getmetatable, setmetatable, collectgarbage = getmetatable, setmetatable, collectgarbage
+local getmetatable, setmetatable, collectgarbage, gcinfo = getmetatable, setmetatable, collectgarbage, gcinfo
 local abs, floor, max, min, modf, random = math.abs, math.floor, math.max, math.min, math.modf, math.random
 local concat, insert, remove, sort = table.concat, table.insert, table.remove, table.sort
 local format, sub = string.format, string.sub
 
 local globals = {
-  _VERSION = _VERSION, assert = assert, error = error, gcinfo = gcinfo, ipairs = ipairs,
+  _VERSION = _VERSION, assert = assert, error = error, ipairs = ipairs,
   rawequal = rawequal, select = select, tonumber = tonumber, tostring = tostring, type = type,
 }
 
@@ -143,7 +144,7 @@ end
 -- The garbage collector. Its pace is only remembered, because a script could otherwise ask for a
 -- full collection at each allocation.
 
-local pace
+local pace, has_old_garbage
 
 local function collect(kibibytes)
   for _ = 0, kibibytes, 4 do
@@ -152,7 +153,25 @@ local function collect(kibibytes)
   return false
 end
 
+local function collect_all()
+  -- The first cycle may have begun before the latest objects became garbage.
+  collect(2 ^ 32)
+  collect(2 ^ 32)
+end
+
+-- The collector's figures must say nothing about earlier runs.
+local function collect_old_garbage()
+  if has_old_garbage then collect_all() end
+  has_old_garbage = false
+end
+
+function globals.gcinfo()
+  collect_old_garbage()
+  return gcinfo()
+end
+
 function globals.collectgarbage(...)
+  collect_old_garbage()
   local option, amount = ...
   -- C would ignore what follows a zero byte.
   option = option == nil and "collect" or select(3, search(text("collectgarbage", 1, ...), "^(%Z*)", 1, "match"))
@@ -162,9 +181,7 @@ function globals.collectgarbage(...)
   amount = amount == nil and 0 or integer("collectgarbage", 2, ...)
   if option == "step" then return collect(amount % 2 ^ 32) end
   if option == "collect" then
-    -- The first cycle may have begun before the latest objects became garbage.
-    collect(2 ^ 32)
-    collect(2 ^ 32)
+    collect_all()
     return 0
   end
   local before = pace[option]
@@ -399,7 +416,7 @@ end
 
 local function raise(message) error({ err = "ERR " .. message }) end
 
-local redis = { LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3 }
+local redis = { LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3, sha1hex = host.sha1hex }
 
 function redis.status_reply(...)
   return is_one_string(...) and { ok = ... } or { err = WRONG_ARGUMENTS }
@@ -455,11 +472,9 @@ globals._G = read_only(setmetatable(globals, { __index = missing_global }))
 shown_metatables[globals._G] = read_only({ __index = missing_global })
 getmetatable("").__metatable = read_only({ __index = globals.string })
 
-local function begin_run(functions)
-  host = functions
-  caught, fail, note_refusal, search = host.caught, host.fail, host.note_refusal, host.search
-  redis.call, redis.pcall, redis.sha1hex = host.call, host.pcall, host.sha1hex
-  pace = { setpause = 200, setstepmul = 200 }
+local function begin_run(call, protected_call)
+  redis.call, redis.pcall = call, protected_call
+  pace, has_old_garbage = { setpause = 200, setstepmul = 200 }, true
 end
 
 return globals, begin_run

@@ -1,22 +1,27 @@
 //! The Lua states that a thread keeps between runs, because building a sandbox costs several times
 //! as much as a short script.
 //!
-//! Invariant: a state serves one bucket, and is kept only if a full collection has freed all that
-//! its run allocated. Not here: what keeps a script from changing the sandbox (`sandbox.lua`).
+//! Invariant: a state serves one bucket, and a kept one has little garbage and nothing else of its
+//! runs. Not here: what keeps a script from changing the sandbox or measuring that garbage
+//! (`sandbox.lua`).
 
 use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::OnceLock;
 
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
 
-use crate::wire::SCRIPT_MEMORY_MAX;
+use super::library::{self, Run};
+use crate::wire::{SCRIPT_MEMORY_MAX, ScriptBudget};
 
 /// The most buckets for which a thread keeps a state.
 const KEPT_MAX: usize = 8;
 /// How many more bytes than a new one a kept state may have. Lua's stack and its table of strings
 /// shrink slowly.
 const GROWTH_MAX: usize = 32 << 10;
+/// The same with garbage. A full collection takes longer than a short script, so several share one.
+const GARBAGE_MAX: usize = 128 << 10;
 
 thread_local! {
     /// The states of this thread, with the one that ran last at the end.
@@ -27,8 +32,10 @@ thread_local! {
 pub(super) struct Sandbox {
     /// The table behind the `_G` of scripts.
     pub(super) globals: Table,
-    /// Takes the functions of `library`, and resets what the previous run may have changed.
+    /// Takes [`library::commands`], and resets what the previous run may have changed.
     pub(super) begin_run: Function,
+    pub(super) note_line: Function,
+    pub(super) run: Rc<Run>,
     pub(super) lua: Lua,
     bucket: String,
     bytes_when_new: usize,
@@ -56,23 +63,30 @@ fn load_sandbox(lua: &Lua) -> mlua::Result<Function> {
 }
 
 impl Sandbox {
-    /// Takes this thread's state for a bucket, or builds one. Its collector is stopped.
-    pub(super) fn take(bucket: &str) -> mlua::Result<Self> {
+    /// Takes this thread's state for a bucket, or builds one. Its collector is stopped. The time of
+    /// the run begins afterwards, so that no script counts as slow because its state is new.
+    pub(super) fn take(bucket: &str, budget: ScriptBudget) -> mlua::Result<Self> {
         let kept = KEPT.with_borrow_mut(|kept| {
             kept.iter().position(|it| it.bucket == bucket).map(|at| kept.remove(at))
         });
-        if let Some(sandbox) = kept {
-            return Ok(sandbox);
-        }
+        let sandbox = kept.map_or_else(|| Sandbox::new(bucket, budget), Ok)?;
+        sandbox.run.begin(budget);
+        Ok(sandbox)
+    }
+
+    fn new(bucket: &str, budget: ScriptBudget) -> mlua::Result<Self> {
         let lua = new_state(StdLib::STRING | StdLib::TABLE | StdLib::MATH)?;
-        let (globals, begin_run) = load_sandbox(&lua)?.call(())?;
+        let run = Rc::new(Run::new(budget));
+        let (globals, begin_run) = load_sandbox(&lua)?.call(library::host(&lua, &run)?)?;
+        let note_line = library::note_line(&lua, &run)?;
         let bytes_when_new = lua.used_memory();
-        Ok(Sandbox { globals, begin_run, lua, bucket: bucket.to_owned(), bytes_when_new })
+        let bucket = bucket.to_owned();
+        Ok(Sandbox { globals, begin_run, note_line, run, lua, bucket, bytes_when_new })
     }
 
     /// Keeps the state for the next run in its bucket, unless it cannot be cleaned.
     pub(super) fn keep(self) {
-        if self.clean().is_err() || self.lua.used_memory() > self.bytes_when_new + GROWTH_MAX {
+        if !self.clean().is_ok_and(|is_small| is_small) {
             return;
         }
         KEPT.with_borrow_mut(|kept| {
@@ -83,15 +97,20 @@ impl Sandbox {
         });
     }
 
-    fn clean(&self) -> mlua::Result<()> {
+    /// Removes what a run has left, and returns whether the state is small enough to be kept.
+    fn clean(&self) -> mlua::Result<bool> {
         self.lua.remove_hook();
         self.lua.remove_global_hook();
         self.globals.raw_set("KEYS", Value::Nil)?;
         self.globals.raw_set("ARGV", Value::Nil)?;
-        self.lua.gc_collect()?;
-        // A collection starts the collector again.
+        let growth = || self.lua.used_memory().saturating_sub(self.bytes_when_new);
+        let collects = growth() > GARBAGE_MAX;
+        if collects {
+            self.lua.gc_collect()?;
+        }
+        // This comes last, because a collection starts the collector again.
         self.lua.gc_stop();
-        Ok(())
+        Ok(!collects || growth() <= GROWTH_MAX)
     }
 }
 

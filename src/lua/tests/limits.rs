@@ -15,10 +15,10 @@ fn run_without_time_limit(source: &str) -> Outcome {
 #[test]
 fn each_limit_allows_what_is_just_below_it() {
     let table = [
-        ("for i = 1, SIZE do end", 998_990, 999_010, Steps),
+        ("for i = 1, SIZE do end", 999_790, 999_810, Steps),
         // Each round has a command with one argument, and four instructions.
-        ("local call = redis.call for i = 1, SIZE do call('null') end", 18_160, 18_170, Steps),
-        ("string.find(('a'):rep(SIZE), 'b')", 998_000, 999_000, Steps),
+        ("local call = redis.call for i = 1, SIZE do call('null') end", 18_175, 18_185, Steps),
+        ("string.find(('a'):rep(SIZE), 'b')", 998_800, 999_800, Steps),
         // The libraries take a part of the memory.
         ("local s = ('x'):rep(SIZE)", (8 << 20) - (256 << 10), 8 << 20, Memory),
         ("return ('x'):rep(SIZE)", (4 << 20) - 32, (4 << 20) - 31, Reply),

@@ -79,6 +79,22 @@ fn the_memory_of_a_run_is_freed_before_the_next() {
 }
 
 #[test]
+fn a_script_cannot_measure_the_garbage_of_the_previous_one() {
+    for measure in ["return gcinfo()", "return collectgarbage('count')"] {
+        let kibibytes_after = |bytes: usize| {
+            let garbage = run_in("default", "return 1", &vec![b'x'; bytes]);
+            assert_eq!(garbage, Ok(Integer(1)));
+            match run_in("default", measure, b"") {
+                Ok(Integer(kibibytes)) => kibibytes,
+                other => panic!("{other:?}"),
+            }
+        };
+        let after_little = kibibytes_after(1);
+        assert!(kibibytes_after(60_000) <= after_little + 2);
+    }
+}
+
+#[test]
 fn a_state_serves_one_bucket_and_is_dropped_after_a_failure() {
     let buckets = Vec::from_iter((0..10).map(|number| format!("b{number}")));
     buckets.iter().for_each(|bucket| assert_eq!(run_in(bucket, "return 1", b""), Ok(Integer(1))));
