@@ -247,7 +247,7 @@ impl<D: Disk> Shard<D> {
                 let fits = value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
                 if *basis == Basis::Overwrite
                     && fits
-                    && core.store.is_typed(head.token, key.as_bytes())
+                    && core.has_subkeys_to_overwrite(head.token, key)
                 {
                     let deadline = core.now.elapsed + core.config.timeout(*timeout_ms);
                     return self

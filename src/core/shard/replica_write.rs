@@ -52,7 +52,7 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     }
     // An empty set of uncovered values says that the key has more than this replica can name. The
     // coordinator then repeats the overwrite as a command.
-    if overwrites && core.store.is_typed(head.token, key.as_bytes()) && holds(Rule::ReportSubkeys) {
+    if overwrites && core.has_subkeys_to_overwrite(head.token, &key) && holds(Rule::ReportSubkeys) {
         let message = PeerMessage::StoredBeside(DotSet::EMPTY);
         return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
     }

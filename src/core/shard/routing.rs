@@ -277,6 +277,9 @@ impl<D: Disk> Shard<D> {
             self.look_for_actors_to_retire();
             return self.hints.deliver_all(&mut self.core);
         };
+        if before.peers.keys().any(|member| !before.is_up(*member)) {
+            self.core.last_outage = Some(self.core.now.elapsed);
+        }
         // A member that went down will not answer, so no request may wait for it any longer.
         let went_down = |number: &MemberNumber| before.is_up(*number) && !self.core.is_up(*number);
         let lost: Vec<MemberNumber> = before.peers.keys().copied().filter(went_down).collect();

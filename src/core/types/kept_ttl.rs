@@ -11,7 +11,7 @@
 //! | 24 | a constant |
 //! | 32 | how many milliseconds before this value the last one without `KEEPTTL` was written |
 //! | 48 | the last change of the TTL that the value includes: a hash of its actor, and its counter |
-//! | 24 | a hash of the value's own dot, because readers are shown one value for each operation ID |
+//! | 24 | a hash of the value's own dot, or a counter, because readers are shown one value for each operation ID |
 
 use std::hash::Hasher;
 
@@ -126,9 +126,14 @@ impl KeptTtl {
 
     /// The operation ID of the value with this dot and timestamp, which keeps this TTL.
     pub fn operation(self, dot: Dot, stamp: u64) -> u128 {
+        self.operation_ending_in(hash_of(&[dot.actor.bits(), dot.counter]), stamp)
+    }
+
+    /// The same for a write that has no dot yet. The lowest bits of `unique` take its place.
+    pub fn operation_ending_in(self, unique: u64, stamp: u64) -> u128 {
         let age = u32::try_from(stamp.saturating_sub(self.since_ms)).unwrap_or(u32::MAX);
         let change = self.last_change.unwrap_or(ShortDot { actor: 0, counter: 0 });
-        let own = hash_of(&[dot.actor.bits(), dot.counter]) % (1 << COUNTER_SHIFT);
+        let own = unique % (1 << COUNTER_SHIFT);
         MARK << MARK_SHIFT
             | u128::from(age) << AGE_SHIFT
             | u128::from(change.actor) << ACTOR_SHIFT

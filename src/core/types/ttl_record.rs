@@ -8,16 +8,16 @@
 //!    was written before the TTL record's end or was seen by its writer.
 //! 2. A value expires with the longest TTL record that reaches it, or else at its own deadline.
 //!
-//! The renewal of a plain number becomes a TTL record when it ends. A node that has seen the
-//! renewal may begin a new counter without having seen that record. So it reaches only the runs
-//! whose [`base`](base_of) is that number.
+//! The renewal of a plain value becomes a TTL record when it ends, if a late increment or `KEEPTTL`
+//! may need it. A node that has seen the renewal may begin a new counter without having seen that
+//! record. So it reaches only the runs whose [`base`](base_of) is that value.
 //!
 //! A TTL record is stored as a value with the key's TTL, whose bytes are [`TtlRecord::began`] as a
-//! little-endian u64.
+//! little-endian u64. If it was a renewal, the dot of that follows.
 
 use bytes::Bytes;
 
-use crate::causality::{Dot, DotSet, Entry, Meta, Renewal, Value, later};
+use crate::causality::{Actor, Dot, DotSet, Entry, Meta, Renewal, Value, later};
 use crate::rules::{Rule, holds};
 
 /// One change of a key's TTL. Times are milliseconds since 1970.
@@ -61,6 +61,17 @@ impl TtlRecord {
             seen: renewal.context.clone(),
             base: 0,
         }
+    }
+
+    /// The bytes of the TTL record that takes the place of an ended renewal.
+    pub fn bytes_of_renewal((dot, renewal): &(Dot, Renewal)) -> Bytes {
+        [renewal.began, dot.actor.bits(), dot.counter].map(u64::to_le_bytes).concat().into()
+    }
+
+    /// The dot of the renewal whose place a stored TTL record has taken, if any.
+    pub fn renewal_in(value: &Value) -> Option<Dot> {
+        let [_, actor, counter] = value.bytes.as_chunks().0 else { return None };
+        Some(Dot::new(Actor::from_bits(u64::from_le_bytes(*actor)), u64::from_le_bytes(*counter)))
     }
 
     /// Whether the TTL record has ended at this time.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::types::Subkey;
+use ringdove::types::{Subkey, TtlRecord};
 use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
 
 use crate::calls::TypedKey;
@@ -109,6 +109,8 @@ impl Observer {
         match history.by_operation(value.meta.operation) {
             None if *key == Subkey::marks_of(slot) => {}
             None if self.is_typed(key) => {}
+            // The ended renewal of a plain value is kept for a while.
+            None if Subkey::of(key).is_some() && TtlRecord::renewal_in(value).is_some() => {}
             Some(op) => self.minted(history, slot, dot, op),
             None => {
                 let what = format!("dot {dot} of {key} names an operation nobody asked for");

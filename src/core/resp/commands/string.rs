@@ -25,7 +25,7 @@ use crate::resp::reply::Reply;
 use crate::resp::step::{
     self, Settings, Step, StepResult, newest, number, read, syntax, value, written, wrong_arity,
 };
-use crate::types::{Content, DataType, Decimal, Score};
+use crate::types::{Content, DataType, Decimal, KeptTtl, Score};
 use crate::wire::{
     self, Basis, Command, CommandResult, Condition, FailureReason, GetReply, Increment, Renew,
     Request, Response,
@@ -70,10 +70,14 @@ fn read_then_set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     read_first(settings, arguments, plan_set, move |got, settings| {
         let reply = if get { step::value(&got)? } else { Reply::OK };
         let old = last_to_expire(&got)?;
-        // With `GET`, replace only what was read: a value that the reply does not report must
-        // not be lost.
-        let basis = if get { seen(&got) } else { Basis::Overwrite };
-        let put = settings.put(key, Some(value), basis);
+        let kept = old.filter(|_| expiry == Expiry::Kept && settings.reads_at_coordinator());
+        // Replace only what was read. With `GET`, a value that the reply does not report must not
+        // be lost. With `KEEPTTL`, a change of the TTL must not count as seen.
+        let basis = if get || kept.is_some() { seen(&got) } else { Basis::Overwrite };
+        let mut put = settings.put(key, Some(value), basis);
+        if let Some(kept) = kept.map(KeptTtl::of_value) {
+            put.put.operation = kept.operation_ending_in(put.put.operation as u64, settings.now_ms);
+        }
         let put = with_expiry(put, expiry, old, settings.now_ms)?;
         Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
     })

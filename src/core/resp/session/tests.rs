@@ -243,6 +243,23 @@ fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
 }
 
 #[test]
+fn a_keepttl_in_two_requests_is_marked_and_replaces_only_what_it_has_read() {
+    let (mut model, _) = with_feature(Feature::Coordinator, false);
+    model.send("SET k v KEEPTTL");
+    let refusal = wire::FailureReason::NoReplicaReachable { level: wire::Level::Quorum };
+    let Response::GetReply(reply) = got(Some("old".into())) else { panic!("no reply") };
+    let reply = GetReply { context: "token".into(), ..reply };
+    for answer in [Response::Failure(refusal), Response::GetReply(reply)] {
+        let (number, _) = model.in_flight.pop().expect("a request");
+        model.session.answer(number, answer, 0, &mut model.in_flight, &mut model.out);
+    }
+    let Some((_, wire::Request::Put(write))) = model.in_flight.pop() else { panic!("no write") };
+    assert_eq!(write.put.basis, wire::Basis::Context("token".into()));
+    let meta = Meta { operation: write.put.operation, ..Meta::default() };
+    assert!(crate::types::KeptTtl::named_by(&meta).is_some());
+}
+
+#[test]
 fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
     let (mut model, keys) = with_feature(Feature::Renewals, false);
     model.send(&format!("EXPIRE {} 10", keys[0]));

@@ -76,6 +76,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) ready: VecDeque<Ready>,
     /// The renewals that the current step has found to be missing (`local_replica::kept_ttl`).
     pub(super) missed_renewals: Vec<(Key, Renewal)>,
+    /// When the last view was replaced in which a member was down.
+    pub(super) last_outage: Option<Duration>,
     pub(super) entry_counts: EntryCounts,
     pub(super) orders: orders::Orders,
     pub(super) listeners: changes::Listeners,
@@ -140,6 +142,7 @@ impl<D: Disk> Core<D> {
             loads: Loads::default(),
             ready: VecDeque::new(),
             missed_renewals: Vec::new(),
+            last_outage: None,
             entry_counts: EntryCounts::of(&store),
             orders: orders::Orders::default(),
             listeners: changes::Listeners::default(),

@@ -11,7 +11,7 @@
 //! that has all that its writer had seen.
 
 use super::{Execution, Hidden, Progress, Stop, Visible};
-use crate::causality::{Delta, Dot, Entry, Meta, Value, later};
+use crate::causality::{Delta, Dot, Entry, Meta, Renewal, Value, later};
 use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
@@ -95,6 +95,7 @@ impl<D: Disk> Execution<'_, D> {
         let has_only_ttl_record =
             self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
         Ok(has_only_ttl_record && !self.unused_ttl_records()?.is_empty()
+            || !self.renewals_of_kept_values()?.is_empty()
             || !self.expired_plain_values().is_empty()
             || self.ttl_records_if_due()?.is_some())
     }
@@ -178,45 +179,52 @@ impl<D: Disk> Execution<'_, D> {
         }
         *progress = Progress::default();
         // This comes first, because it may save a value whose own deadline has passed.
-        self.pass_ttl_to_kept_values()?;
+        for renewal in self.renewals_of_kept_values()? {
+            let renewals = [(self.mint(), renewal)].into_iter().collect();
+            self.apply(self.key.clone(), Delta::renew(renewals));
+        }
         let expired = self.expired_plain_values();
-        self.record_ttl_of_number(&expired)?;
+        self.record_ended_renewal(&expired)?;
         self.delete_values(self.key, &self.entry(self.key), &expired)?;
         self.repeat_outlived_ttl()?;
         self.delete_unused_ttl_records(true)
     }
 
-    /// Passes the TTL records on to the values that have replaced their members with `KEEPTTL`, but
-    /// had not seen them.
-    fn pass_ttl_to_kept_values(&mut self) -> Result<(), Stop> {
-        let has_only_records =
-            self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
+    /// The renewals that pass the TTL records on to the values which were written with `KEEPTTL`,
+    /// but had not seen them.
+    fn renewals_of_kept_values(&mut self) -> Result<Vec<Renewal>, Stop> {
+        if !self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live()) {
+            return Ok(Vec::new());
+        }
         let plain = self.entry(self.key);
-        if !has_only_records || plain.values().is_empty() || !holds(Rule::KeptTtlFollows) {
-            return Ok(());
+        if plain.values().is_empty() || !holds(Rule::KeptTtlFollows) {
+            return Ok(Vec::new());
         }
         let (_, records) = self.stored_ttl_records()?;
-        for (dot, value) in self.shown_values()? {
+        let values = self.shown_values()?;
+        let missed = |(dot, value): &(Dot, Value)| {
             let changes = records.iter().map(|(dot, it)| TtlChange {
-                dot: *dot,
+                dot: TtlRecord::renewal_in(it).unwrap_or(*dot),
                 not_before_ms: it.meta.stamp,
                 deadline: it.meta.expires_at(),
             });
-            let now_ms = self.core.now.wall_ms;
-            if let Some(renewal) =
-                missed_renewal((dot, &value.meta), plain.renewals(), changes, now_ms)
-            {
-                let renewals = [(self.mint(), renewal)].into_iter().collect();
-                self.apply(self.key.clone(), Delta::renew(renewals));
-            }
-        }
-        Ok(())
+            missed_renewal((*dot, &value.meta), plain.renewals(), changes, self.core.now.wall_ms)
+        };
+        Ok(values.iter().filter_map(missed).collect())
     }
 
-    /// Keeps the renewal of an expired number as a TTL record, because the first increment of that
-    /// number may still be on its way.
-    fn record_ttl_of_number(&mut self, expired: &[Dot]) -> Result<(), Stop> {
-        if expired.is_empty() || self.collection().is_some_and(|it| it.has_ttl_record()) {
+    /// Keeps the renewal of an expired value as a TTL record, if a write that has missed it may
+    /// still be on its way.
+    fn record_ended_renewal(&mut self, expired: &[Dot]) -> Result<(), Stop> {
+        if expired.is_empty() {
+            return Ok(());
+        }
+        // The ended renewal of an earlier value may still be there, and says nothing about these.
+        let serves = |(_, record): &(Dot, Value)| {
+            TtlRecord::renewal_in(record).is_none()
+                || expired.iter().any(|dot| record.meta.operation == base_of(*dot))
+        };
+        if self.stored_ttl_records()?.1.iter().any(serves) {
             return Ok(());
         }
         let plain = self.entry(self.key);
@@ -224,19 +232,18 @@ impl<D: Disk> Execution<'_, D> {
             let longest = plain.renewals().of(dot).max_by_key(|(_, it)| it.deadline);
             let is_stored = |pointer: &&ValuePointer| self.scratch_value(**pointer).is_none();
             let pointer = plain.value(dot).filter(is_stored).copied();
-            if let Some((_, renewal)) = longest
-                && pointer.is_some_and(|pointer| self.core.is_number(pointer))
+            if let Some(ended) = longest
+                && self.core.needs_ended_renewal(self.token.slot(), &ended.1, pointer)
             {
-                let record = TtlRecord::of_renewal(renewal);
+                let record = TtlRecord::of_renewal(&ended.1);
                 let key = Subkey::ttl_record().key(self.key);
-                let bytes = TtlRecords::default().next(record.began);
                 let meta = Meta {
                     operation: base_of(dot),
                     stamp: record.began,
                     ttl_ms: record.deadline.map(|at| at.saturating_sub(record.began)),
                     ..self.meta(None, record.seen)
                 };
-                self.write_with(key, Value { meta, bytes });
+                self.write_with(key, Value { meta, bytes: TtlRecord::bytes_of_renewal(ended) });
                 break;
             }
         }

@@ -497,7 +497,7 @@ impl Gets {
                 return self.wait_for_floor(core, id, get);
             }
             let is_typed = get.is_typed(core)
-                || get.ends_renewed_number(core, &joined)
+                || get.ends_needed_renewal(core, &joined)
                 || get.may_miss_kept_ttl(core, &joined);
             match if is_typed { Readiness::Typed } else { readiness(core, &get, &joined) } {
                 Readiness::Typed => get.hand_over(core),

@@ -57,9 +57,9 @@ impl GetRequest {
             && holds(Rule::KeptTtlFollows)
     }
 
-    /// Whether the read would delete a number whose renewed TTL has ended. The commands must do
-    /// that, because they keep the TTL for an increment that raced with the renewal.
-    pub(super) fn ends_renewed_number<D: Disk>(
+    /// Whether the read would delete a value whose ended renewal is still needed. The commands must
+    /// do that, because they keep it as a TTL record.
+    pub(super) fn ends_needed_renewal<D: Disk>(
         &self,
         core: &mut Core<D>,
         joined: &Seen<()>,
@@ -70,7 +70,11 @@ impl GetRequest {
             return false;
         }
         let local = core.local_entry(self.slot(), &self.key);
-        ended.into_iter().filter_map(|dot| local.value(dot)).any(|pointer| core.is_number(*pointer))
+        ended.into_iter().any(|dot| {
+            let longest = joined.renewals.of(dot).max_by_key(|(_, it)| it.deadline);
+            let pointer = local.value(dot).copied();
+            longest.is_some_and(|(_, it)| core.needs_ended_renewal(self.slot(), it, pointer))
+        })
     }
 
     fn has_majority<D: Disk>(&self, core: &Core<D>) -> bool {

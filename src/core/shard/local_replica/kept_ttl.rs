@@ -4,16 +4,45 @@
 //! that. Not here: the rule (`types::kept_ttl`), the same for TTL records (`execution::expiry`), and
 //! reads that meet the two on different replicas (`get::typed`).
 
+use std::time::Duration;
+
 use crate::causality::{Delta, Dot, Entry, Meta, Renewal, Renewals};
 use crate::key::Key;
-use crate::ring::{Slot, Token};
+use crate::ring::{Feature, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
 use crate::types::{KeptTtl, TtlChange, missed_renewal};
 
+/// Anti-entropy gets this long to bring the writes of a member that was down.
+const CATCH_UP_TIME: Duration = Duration::from_secs(30);
+/// A replica can be away for this many milliseconds before gossip declares it down.
+const UNNOTICED_MS: u64 = 3_000;
+
 impl<D: Disk> Core<D> {
+    /// Whether a write that has missed an ended renewal may still arrive, and would keep the TTL:
+    /// the first increment of a number, or a `KEEPTTL` of a replica that was away. `value` is the
+    /// renewed value, if it is stored here.
+    pub(in crate::shard) fn needs_ended_renewal(
+        &mut self,
+        slot: Slot,
+        renewal: &Renewal,
+        value: Option<ValuePointer>,
+    ) -> bool {
+        let was_away = self.view.as_ref().is_some_and(|view| {
+            let replicas = view.ring.replica_set(slot);
+            let is_short = renewal.deadline.is_some_and(|at| at < renewal.began + UNNOTICED_MS);
+            let is_healing =
+                self.last_outage.is_some_and(|at| self.now.elapsed < at + CATCH_UP_TIME);
+            let is_missing = replicas.iter().any(|it| !view.is_up(*it));
+            view.ring.has(Feature::Coordinator)
+                && replicas.len() > 1
+                && (is_short || is_healing || is_missing)
+        });
+        was_away && holds(Rule::KeptTtlFollows) || value.is_some_and(|it| self.is_number(it))
+    }
+
     /// Looks for missed changes before `next` replaces the local entry of a key. `received` are the
     /// renewals that are new here, including those that `next` has dropped.
     pub(in crate::shard) fn note_missed_renewals(

@@ -26,7 +26,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
-use crate::types::{Decimal, Subkey};
+use crate::types::{Decimal, Subkey, TtlRecord};
 
 /// A stored value with more bytes than this, including its metadata, is not taken for a number.
 const NUMBER_RECORD_MAX: u32 = 1024;
@@ -50,6 +50,21 @@ impl<D: Disk> Core<D> {
     pub(in crate::shard) fn is_number(&mut self, pointer: ValuePointer) -> bool {
         pointer.len <= NUMBER_RECORD_MAX
             && self.store.read_now(pointer).is_ok_and(|it| Decimal::parse(&it.bytes).is_some())
+    }
+
+    /// Whether an overwrite must delete subkeys too. An ended renewal may stay, because it is about
+    /// an earlier value.
+    pub(in crate::shard) fn has_subkeys_to_overwrite(&mut self, token: Token, key: &Key) -> bool {
+        if !self.store.is_typed(token, key.as_bytes()) {
+            return false;
+        }
+        if self.store.collection(token, key).is_some_and(|it| it.is_live()) {
+            return true;
+        }
+        let records = self.local_entry(token.slot(), &Subkey::ttl_record().key(key));
+        !records.values().iter().all(|(_, pointer)| {
+            self.store.read_now(*pointer).is_ok_and(|it| TtlRecord::renewal_in(&it).is_some())
+        })
     }
 
     /// Has the scrubber check all values of a key, because one of them could not be read.

@@ -177,6 +177,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::TtlAgain, "a_key_that_outlives_its_ttl_gets_it_again"),
     (Rule::EndedTtlStays, "an_increment_of_a_renewed_number_expires"),
     (Rule::KeptTtlFollows, "a_write_that_keeps_the_ttl_gets_the_one_that_it_missed"),
+    (Rule::KeptTtlFollows, "a_kept_ttl_follows_although_the_key_has_expired_meanwhile"),
     (Rule::KeptTtlFollows, "a_kept_ttl_that_has_ended_gets_the_longer_one"),
     (Rule::OneCoordinator, "commands_go_to_the_preferred_replica"),
     (Rule::KeyQueue, "writes_wait_for_an_open_decision"),
