@@ -88,7 +88,9 @@ impl Compactor {
             }
         };
         // Requests and disk reads in flight may still point into the emptied segments.
-        let free = |victims| core.loads.len() == 0 && !needed(victims) || !holds(Rule::ReadsFirst);
+        let free = |victims| {
+            !core.loads.need_segments(victims) && !needed(victims) || !holds(Rule::ReadsFirst)
+        };
         if core.store.emptied().is_some_and(free) {
             core.store.release();
         }

@@ -62,6 +62,10 @@ pub struct Metrics {
     pub bytes_copied: u64,
     /// Slots that anti-entropy has brought up to date with a peer.
     pub slots_synced: u64,
+    /// Reads of the disk that other threads did while the shard went on.
+    pub deferred_reads: u64,
+    /// Reads for which the shard's own thread may have waited for the disk.
+    pub blocking_reads: u64,
     /// Stored values that the scrubber has read.
     pub scrubbed: u64,
     /// Corrupt values that were replaced with a copy from another replica.

@@ -294,6 +294,7 @@ impl<D: Disk> Shard<D> {
             watchers: self.core.waits.len() as u64,
             conflicts: self.core.entry_counts.all_conflicts(),
             deletes_logged: self.core.store.delete_count(),
+            blocking_reads: self.core.store.blocking_reads(),
             recovering: self.core.recovery.len(),
             dead_listed: self.core.store.retired().count().into(),
             ..self.core.metrics

@@ -12,6 +12,7 @@ use super::gather::{on_count, on_inspect};
 use super::get::on_fetch;
 use super::in_flight::continuations::Ready;
 use super::in_flight::fault::scheduling_fault;
+use super::in_flight::gate::Held;
 use super::keys::on_list;
 use super::relay;
 use super::replica_write::on_store;
@@ -75,11 +76,23 @@ impl<D: Disk> Shard<D> {
             Event::Read(ticket, result) => {
                 let load = self.core.loads.on_read(&self.core.store, ticket, result);
                 self.core.ready.extend(load.map(Ready::Loaded));
+                self.core.metrics.deferred_reads += 1;
+                for held in self.core.gate.on_read(ticket) {
+                    self.resume(held);
+                }
             }
             Event::Tick => self.on_tick(),
         }
         self.run_ready();
         self.take_effects(effects);
+    }
+
+    /// Continues work that has waited for the disk.
+    fn resume(&mut self, held: Held) {
+        match held {
+            Held::Group(id) => self.coordinator().on_gate_open(id),
+        }
+        self.run_ready();
     }
 
     /// Whether [`Shard::try_fast_path`] has left effects for [`Shard::take_effects`].

@@ -58,6 +58,7 @@ pub use files::disk::{
 };
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::meta_files::MetaFiles;
+pub use files::page_cache::ReadJob;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::collections::{Collection, Due};
 pub use index::expiries::Expiry;

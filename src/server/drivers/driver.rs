@@ -12,7 +12,7 @@
 //! (*request batch*).
 //!
 //! Invariant: only this thread touches the shard. Nothing in a round blocks except the poll, and
-//! reads of values that are no longer in memory. Nothing leaves, through a socket or to another
+//! the few reads that the shard counts as blocking. Nothing leaves, through a socket or to another
 //! driver, before the append and the update of the restore-detection file.
 //!
 //! Not here: the effect of a frame (`shard`), the sockets (`sockets.rs`), the shard's log
@@ -32,6 +32,7 @@ use super::sockets::Sockets;
 use super::turn::Turn;
 use crate::resp::{Switches, Topology};
 use crate::server::data::journal_file;
+use crate::server::data::read_pool::ReadPool;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
@@ -73,6 +74,7 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) drain_guard: Option<DrainGuard>,
     inbox: Inbox,
     log: LogAppender<D>,
+    readers: ReadPool,
     /// The buffer into which sockets are read.
     pub(in crate::server) buffer: Vec<u8>,
     pub(in crate::server) effects: Vec<Effect>,
@@ -110,6 +112,9 @@ impl<D: Disk> Driver<D> {
         let shards = config.shards;
         store.keep_tail(TAIL_BYTES);
         let log = LogAppender::start(context.clone(), store.end())?;
+        let mailbox = context.drivers[usize::from(context.number)].clone();
+        let done = move |ticket, result| mailbox.complete(Completion::Read(ticket, result));
+        let readers = ReadPool::new(format!("read-{}", context.number), Arc::new(done));
         let mut shard = Shard::new(store, config);
         journal_file::restore(&context.data, context.number, &mut shard);
         if let Some(scripts) = context.scripts.clone() {
@@ -127,6 +132,7 @@ impl<D: Disk> Driver<D> {
             drain_guard: None,
             inbox,
             log,
+            readers,
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
             outbox: Vec::new(),
@@ -246,6 +252,9 @@ impl<D: Disk> Driver<D> {
         self.report_drained();
         self.append();
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
+        for job in self.shard.store_mut().disk_mut().take_read_jobs() {
+            self.readers.submit(job);
+        }
         self.log.record_log_end(&self.shard)?;
         self.log.report_disk_state(&self.shard);
         self.publish_stats();
@@ -325,6 +334,10 @@ impl<D: Disk> Driver<D> {
             Completion::SyncFailed(why) => self.step(Event::SyncFailed(why)),
             Completion::Segment(made) => {
                 self.log.on_segment(&mut self.shard, made, self.now.elapsed)
+            }
+            Completion::Read(ticket, result) => {
+                self.readers.on_done();
+                self.step(Event::Read(ticket, result));
             }
             Completion::FenceActors(actors) => self.step(Event::Refuse(actors)),
             Completion::ActorRetired(old, new) => self.step(Event::Retire(old, new)),

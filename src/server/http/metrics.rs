@@ -178,7 +178,7 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // A machine that does not tell its memory sets no limit.
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
-    let counters: [(&str, &str, Option<u64>); 15] = [
+    let counters: [(&str, &str, Option<u64>); 17] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
@@ -216,6 +216,16 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
             sum(&|it| it.shard.slots_synced),
         ),
         ("slots_dropped", "Slots dropped after rebalancing.", sum(&|it| it.shard.slots_dropped)),
+        (
+            "deferred_reads",
+            "Reads that missed the page cache, and that other threads did for a shard.",
+            sum(&|it| it.shard.deferred_reads),
+        ),
+        (
+            "blocking_reads",
+            "Reads for which a whole shard may have waited for the disk.",
+            sum(&|it| it.shard.blocking_reads),
+        ),
         ("values_scrubbed", "Values read to check the disk.", sum(&|it| it.shard.scrubbed)),
         ("values_healed", "Unreadable values copied from a replica.", sum(&|it| it.shard.healed)),
     ];

@@ -237,7 +237,7 @@ fn open_shard(
 /// Opens a shard's directory for a node with this fsync mode, which may keep `files` of its files
 /// open.
 fn open_disk(dir: &Path, sync: SyncMode, files: usize) -> Result<RealDisk, DirectoryError> {
-    let disk = RealDisk::open(dir)?.keeping_open(files);
+    let disk = RealDisk::open(dir)?.keeping_open(files).deferring_reads();
     Ok(if sync == SyncMode::Always { disk } else { disk.reserving() })
 }
 

@@ -33,7 +33,7 @@ use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
 use crate::shard::event::{FeedPart, Gathered, Origin};
-use crate::storage::{Batch, SegmentJobResult};
+use crate::storage::{Batch, ReadTicket, SegmentJobResult};
 use crate::wire::{Frame, HintStats, LogStats, Publish, Question, Request, Response};
 
 /// The most requests from other drivers that may be queued for this one.
@@ -58,6 +58,8 @@ pub(in crate::server) enum Completion {
     ActorRetired(Actor, Actor),
     /// The result of a job of the segment worker.
     Segment(SegmentJobResult),
+    /// The bytes of a read that has waited for the disk.
+    Read(ReadTicket, Result<Vec<u8>, String>),
     /// A shard's part of a status that this driver gathers.
     Gathered(Origin, Gathered),
     /// A request that waits for a change. It is a completion, so that its end cannot overtake it.

@@ -61,6 +61,7 @@ impl<D: Disk> Coordinator<'_, D> {
     pub(super) fn end_group(&mut self, id: u64, token: Token) {
         self.state.groups.remove(id);
         self.state.behind.remove(&(token.slot(), id));
+        self.core.gate.forget(token);
         self.release_key(id, token);
         self.leave_queue(id, token.slot());
     }

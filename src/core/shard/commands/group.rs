@@ -90,6 +90,8 @@ pub(in crate::shard) struct Group {
     pub(super) stabilises: Option<DotSet>,
     /// When the group stops waiting for the owner of its key, once it has begun to.
     pub(super) waits_until: Option<Duration>,
+    /// Whether the group is paused until values have been read from the disk.
+    pub(super) awaits_disk: bool,
     /// If the requests are serial, how far they have got.
     pub(super) turn: Option<Box<TurnState>>,
 }
@@ -111,6 +113,7 @@ impl Group {
             had: DotSet::EMPTY,
             stabilises: None,
             waits_until: None,
+            awaits_disk: false,
             turn: None,
         }
     }

@@ -4,7 +4,7 @@
 //! coordinator have a serial order without waiting. Two kinds of groups do not:
 //!
 //! - A serial group, from its proposal until it has committed that locally.
-//! - A group with a command that has begun, and goes on after a batch or a pause.
+//! - A group with a command that has begun, and goes on after a batch, a pause or a disk read.
 //!
 //! Such a group *owns* its key. Routed plain writes, renewals and other groups that write wait
 //! until it is done, and then go on in the order of their arrival.
@@ -76,7 +76,10 @@ impl Group {
                 let is_committed = turn.is_own && matches!(turn.phase, Phase::Committing(_));
                 turn.own.as_ref().is_some_and(|own| own.first_dot().is_some()) && !is_committed
             }
-            None => self.terms.write.is_some() && self.jobs.front().is_some_and(|it| it.has_begun),
+            None => {
+                let has_begun = self.jobs.front().is_some_and(|it| it.has_begun);
+                self.terms.write.is_some() && (has_begun || self.awaits_disk)
+            }
         }
     }
 }

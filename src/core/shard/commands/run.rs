@@ -11,6 +11,7 @@ use crate::causality::DotSet;
 use crate::rules::{Rule, holds};
 use crate::shard::execution::{Draft, Execution, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
+use crate::shard::in_flight::gate::Held;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
@@ -22,6 +23,8 @@ use crate::wire::{
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
 pub(super) const STEP_PAUSE: Duration = Duration::from_micros(100);
+/// The interval at which a group that waits for the disk checks its deadline.
+const DISK_PAUSE: Duration = Duration::from_millis(500);
 
 /// How a request's part of a round has ended.
 enum Ending {
@@ -74,6 +77,11 @@ impl<D: Disk> Coordinator<'_, D> {
             return self.pass_on_group(id, group);
         }
         let Some(mut group) = self.queue_group(id, group) else { return };
+        // The requests of a disk that hangs must still time out, and not begin another attempt.
+        let is_in_time = self.core.now.elapsed < group.deadline;
+        if std::mem::take(&mut group.awaits_disk) && self.core.gate.is_closed(token) && is_in_time {
+            return self.pause_group(id, group, STEP_PAUSE);
+        }
         if !std::mem::take(&mut group.had).is_within(self.core.store.clock(slot)) {
             return self.fail_group(id, group, &FailureReason::ReplicaReset);
         }
@@ -310,7 +318,11 @@ impl<D: Disk> Coordinator<'_, D> {
         })();
         round.steps += execution.steps_taken().max(1);
         round.wants_stable |= execution.wants_stable();
-        job.has_begun = true;
+        let is_cold = ended == Err(Stop::Cold);
+        job.has_begun |= !is_cold || round.draft.deltas.len() > written_before;
+        if !is_cold {
+            self.core.gate.note_progress(group.token);
+        }
         if let Some((_, delta)) = round.draft.deltas[written_before..].last() {
             (job.last_dot, job.request.has_written) = (delta.dots().next(), writes);
         }
@@ -327,7 +339,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     fn ending_after(&self, stop: Stop) -> Ending {
         match stop {
-            Stop::Pause => Ending::Paused,
+            Stop::Pause | Stop::Cold => Ending::Paused,
             Stop::Unreadable(dot) => Ending::Failed(FailureReason::CorruptValue { dot }),
             Stop::TooLarge => Ending::Failed(FailureReason::TransactionTooLarge {
                 limit_members: self.core.config.members_per_transaction,
@@ -347,14 +359,35 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Lets other keys have their turn if a group has more to do, and otherwise ends it.
-    fn pause_or_end(&mut self, id: u64, mut group: Group) {
+    fn pause_or_end(&mut self, id: u64, group: Group) {
         if group.jobs.is_empty() {
             return self.end_group(id, group.token);
         }
+        self.pause_group(id, group, STEP_PAUSE);
+    }
+
+    /// Lets a group wait for this long, or until the disk has read what it needs.
+    pub(super) fn pause_group(&mut self, id: u64, mut group: Group, mut pause: Duration) {
+        group.awaits_disk = self.core.gate.is_closed(group.token);
+        if group.awaits_disk {
+            self.core.gate.hold(group.token, Held::Group(id));
+            pause = pause.max(DISK_PAUSE);
+        }
         self.update_ownership(id, &group);
         group.stage = Stage::Paused;
-        self.state.groups.rearm(id, self.core.now.elapsed + STEP_PAUSE);
+        self.state.groups.rearm(id, self.core.now.elapsed + pause);
         self.state.groups.restore(id, group);
+    }
+
+    /// Continues a group whose values are in the page cache now.
+    pub(in crate::shard) fn on_gate_open(&mut self, id: u64) {
+        match self.state.groups.take(id) {
+            Some(group) if group.stage == Stage::Paused && group.awaits_disk => {
+                self.run_group(id, group)
+            }
+            Some(group) => self.state.groups.restore(id, group),
+            None => {}
+        }
     }
 
     /// Continues a group whose survey has failed, or whose batch has ended.

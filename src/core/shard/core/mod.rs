@@ -34,6 +34,7 @@ use super::flow_control::relays::Relays;
 use super::flow_control::slow_peers::SlowPeers;
 use super::in_flight::client_routes::ClientRoutes;
 use super::in_flight::continuations::{AfterRead, Ready};
+use super::in_flight::gate::Gate;
 use super::in_flight::loads::Loads;
 use super::in_flight::reply_to::ReplyTo;
 use super::in_flight::waiting::RequestIds;
@@ -72,6 +73,7 @@ pub(super) struct Core<D: Disk> {
     pub(super) ids: RequestIds,
     pub(super) unsynced: Unsynced,
     pub(super) loads: Loads<AfterRead>,
+    pub(super) gate: Gate,
     /// Continuations that can run as soon as the current step has ended.
     pub(super) ready: VecDeque<Ready>,
     /// The renewals that the current step has found to be missing (`local_replica::kept_ttl`).
@@ -140,6 +142,7 @@ impl<D: Disk> Core<D> {
             ids: RequestIds(rng.random()),
             unsynced: Unsynced::after(store.end().batch),
             loads: Loads::default(),
+            gate: Gate::default(),
             ready: VecDeque::new(),
             missed_renewals: Vec::new(),
             last_outage: None,

@@ -76,7 +76,10 @@ impl<D: Disk> Execution<'_, D> {
             if wanted(self, *dot) {
                 self.steps = self.steps.saturating_sub((pointer.len / BYTES_PER_STEP) as usize);
                 let changed = self.scratch().and_then(|it| it.value(*pointer)).cloned();
-                let value = changed.map_or_else(|| self.core.store.read_now(*pointer), Ok);
+                let value = match changed {
+                    Some(value) => Ok(value),
+                    None => self.read_stored(key, (*dot, *pointer))?,
+                };
                 values.push((*dot, value.map_err(|_| self.unreadable(key, *dot))?));
             }
         }

@@ -3,17 +3,19 @@
 
 use bytes::Bytes;
 
+use super::cold_values::Restart;
 use super::{Execution, Progress, Stop};
 use crate::storage::Disk;
 use crate::types::{Content, DataType};
 use crate::wire::{Command, CommandError, CommandResult, Condition, Expiry, ScoreConditions};
 
 impl<D: Disk> Execution<'_, D> {
-    /// Runs all commands of a serial request at once, after deleting what has expired. It pauses
-    /// only to build an order, and must then begin again.
+    /// Runs all commands of a serial request at once, after deleting what has expired. It stops
+    /// only to build an order or to wait for the disk, and must then begin again.
     pub(in crate::shard) fn run_serially(&mut self) -> Result<Vec<CommandResult>, Stop> {
         self.steps_given = self.core.config.members_per_transaction;
         self.steps = self.steps_given;
+        self.restart = Restart::Always;
         self.run_whole().map_err(|stop| match stop {
             Stop::Pause if !self.is_building_order => Stop::TooLarge,
             other => other,

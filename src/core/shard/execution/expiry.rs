@@ -15,6 +15,7 @@ use crate::causality::{Delta, Dot, Entry, Meta, Renewal, Value, later};
 use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
+use crate::shard::local_replica::{is_number, may_be_number};
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{
     DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, base_of, missed_renewal,
@@ -230,10 +231,9 @@ impl<D: Disk> Execution<'_, D> {
         let plain = self.entry(self.key);
         for &dot in expired {
             let longest = plain.renewals().of(dot).max_by_key(|(_, it)| it.deadline);
-            let is_stored = |pointer: &&ValuePointer| self.scratch_value(**pointer).is_none();
-            let pointer = plain.value(dot).filter(is_stored).copied();
             if let Some(ended) = longest
-                && self.core.needs_ended_renewal(self.token.slot(), &ended.1, pointer)
+                && (self.core.may_be_missed(self.token.slot(), &ended.1)
+                    || self.is_number(&plain, dot)?)
             {
                 let record = TtlRecord::of_renewal(&ended.1);
                 let key = Subkey::ttl_record().key(self.key);
@@ -250,8 +250,14 @@ impl<D: Disk> Execution<'_, D> {
         Ok(())
     }
 
-    fn scratch_value(&self, pointer: ValuePointer) -> Option<&Value> {
-        self.scratch().and_then(|it| it.value(pointer))
+    /// Whether a plain value is a number, whose first increment may still be on its way.
+    fn is_number(&mut self, plain: &Entry<ValuePointer>, dot: Dot) -> Result<bool, Stop> {
+        let is_stored =
+            |it: &ValuePointer| self.scratch().is_none_or(|all| all.value(*it).is_none());
+        let pointer = plain.value(dot).copied().filter(|it| may_be_number(*it) && is_stored(it));
+        let Some(pointer) = pointer else { return Ok(false) };
+        // A value that cannot be read must still expire.
+        Ok(self.read_stored(self.key, (dot, pointer))?.is_ok_and(|it| is_number(&it)))
     }
 
     /// Whether no write can arrive any more whose coordinator did not know of this TTL record.

@@ -1,7 +1,7 @@
 //! Runs commands on the local copy of one key, as a single Redis would.
 //!
 //! Each change is minted, applied to the store and added to the batch at once, so later commands
-//! see it. Values are read synchronously. Work that would hold up other keys for long stops after a
+//! see it. Values are read synchronously, from the page cache (`cold_values`). Work that would hold up other keys for long stops after a
 //! bounded number of steps, and goes on from its [`Progress`] when it is called again.
 //!
 //! The commands of a serial request run on a scratch copy instead (`scratch`), and all at once.
@@ -10,6 +10,7 @@
 //! before, and replicating the batch afterwards (`commands`).
 
 mod cells;
+mod cold_values;
 mod counters;
 mod exclusive;
 mod expiry;
@@ -33,6 +34,7 @@ use crate::shard::core::Core;
 use crate::storage::Disk;
 use crate::types::{DataType, KeptTtl};
 use crate::wire::{Command, CommandError, CommandResult, Commands, ScriptBudget, ScriptFailure};
+use cold_values::{Done, Restart};
 
 /// The most members in each further step of a pass over a whole collection. The first step is
 /// larger, so that most keys are deleted at once. The others follow each other closely, and a
@@ -44,6 +46,8 @@ const LATER_STEP_MAX: usize = 128;
 pub(super) enum Stop {
     /// The steps or the batch are used up. The command goes on later.
     Pause,
+    /// A value is being read from the disk. The commands begin again when the gate opens.
+    Cold,
     /// The command is not possible. That is its result.
     Error(CommandError),
     /// The value with this dot cannot be read from the disk.
@@ -61,7 +65,7 @@ impl From<CommandError> for Stop {
 }
 
 /// How far a command has got.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     /// The subkey at which a pass over the key goes on.
     cursor: Option<Key>,
@@ -145,6 +149,8 @@ pub(super) struct Execution<'a, D: Disk> {
     extended: Option<u64>,
     /// What the request's scripts may still use.
     script_budget: ScriptBudget,
+    restart: Restart,
+    done: Done,
 }
 
 impl<'a, D: Disk> Execution<'a, D> {
@@ -158,6 +164,8 @@ impl<'a, D: Disk> Execution<'a, D> {
         let (steps, hidden) = (core.config.members_per_step, Hidden::default());
         let (answer_bytes, wants_stable) = (0, false);
         Execution {
+            restart: Restart::Before(draft.deltas.len()),
+            done: Done::default(),
             core,
             key,
             token,
@@ -194,6 +202,24 @@ impl<'a, D: Disk> Execution<'a, D> {
     /// Runs the commands that have no result yet. It ends early, without an error, when the answer
     /// is full or a result is incomplete. The client then sends the rest again.
     pub(super) fn run(
+        &mut self,
+        results: &mut Vec<CommandResult>,
+        progress: &mut Progress,
+    ) -> Result<(), Stop> {
+        self.done = Done { commands: results.len(), members: progress.done };
+        self.check_named_values()?;
+        self.restart = Restart::Before(self.draft.deltas.len());
+        let before = progress.clone();
+        let ended = self.run_rest(results, progress);
+        // Results that are read together must be of one moment.
+        if ended == Err(Stop::Cold) {
+            results.truncate(self.done.commands);
+            *progress = before;
+        }
+        ended
+    }
+
+    fn run_rest(
         &mut self,
         results: &mut Vec<CommandResult>,
         progress: &mut Progress,

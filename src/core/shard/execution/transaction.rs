@@ -3,6 +3,7 @@
 //! Nothing can be rolled back. So an upper bound of what the commands will write is worked out
 //! before the first one runs. If that exceeds a limit, a trial on a scratch copy decides.
 
+use super::cold_values::Restart;
 use super::{Draft, Execution, Progress, Stop};
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 use crate::storage::Disk;
@@ -71,6 +72,7 @@ impl<D: Disk> Execution<'_, D> {
         let real = std::mem::replace(self.draft, scratch);
         let steps = self.steps;
         let steps_given = self.steps_given;
+        let restart = std::mem::replace(&mut self.restart, Restart::Never);
         let result = self.run_writes();
         // The order of a sorted set has followed the scratch copy, and must return to the store.
         // The deltas stay in the draft until then, because they entitle it to the steps for that.
@@ -80,6 +82,7 @@ impl<D: Disk> Execution<'_, D> {
         }
         let restored = self.prepare_order();
         *self.draft = real;
+        self.restart = restart;
         self.steps = steps;
         self.steps_given = steps_given;
         self.extended = None;

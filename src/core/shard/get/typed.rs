@@ -13,7 +13,8 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
-use crate::storage::Disk;
+use crate::shard::local_replica::{is_number, may_be_number};
+use crate::storage::{Disk, ValuePointer};
 use crate::types::DataType;
 use crate::wire::{Command, Get, Level, Read};
 
@@ -72,8 +73,14 @@ impl GetRequest {
         let local = core.local_entry(self.slot(), &self.key);
         ended.into_iter().any(|dot| {
             let longest = joined.renewals.of(dot).max_by_key(|(_, it)| it.deadline);
-            let pointer = local.value(dot).copied();
-            longest.is_some_and(|(_, it)| core.needs_ended_renewal(self.slot(), it, pointer))
+            let is_missed = longest.is_some_and(|(_, it)| core.may_be_missed(self.slot(), it));
+            // Only the commands can wait for the disk in order to find out.
+            let could_be_number = |pointer: &ValuePointer| {
+                let read = core.store.read_at_once(*pointer);
+                read.is_none_or(|read| read.is_ok_and(|value| is_number(&value)))
+            };
+            is_missed
+                || local.value(dot).filter(|it| may_be_number(**it)).is_some_and(could_be_number)
         })
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::causality::{Dot, Value};
-use crate::storage::{Disk, ReadResult, ReadTicket, Store, ValuePointer};
+use crate::storage::{Disk, ReadResult, ReadTicket, Store, ValuePointer, VictimSegments};
 
 /// Loaded values, by dot.
 pub(in crate::shard) type Values = BTreeMap<Dot, Value>;
@@ -17,6 +17,8 @@ pub(in crate::shard) type Values = BTreeMap<Dot, Value>;
 pub(in crate::shard) struct Load<T> {
     /// How many of the reads have not finished.
     missing: usize,
+    /// The segments of the values.
+    segments: Vec<u32>,
     pub(in crate::shard) values: Values,
     /// The error, if any value could not be read.
     pub(in crate::shard) failed: Option<String>,
@@ -44,6 +46,11 @@ impl<T> Loads<T> {
         self.in_flight.len()
     }
 
+    /// Whether a load in flight has a value in one of these segments.
+    pub(in crate::shard) fn need_segments(&self, victims: &VictimSegments) -> bool {
+        self.in_flight.values().flat_map(|load| &load.segments).any(|it| victims.has(*it))
+    }
+
     /// Starts to read values. Returns the load if it has finished at once.
     pub(in crate::shard) fn begin<D: Disk>(
         &mut self,
@@ -52,9 +59,9 @@ impl<T> Loads<T> {
         then: T,
     ) -> Option<Load<T>> {
         let (missing, values, failed) = (0, Values::new(), None);
-        let mut load = Load { missing, values, failed, then };
+        let mut load = Load { missing, segments: Vec::new(), values, failed, then };
         self.next += 1;
-        for (dot, pointer) in wanted {
+        for &(dot, pointer) in &wanted {
             match store.read(pointer) {
                 Ok(ReadResult::Now(value)) => {
                     load.values.insert(dot, value);
@@ -70,6 +77,7 @@ impl<T> Loads<T> {
         if load.missing == 0 {
             return Some(load);
         }
+        load.segments.extend(wanted.iter().map(|(_, pointer)| pointer.segment));
         self.in_flight.insert(self.next, load);
         None
     }

@@ -21,15 +21,8 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(30);
 const UNNOTICED_MS: u64 = 3_000;
 
 impl<D: Disk> Core<D> {
-    /// Whether a write that has missed an ended renewal may still arrive, and would keep the TTL:
-    /// the first increment of a number, or a `KEEPTTL` of a replica that was away. `value` is the
-    /// renewed value, if it is stored here.
-    pub(in crate::shard) fn needs_ended_renewal(
-        &mut self,
-        slot: Slot,
-        renewal: &Renewal,
-        value: Option<ValuePointer>,
-    ) -> bool {
+    /// Whether a replica that was away may have missed a renewal, and its `KEEPTTL` has not arrived.
+    pub(in crate::shard) fn may_be_missed(&self, slot: Slot, renewal: &Renewal) -> bool {
         let was_away = self.view.as_ref().is_some_and(|view| {
             let replicas = view.ring.replica_set(slot);
             let is_short = renewal.deadline.is_some_and(|at| at < renewal.began + UNNOTICED_MS);
@@ -40,7 +33,7 @@ impl<D: Disk> Core<D> {
                 && replicas.len() > 1
                 && (is_short || is_healing || is_missing)
         });
-        was_away && holds(Rule::KeptTtlFollows) || value.is_some_and(|it| self.is_number(it))
+        was_away && holds(Rule::KeptTtlFollows)
     }
 
     /// Looks for missed changes before `next` replaces the local entry of a key. `received` are the

@@ -31,6 +31,16 @@ use crate::types::{Decimal, Subkey, TtlRecord};
 /// A stored value with more bytes than this, including its metadata, is not taken for a number.
 const NUMBER_RECORD_MAX: u32 = 1024;
 
+/// Whether a stored value is short enough to be a number.
+pub(in crate::shard) fn may_be_number(pointer: ValuePointer) -> bool {
+    pointer.len <= NUMBER_RECORD_MAX
+}
+
+/// Whether a value is a number, to which increments can be added.
+pub(in crate::shard) fn is_number(value: &Value) -> bool {
+    Decimal::parse(&value.bytes).is_some()
+}
+
 /// The live values of a key after a delta was applied.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) struct LiveValues {
@@ -44,12 +54,6 @@ impl<D: Disk> Core<D> {
     /// The local entry of a key, which is empty if the key is not stored.
     pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<ValuePointer> {
         self.store.entry(slot, key).unwrap_or_default()
-    }
-
-    /// Whether a stored value is a number, to which increments can be added.
-    pub(in crate::shard) fn is_number(&mut self, pointer: ValuePointer) -> bool {
-        pointer.len <= NUMBER_RECORD_MAX
-            && self.store.read_now(pointer).is_ok_and(|it| Decimal::parse(&it.bytes).is_some())
     }
 
     /// Whether an overwrite must delete subkeys too. An ended renewal may stay, because it is about

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::names::key_number;
+use super::page_cache::ReadJob;
 
 /// The name of a file inside a shard's directory. No separators.
 pub type FileName = String;
@@ -78,7 +79,11 @@ pub trait Disk {
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Reads exactly `len` bytes.
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead>;
-    /// Fills `bytes` if that is possible synchronously. Otherwise returns `false`, and the caller
+    /// The reads that [`Disk::read`] has put off since the last call, if other threads must do them.
+    fn take_read_jobs(&mut self) -> Vec<ReadJob> {
+        Vec::new()
+    }
+    /// Fills `bytes` if that is possible without waiting. Otherwise returns `false`, and the caller
     /// must use [`Disk::read`].
     fn fill_at_once(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<bool> {
         let _ = (name, offset, bytes);

@@ -12,6 +12,7 @@ pub(super) mod memory;
 pub(super) mod meta_files;
 pub(super) mod names;
 pub(super) mod open_files;
+pub(super) mod page_cache;
 pub(super) mod private;
 pub(super) mod real;
 pub(super) mod zeros;

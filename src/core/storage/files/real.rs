@@ -13,10 +13,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::directory::{Directory, DirectoryError, sync_directory};
 use super::disk::{FileChange, another_length, nearly_full};
 use super::open_files::OpenFiles;
+use super::page_cache::{ReadJob, fill_if_cached, is_in_memory};
 use super::zeros::ZEROS;
 use crate::storage::{
-    Disk, DiskRead, Examine, Extract, FileName, FileRead, MakeHandle, MetaFiles, SyncHandle,
-    free_bytes,
+    Disk, DiskRead, Examine, Extract, FileName, FileRead, MakeHandle, MetaFiles, ReadTicket,
+    SyncHandle, free_bytes,
 };
 
 /// The suffix of the directory in which salvage builds the replacement for a damaged log.
@@ -44,6 +45,11 @@ fn beside(dir: &Path, ending: &str) -> PathBuf {
 pub struct RealDisk {
     directory: Directory,
     files: OpenFiles,
+    /// Whether reads that miss the page cache become jobs.
+    defers_reads: bool,
+    read_jobs: Vec<ReadJob>,
+    /// The number of the last ticket.
+    tickets: u64,
 }
 
 /// Runs `fdatasync` on one file.
@@ -63,7 +69,13 @@ pub struct RealMake {
 impl RealDisk {
     /// Opens and locks a directory, and creates it if it does not exist.
     pub fn open(dir: &Path) -> Result<Self, DirectoryError> {
-        let disk = RealDisk { directory: Directory::open(dir)?, files: OpenFiles::default() };
+        let disk = RealDisk {
+            directory: Directory::open(dir)?,
+            files: OpenFiles::default(),
+            defers_reads: false,
+            read_jobs: Vec::new(),
+            tickets: 0,
+        };
         // A full disk must have room for a checkpoint, or no segment could be removed.
         disk.notes().keep_spare(0);
         Ok(disk)
@@ -74,6 +86,14 @@ impl RealDisk {
     #[must_use]
     pub fn reserving(mut self) -> Self {
         self.directory.reserves = true;
+        self
+    }
+
+    /// Lets [`Disk::read`] answer with a ticket when it would have to wait for the disk. The caller
+    /// must then run the jobs of [`Disk::take_read_jobs`].
+    #[must_use]
+    pub fn deferring_reads(mut self) -> Self {
+        self.defers_reads = !is_in_memory(&self.directory.itself);
         self
     }
 
@@ -214,7 +234,19 @@ impl Disk for RealDisk {
     }
 
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
-        self.read_now(name, offset, len).map(DiskRead::Now)
+        let mut bytes = vec![0; len as usize];
+        if self.fill_at_once(name, offset, &mut bytes)? {
+            return Ok(DiskRead::Now(bytes));
+        }
+        let file = Arc::clone(self.file(name)?);
+        self.tickets += 1;
+        let ticket = ReadTicket(self.tickets);
+        self.read_jobs.push(ReadJob { ticket, file, offset, len });
+        Ok(DiskRead::Later(ticket))
+    }
+
+    fn take_read_jobs(&mut self) -> Vec<ReadJob> {
+        std::mem::take(&mut self.read_jobs)
     }
 
     fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
@@ -239,7 +271,10 @@ impl Disk for RealDisk {
     }
 
     fn fill_at_once(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<bool> {
-        self.fill(name, offset, bytes).map(|()| true)
+        match self.defers_reads {
+            true => Ok(fill_if_cached(self.file(name)?, offset, bytes)),
+            false => self.fill(name, offset, bytes).map(|()| true),
+        }
     }
 
     fn sync_handle(&mut self, name: &str) -> io::Result<RealSync> {
@@ -442,6 +477,30 @@ mod tests {
         names.iter().for_each(|name| drop(disk.read_now(name, 0, 8).unwrap()));
         disk.write("0", 1, b"b").unwrap();
         assert!(disk.sync_handle("0").unwrap().covers(&first));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_read_that_misses_the_page_cache_becomes_a_job() {
+        // The directory for temporary files may be in memory, and that of the build is not.
+        let beside_tests = std::env::current_exe().unwrap().parent().unwrap().to_owned();
+        let dir = tempfile::tempdir_in(beside_tests).unwrap();
+        let mut disk = RealDisk::open(dir.path()).unwrap().deferring_reads();
+        disk.create("x", 8 << 20).unwrap();
+        disk.write("x", 5, b"abc").unwrap();
+        disk.sync_handle("x").unwrap().sync().unwrap();
+        // A fast disk can answer before the kernel looks again, so one attempt proves nothing.
+        let ticket = (0..1_000).find_map(|_| {
+            let evict = rustix::fs::Advice::DontNeed;
+            rustix::fs::fadvise(disk.file("x").unwrap(), 0, None, evict).unwrap();
+            match disk.read("x", 5, 4 << 20).unwrap() {
+                DiskRead::Later(ticket) => Some(ticket),
+                DiskRead::Now(_) => None,
+            }
+        });
+        let [job] = <[_; 1]>::try_from(disk.take_read_jobs()).unwrap();
+        let (answered, bytes) = job.run();
+        assert_eq!((Some(answered), &bytes.unwrap()[..4]), (ticket, &b"abc\0"[..]));
     }
 
     #[test]

@@ -154,8 +154,7 @@ impl<D: Disk> Store<D> {
     #[inline(always)]
     fn copy_stored(&mut self, pointer: ValuePointer, out: &mut Vec<u8>) -> bool {
         let start = out.len();
-        let bytes = self.staging.bytes_at(pointer).or_else(|| self.staging.tail.bytes_at(pointer));
-        if let Some(bytes) = bytes {
+        if let Some(bytes) = self.in_memory(pointer) {
             out.extend_from_slice(bytes);
         } else {
             let Some(file) = self.segments.get(pointer.segment) else { return false };

@@ -109,6 +109,7 @@ pub struct Store<D: Disk> {
     /// The tail repair that must precede the first append, because there was no room for it at
     /// startup.
     pending_repair: Option<TailRepair>,
+    blocking_reads: u64,
 }
 
 impl<D: Disk> Store<D> {
@@ -153,6 +154,7 @@ impl<D: Disk> Store<D> {
             key_files_paused: false,
             append_blocked: None,
             pending_repair: recovered.pending_repair,
+            blocking_reads: 0,
         };
         Ok((store, Opened { batches: last.0, torn_bytes, took: Duration::ZERO }))
     }

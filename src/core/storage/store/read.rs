@@ -11,7 +11,7 @@ use crate::storage::error::StoreError;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record;
 use crate::storage::{
-    Disk, DiskRead, Expiry, HintHead, HintId, Position, ReadResult, ValuePointer,
+    Disk, DiskRead, Expiry, HintHead, HintId, Position, ReadResult, ReadTicket, ValuePointer,
 };
 
 impl<D: Disk> Store<D> {
@@ -199,15 +199,54 @@ impl<D: Disk> Store<D> {
         }
     }
 
+    /// Like [`Store::read`], but `None` if the disk would have to be waited for.
+    pub fn read_at_once(&mut self, pointer: ValuePointer) -> Option<Result<Value, StoreError>> {
+        if let Some(bytes) = self.in_memory(pointer) {
+            return Some(self.decode(bytes));
+        }
+        let mut bytes = vec![0; pointer.len as usize];
+        let name = &self.segments.get(pointer.segment)?.name;
+        match self.disk.fill_at_once(name, pointer.offset.into(), &mut bytes) {
+            Ok(is_filled) => is_filled.then(|| self.decode(&bytes)),
+            Err(error) => Some(Err(error.into())),
+        }
+    }
+
     /// Like [`Store::read`], but waits for the disk.
     pub fn read_now(&mut self, pointer: ValuePointer) -> Result<Value, StoreError> {
-        let cached = self.staging.bytes_at(pointer).or_else(|| self.staging.tail.bytes_at(pointer));
-        if let Some(bytes) = cached {
-            return self.decode(bytes);
-        }
+        self.read_at_once(pointer).unwrap_or_else(|| self.read_blocking(pointer))
+    }
+
+    /// Waits for a value that [`Store::read_at_once`] could not read.
+    pub fn read_blocking(&mut self, pointer: ValuePointer) -> Result<Value, StoreError> {
+        self.blocking_reads += 1;
         let bytes =
             self.disk.read_now(&file_name(pointer.segment), pointer.offset.into(), pointer.len)?;
         self.decode(&bytes)
+    }
+
+    /// How often the caller's thread has waited for the disk in order to read.
+    pub fn blocking_reads(&self) -> u64 {
+        self.blocking_reads
+    }
+
+    /// Begins to read a value into the page cache, unless it is there. An error is left to the read
+    /// that follows.
+    pub fn warm_value(&mut self, pointer: ValuePointer) -> Option<ReadTicket> {
+        if self.in_memory(pointer).is_some() {
+            return None;
+        }
+        let name = &self.segments.get(pointer.segment)?.name;
+        match self.disk.read(name, pointer.offset.into(), pointer.len) {
+            Ok(DiskRead::Later(ticket)) => Some(ticket),
+            Ok(DiskRead::Now(_)) | Err(_) => None,
+        }
+    }
+
+    /// The stored bytes of a value that is staged, or in the cache of the log's end.
+    #[inline]
+    pub(super) fn in_memory(&self, pointer: ValuePointer) -> Option<&[u8]> {
+        self.staging.bytes_at(pointer).or_else(|| self.staging.tail.bytes_at(pointer))
     }
 
     /// Whether a value is still in the write buffer, because its batch is not appended yet.

@@ -19,7 +19,8 @@ const FENCES_PER_EPOCH: u64 = 1_000_000_000;
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those
-    /// requests are then finished. If none is although some are left, an order is being built.
+    /// requests are then finished. If none is although some are left, an order is being built or
+    /// the disk is being read.
     pub(super) fn judge(&mut self, group: &mut Group) -> Vec<(Key, Delta<Value>)> {
         let actor = self.core.next_dot(group.slot()).actor.serial();
         let (mut draft, mut steps) = (self.draft_of(group, actor, Vec::new()), 0);
@@ -101,8 +102,11 @@ impl<D: Disk> Coordinator<'_, D> {
         let results = execution.run_serially();
         let (steps, wants_stable) = (execution.steps_taken(), execution.wants_stable());
         job.extended = execution.extended_deadline();
+        if results != Err(Stop::Cold) {
+            self.core.gate.note_progress(group.token);
+        }
         job.results = results.map_err(|stop| match stop {
-            Stop::Pause => None,
+            Stop::Pause | Stop::Cold => None,
             Stop::Unreadable(dot) => Some(FailureReason::CorruptValue { dot }),
             Stop::TooLarge => Some(too_large.clone()),
             Stop::Script(cause) => Some(FailureReason::ScriptAbandoned { cause }),

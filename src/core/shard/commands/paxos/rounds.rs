@@ -217,7 +217,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     fn pause(&mut self, id: u64, mut group: Group, phase: Phase, pause: Duration) {
         group.state().phase = phase;
-        self.rest(id, group, Stage::Paused, self.core.now.elapsed + pause);
+        self.pause_group(id, group, pause);
     }
 
     /// Lets a group wait until a turn is over, or until this time.

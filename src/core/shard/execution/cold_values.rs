@@ -1,0 +1,151 @@
+//! What commands do about values that are not in the page cache.
+//!
+//! Commands that have written nothing yet stop, have other threads read the value and those that
+//! they will probably need next, and then begin again. Commands cannot stop between two writes, so
+//! a request with several writes looks for its values first.
+//!
+//! Not here: the waiting (`in_flight::gate`).
+
+use std::collections::BTreeSet;
+
+use super::{Execution, Stop};
+use crate::causality::{Dot, Value};
+use crate::key::Key;
+use crate::storage::{Disk, StoreError, ValuePointer};
+use crate::types::{DataType, Subkey};
+use crate::wire::Command;
+
+/// The most bytes that are read for one attempt, unless a single value has more.
+const WARMED_BYTES_MAX: u64 = 4 << 20;
+
+/// Until when the commands can stop and begin again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restart {
+    /// While the draft has this many deltas.
+    Before(usize),
+    /// At any time, because they run on a scratch copy that is then discarded.
+    Always,
+    Never,
+}
+
+/// How much of a request was done before a pause.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Done {
+    pub(super) commands: usize,
+    /// The members of the next command.
+    pub(super) members: usize,
+}
+
+/// The type of the members that a command names, if it reads their values.
+fn type_read(command: &Command) -> Option<DataType> {
+    match *command {
+        Command::Get { .. } | Command::Set { get: true, .. } => Some(DataType::String),
+        Command::Increment { data_type, .. }
+        | Command::Lookup { data_type, contents: true, .. }
+        | Command::Put { data_type: data_type @ DataType::SortedSet, .. } => Some(data_type),
+        _ => None,
+    }
+}
+
+/// The cells whose values a command reads by name.
+fn cells_read(command: &Command) -> impl Iterator<Item = (DataType, &[u8])> {
+    let data_type = type_read(command);
+    let string = (data_type == Some(DataType::String)).then_some(&b""[..]);
+    let members = command.names().map(|name| &name[..]).chain(string);
+    members.map_while(move |member| Some((data_type?, member)))
+}
+
+impl<D: Disk> Execution<'_, D> {
+    /// Reads a stored value of `key`, or stops until it is in the page cache.
+    pub(super) fn read_stored(
+        &mut self,
+        key: &Key,
+        value: (Dot, ValuePointer),
+    ) -> Result<Result<Value, StoreError>, Stop> {
+        if let Some(read) = self.core.store.read_at_once(value.1) {
+            return Ok(read);
+        }
+        let can_restart = match self.restart {
+            Restart::Before(deltas) => self.draft.deltas.len() == deltas,
+            Restart::Always => true,
+            Restart::Never => false,
+        };
+        if can_restart && self.core.gate.may_wait_for(self.token, value.0) {
+            let mut wanted = vec![value];
+            wanted.extend(self.named_values());
+            wanted.extend(self.neighbours_of(key));
+            self.wait_for(wanted)?;
+        }
+        Ok(self.core.store.read_blocking(value.1))
+    }
+
+    /// Stops a request with several writes if a value that it names is not in the page cache.
+    pub(super) fn check_named_values(&mut self) -> Result<(), Stop> {
+        let commands = &self.request.commands[self.done.commands..];
+        let has_several = commands.len() > 1 || commands.iter().any(|it| it.weight() > 1);
+        if has_several && commands.iter().any(Command::writes) {
+            self.wait_for(self.named_values())?;
+        }
+        Ok(())
+    }
+
+    /// Has those of these values read that are not in the page cache, and stops if there are any.
+    fn wait_for(&mut self, values: Vec<(Dot, ValuePointer)>) -> Result<(), Stop> {
+        let mut dots = BTreeSet::new();
+        let mut bytes = 0;
+        let mut is_waiting = false;
+        for (dot, pointer) in values {
+            let is_stored = self.scratch().is_none_or(|it| it.value(pointer).is_none());
+            let is_new = self.core.gate.may_wait_for(self.token, dot) && !dots.contains(&dot);
+            if is_stored && is_new && bytes < WARMED_BYTES_MAX {
+                dots.insert(dot);
+                bytes += u64::from(pointer.len);
+                if let Some(ticket) = self.core.store.warm_value(pointer) {
+                    self.core.gate.close_for(self.token, ticket);
+                    is_waiting = true;
+                }
+            }
+        }
+        if is_waiting {
+            self.core.gate.note_attempt(self.token, dots.into_iter().collect());
+            return Err(Stop::Cold);
+        }
+        Ok(())
+    }
+
+    /// The values of the TTL record, and of the members that the commands name and read.
+    fn named_values(&self) -> Vec<(Dot, ValuePointer)> {
+        let mut values = Vec::new();
+        if self.collection().is_some_and(|it| it.has_ttl_record()) {
+            values.extend(self.entry(&Subkey::ttl_record().key(self.key)).values());
+        }
+        let commands = &self.request.commands[self.done.commands..];
+        let cells = commands.iter().flat_map(cells_read).skip(self.done.members);
+        let limit = match self.request.is_transaction {
+            true => self.core.config.members_per_transaction,
+            false => self.core.config.members_per_step,
+        };
+        for (data_type, member) in BTreeSet::from_iter(cells.take(limit)) {
+            let cell = self.stored_cell(data_type, member);
+            values.extend(cell.entry.values());
+            values.extend(cell.runs.iter().flat_map(|(_, entry)| entry.values()));
+        }
+        values
+    }
+
+    /// The values that a pass over the key will come to after this subkey.
+    fn neighbours_of(&self, key: &Key) -> Vec<(Dot, ValuePointer)> {
+        // A sorted set builds its order for many commands, and a script may call any.
+        let is_pass = |it: &Command| {
+            type_read(it).is_none() && !matches!(it, Command::Put { .. } | Command::Remove { .. })
+        };
+        let is_member = Subkey::of(key).is_some_and(|it| it != Subkey::ttl_record());
+        if !is_member
+            || !self.request.commands.is_empty() && !self.request.commands.iter().any(is_pass)
+        {
+            return Vec::new();
+        }
+        let entries = self.subkeys(key).take(self.core.config.members_per_step);
+        entries.flat_map(|(_, entry)| entry.values().to_vec()).collect()
+    }
+}
