@@ -24,7 +24,8 @@ pub struct Transaction {
     has_failed: bool,
 }
 
-fn is_among(names: &[&str], name: &[u8]) -> bool {
+/// Whether a command has one of these names.
+pub(super) fn is_among(names: &[&str], name: &[u8]) -> bool {
     names.iter().any(|other| name.eq_ignore_ascii_case(other.as_bytes()))
 }
 

@@ -219,6 +219,36 @@ fn a_transaction_of_many_members_is_one_write_or_is_refused() {
 }
 
 #[test]
+fn neither_small_reads_nor_commands_without_keys_separate_the_writes_of_a_transaction() {
+    let cluster = Cluster::start(&[1]);
+    let [mut writer, mut reader] = [0, 0].map(|node| Redis::to(cluster.addrs[node]));
+    writer.ask("HSET h n 0");
+    let transactions = thread::spawn(move || {
+        let between = [
+            ("HLEN h", 20_000, Reply::Number(1)),
+            ("ECHO x", 200, Reply::bulk("x")),
+            ("PUBLISH news x", 200, Reply::Number(0)),
+        ];
+        for (round, (command, times, reply)) in (0..).zip(between) {
+            let mut lines = vec!["MULTI", "HINCRBY h n 1"];
+            lines.extend(vec![command; times]);
+            lines.extend(["HINCRBY h n 1", "EXEC"]);
+            let mut expected = vec![Reply::Number(2 * round + 1)];
+            expected.extend(vec![reply; times]);
+            expected.push(Reply::Number(2 * round + 2));
+            assert!(writer.pipeline(&lines).pop() == Some(Reply::Array(expected)), "{command}");
+        }
+        let watched = ["WATCH h", "MULTI", "PING", "HINCRBY h n 2", "EXEC"];
+        assert_eq!(writer.pipeline(&watched)[4].items()[1], Reply::Number(8));
+    });
+    while !transactions.is_finished() {
+        let seen: u64 = reader.ask("HGET h n").text().parse().expect("a number");
+        assert!(seen.is_multiple_of(2), "a reader has seen half a transaction");
+    }
+    transactions.join().unwrap();
+}
+
+#[test]
 fn a_collection_of_many_steps_is_read_in_order_and_deleted_without_a_trace() {
     const MEMBERS: usize = 5_000;
     let cluster = Cluster::start(&[1, 1, 1, 1]);

@@ -70,12 +70,14 @@ fn read_then_set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     read_first(settings, arguments, plan_set, move |got, settings| {
         let reply = if get { step::value(&got)? } else { Reply::OK };
         let old = last_to_expire(&got)?;
-        let kept = old.filter(|_| expiry == Expiry::Kept && settings.reads_at_coordinator());
+        // A read that finds nothing may have hidden a value whose TTL others have extended.
+        let kept = (expiry == Expiry::Kept && settings.reads_at_coordinator())
+            .then(|| old.map(KeptTtl::of_value).unwrap_or_default());
         // Replace only what was read. With `GET`, a value that the reply does not report must not
         // be lost. With `KEEPTTL`, a change of the TTL must not count as seen.
-        let basis = if get || kept.is_some() { seen(&got) } else { Basis::Overwrite };
+        let basis = if get || kept.and(old).is_some() { seen(&got) } else { Basis::Overwrite };
         let mut put = settings.put(key, Some(value), basis);
-        if let Some(kept) = kept.map(KeptTtl::of_value) {
+        if let Some(kept) = kept {
             put.put.operation = kept.operation_ending_in(put.put.operation as u64, settings.now_ms);
         }
         let put = with_expiry(put, expiry, old, settings.now_ms)?;

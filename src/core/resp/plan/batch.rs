@@ -3,7 +3,8 @@
 //!
 //! The commands are grouped by key, in the order in which the keys first appear. Each such *part*
 //! starts when the one before is acknowledged. A command that has no plan, such as `SCAN`, runs in
-//! its place between the commands before and after it.
+//! its place between the commands before and after it. In a transaction, one that depends on no key,
+//! such as `PING` or `PUBLISH`, runs last, so that it does not separate the others.
 //!
 //! Invariant: nothing is sent after a part has failed, and each command's reply says whether it was
 //! done. Nothing is isolated or rolled back.
@@ -15,10 +16,14 @@ use foldhash::HashMap;
 use super::call::{Call, Combine, PlanResult};
 use super::run::Run;
 use crate::key::Key;
+use crate::resp::multi::is_among;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{STEP_BYTES, Settings, Step, StepResult, and_then};
 use crate::wire::Command;
+
+/// The commands that neither depend on the others of a transaction nor affect them.
+const INDEPENDENT: [&str; 5] = ["PING", "ECHO", "TIME", "UNWATCH", "PUBLISH"];
 
 /// How a batch finds out about its commands. The table of commands provides it.
 #[derive(Clone, Copy)]
@@ -46,6 +51,8 @@ pub struct Batch {
     /// While the translation is interrupted, the index of each key in `parts`.
     translating: Option<HashMap<Key, usize>>,
     replies: Vec<Reply>,
+    /// Where the client has put each of the commands that were moved to the end.
+    moved: Vec<usize>,
     /// The error that has ended the batch.
     failure: Option<Reply>,
     wrote: bool,
@@ -68,10 +75,17 @@ struct Part {
 impl Batch {
     /// The commands of a transaction, which get one reply, or of a pipeline, which get one each.
     pub fn new(commands: Vec<Arguments>, handlers: Handlers, is_transaction: bool) -> Self {
+        let is_moved = |it: &Arguments| is_transaction && is_among(&INDEPENDENT, &it[0]);
+        let moved = Vec::from_iter((0..commands.len()).filter(|at| is_moved(&commands[*at])));
+        let mut waiting = commands;
+        if !moved.is_empty() {
+            waiting.sort_by_cached_key(is_moved);
+        }
         Batch {
             handlers,
             is_transaction,
-            waiting: commands.into(),
+            waiting: waiting.into(),
+            moved,
             planned: Vec::new(),
             parts: VecDeque::new(),
             translating: None,
@@ -228,12 +242,26 @@ impl Batch {
         self.replies.extend(replies);
     }
 
+    /// Puts the replies of the moved commands where the client expects them.
+    fn put_replies_in_order(&mut self) {
+        if self.moved.is_empty() {
+            return;
+        }
+        let count = self.replies.len();
+        let mut moved = self.replies.split_off(count - self.moved.len()).into_iter();
+        let mut others = std::mem::take(&mut self.replies).into_iter();
+        let next =
+            |at| if self.moved.binary_search(&at).is_ok() { moved.next() } else { others.next() };
+        self.replies = (0..count).filter_map(next).collect();
+    }
+
     fn finish(mut self) -> StepResult {
         if let Some(error) = self.failure.take().filter(|_| self.is_transaction && !self.wrote) {
             return Err(error);
         }
         self.collect_replies();
         self.replies.extend(self.waiting.iter().map(|_| not_run()));
+        self.put_replies_in_order();
         // A single reply is passed on as it is, so that a long one is encoded in steps.
         if !self.is_transaction && self.replies.len() == 1 {
             return Ok(Step::Done(self.replies.swap_remove(0)));

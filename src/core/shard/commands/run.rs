@@ -48,6 +48,12 @@ fn unconfirmed_expiry(commands: &[Command], options: Options) -> Unconfirmed {
         |it: &&Command| it.writes() && !matches!(it, Command::Expire { .. } | Command::Get { .. });
     match commands.iter().find(changes_data) {
         None => Unconfirmed::Hide,
+        // It replaces the hidden value in one write, so that a missed renewal can be passed on.
+        Some(Command::Set { expiry: Expiry::Kept, .. })
+            if commands.len() == 1 && holds(Rule::KeptTtlFollows) =>
+        {
+            Unconfirmed::Hide
+        }
         // These would remove the values even if they had not expired.
         Some(Command::Delete) => Unconfirmed::Delete,
         Some(Command::Set { expiry, .. }) if *expiry != Expiry::Kept => Unconfirmed::Delete,

@@ -198,7 +198,11 @@ impl<D: Disk> Execution<'_, D> {
             let deadline = current
                 .unwrap_or_else(|| self.deadline_by(expiry, None).or(self.default_deadline()));
             progress.before = Some((old, deadline));
-            progress.kept = if current.is_some() { Some(self.kept_ttl()?) } else { None };
+            progress.kept = match current {
+                Some(_) => Some(self.kept_ttl()?),
+                // A value that is only hidden may have a longer TTL on other replicas.
+                None => (expiry == Expiry::Kept && self.hides_any()).then(KeptTtl::default),
+            };
         }
         let deadline = progress.before.as_ref().and_then(|(_, deadline)| *deadline);
         if self.has_passed(deadline) {

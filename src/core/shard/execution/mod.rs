@@ -40,6 +40,9 @@ use cold_values::{Done, Restart};
 /// larger, so that most keys are deleted at once. The others follow each other closely, and a
 /// request for another key waits for several of them.
 const LATER_STEP_MAX: usize = 128;
+/// The bytes of a result besides its data. A transaction has so few commands that the other half of
+/// the frame makes up for any error.
+const TRANSACTION_RESULT_OVERHEAD: usize = 64;
 
 /// Why a command has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -224,7 +227,7 @@ impl<'a, D: Disk> Execution<'a, D> {
         results: &mut Vec<CommandResult>,
         progress: &mut Progress,
     ) -> Result<(), Stop> {
-        self.answer_bytes = results.iter().map(CommandResult::size).sum();
+        self.answer_bytes = results.iter().map(|it| self.size_in_answer(it)).sum();
         let has_begun = !results.is_empty() || progress.seen.is_some();
         let is_atomic = self.request.is_transaction && !has_begun && self.prepare_transaction()?;
         for command in &self.request.commands[results.len()..] {
@@ -245,13 +248,22 @@ impl<'a, D: Disk> Execution<'a, D> {
             *progress = Progress::default();
             // A later command must not change what the rest of this result is read from.
             let is_incomplete = command.rest(&result).is_some();
-            self.answer_bytes += result.size();
+            self.answer_bytes += self.size_in_answer(&result);
             results.push(result);
             if is_incomplete {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// What a result counts toward the size of the answer.
+    fn size_in_answer(&self, result: &CommandResult) -> usize {
+        // The generous estimate would let many small results separate the writes of a transaction.
+        match self.request.is_transaction {
+            true => TRANSACTION_RESULT_OVERHEAD + result.data_size(),
+            false => result.size(),
+        }
     }
 
     fn has_room_for_answer_of(&self, command: &Command) -> bool {

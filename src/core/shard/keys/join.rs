@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{PageDraft, ReplicaList};
-use crate::causality::{Dot, Entry, Renewals};
+use crate::causality::{Dot, Entry, Renewal, Renewals};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
@@ -125,12 +125,41 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
             true => renewals.deadline(**dot, None).is_none_or(|at| at > now_ms),
             false => !expired.contains(dot),
         };
-        let values = live.iter().filter(is_unexpired).count();
+        let mut values = live.iter().filter(is_unexpired).count();
+        if values == 0 && may_get_missed_ttl(copies, &entries, &live, now_ms) {
+            values = 1;
+        }
         if token <= through && values > 0 {
             let siblings = u16::try_from(values).unwrap_or(u16::MAX);
             lines.push(line(key, siblings, KeyTypes::PLAIN));
         }
     }
+}
+
+/// Whether one of these values, which all seem expired, may still get a running TTL that its writer
+/// had missed. That happens if it was written with `KEEPTTL`, which a list cannot tell.
+fn may_get_missed_ttl(
+    copies: &[&ListedSlot],
+    entries: &[Option<&Entry<()>>],
+    live: &[Dot],
+    now_ms: u64,
+) -> bool {
+    let has_missed = |change: Dot| {
+        copies.iter().zip(entries).any(|(copy, entry)| {
+            !copy.clock.contains(change)
+                && entry.is_some_and(|it| it.dots().any(|dot| live.contains(&dot)))
+        })
+    };
+    let is_pending = |(dot, renewal): &(Dot, Renewal)| {
+        // A TTL record is listed as a renewal of itself, and is passed on only by a read or a sweep.
+        let is_record = renewal.value == *dot;
+        renewal.deadline.is_none_or(|at| at > now_ms)
+            && !live.contains(&renewal.value)
+            && (is_record || has_missed(*dot))
+    };
+    !live.is_empty()
+        && entries.iter().flatten().flat_map(|entry| entry.renewals().all()).any(is_pending)
+        && holds(Rule::KeptTtlFollows)
 }
 
 fn line(key: &Key, siblings: u16, types: KeyTypes) -> TypedKey {

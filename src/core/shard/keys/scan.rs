@@ -7,7 +7,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::causality::{Dot, DotSet, Entry};
+use crate::causality::{Dot, DotSet, Entry, Renewal};
 use crate::key::Key;
 use crate::ring::{Feature, MemberNumber, Scope, Slot, Token, View};
 use crate::rules::{Rule, holds};
@@ -181,6 +181,9 @@ fn add_keys<D: Disk>(
             if collection.is_live() && list.wanted.has(at.1.as_bytes()) {
                 budget.spend(at.1.as_bytes().len() + OVERHEAD * SAMPLE_DOTS);
                 add_collection(core, at, collection, of_slot);
+            } else if collection.has_ttl_record() && list.wanted.has(at.1.as_bytes()) {
+                budget.spend(at.1.as_bytes().len() + OVERHEAD);
+                add_ttl_records(core, &at.1, collection.expires_at(), of_slot);
             }
             continue;
         }
@@ -206,6 +209,26 @@ fn add_keys<D: Disk>(
         }
     }
     ControlFlow::Continue(())
+}
+
+/// Lists the TTL records of a key without members in its plain entry, each as a renewal of itself. A
+/// value that has replaced the members with `KEEPTTL` may yet get their deadline.
+fn add_ttl_records<D: Disk>(
+    core: &Core<D>,
+    key: &Key,
+    deadline: Option<u64>,
+    of_slot: &mut ListedSlot,
+) {
+    if deadline.is_some_and(|at| at <= core.now.wall_ms) {
+        return;
+    }
+    let records = core.local_entry(of_slot.slot, &Subkey::ttl_record().key(key));
+    let renewal = |dot| (dot, Renewal { value: dot, began: 0, deadline, context: DotSet::EMPTY });
+    let plain = of_slot.keys.pop_if(|(last, _)| last == key).map(|(_, entry)| entry);
+    let plain = plain.unwrap_or_default();
+    let renewals =
+        plain.renewals().all().iter().cloned().chain(records.dots().map(renewal)).collect();
+    of_slot.keys.push((key.clone(), plain.with_renewals(renewals)));
 }
 
 /// Lists each type that a key has under subkeys: a collection under the subkey of its empty member,

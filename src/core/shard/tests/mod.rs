@@ -179,6 +179,8 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::KeptTtlFollows, "a_write_that_keeps_the_ttl_gets_the_one_that_it_missed"),
     (Rule::KeptTtlFollows, "a_kept_ttl_follows_although_the_key_has_expired_meanwhile"),
     (Rule::KeptTtlFollows, "a_kept_ttl_that_has_ended_gets_the_longer_one"),
+    (Rule::KeptTtlFollows, "a_kept_ttl_follows_although_the_key_seemed_expired"),
+    (Rule::KeptTtlFollows, "a_list_has_a_key_whose_kept_ttl_seems_to_have_ended"),
     (Rule::OneCoordinator, "commands_go_to_the_preferred_replica"),
     (Rule::KeyQueue, "writes_wait_for_an_open_decision"),
     (Rule::KeyQueue, "writes_wait_for_a_command_in_steps"),
