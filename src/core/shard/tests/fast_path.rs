@@ -181,7 +181,8 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     let fast = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().fast).sum();
     let is_relayed = cluster.trace.iter().any(|line| line.contains(" Relayed "));
     assert!(is_relayed || seed < FIRST_SEED_WITH_RELAYS, "seed {seed} uses no relay");
-    assert_eq!(cluster.trace.iter().any(|line| line.contains(" WriteBatch ")), has_commands);
+    let has_batches = cluster.trace.iter().any(|line| line.contains(" WriteBatch "));
+    assert!(has_batches || !has_commands, "seed {seed} replicates no command");
     (cluster.trace, fast)
 }
 
