@@ -233,7 +233,12 @@ impl<D: Disk> Store<D> {
         &self,
         slot: Slot,
     ) -> impl Iterator<Item = (Key, Entry<ValuePointer>)> + '_ {
-        self.complex_entries(slot)
+        let is_unusual = |entry: &Entry<ValuePointer>| {
+            entry.values().len() != 1
+                || !entry.residual().is_empty()
+                || !entry.renewals().is_empty()
+        };
+        self.walk(slot, None).filter(move |(_, it)| is_unusual(it)).map(|((_, key), it)| (key, it))
     }
 
     pub fn dead(&self) -> &RetiredActors {

@@ -120,6 +120,25 @@ pub enum Rule {
     /// Nothing is appended to a segment that has a key file, because the next recovery reads only
     /// that file.
     KeyedIsFull,
+    /// A block of the index that does not match its checksum is not believed.
+    IndexChecked,
+    /// A block of the index that cannot be read is not taken for missing rows. The index is rebuilt
+    /// from the log.
+    IndexRebuilt,
+    /// A manifest is believed only if the log has its last batch with the same link.
+    ManifestLink,
+    /// A manifest is saved only when the log is durable up to its last batch.
+    ManifestSynced,
+    /// An entry leaves the cache only when a run has it.
+    EvictSaved,
+    /// The row of an entry that was removed is hidden until a run has its tombstone.
+    RemovalHidesRow,
+    /// A merge drops tombstones only if no older run is left.
+    RunTombstones,
+    /// The reset of a slot hides its rows in all earlier runs.
+    ResetHidesRows,
+    /// A peer that may lack a member which is not cached gets a scan of the slot.
+    OldDotsScanned,
     /// A segment is removed only once all its live data is durable elsewhere.
     RemoveDurably,
     /// Compaction moves the deletes that a replica may still lack out of a segment.
@@ -386,7 +405,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 166] = [
+    pub const ALL: [Rule; 175] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -433,6 +452,15 @@ impl Rule {
         Rule::RecoverFirst,
         Rule::WholeBatch,
         Rule::KeyedIsFull,
+        Rule::IndexChecked,
+        Rule::IndexRebuilt,
+        Rule::ManifestLink,
+        Rule::ManifestSynced,
+        Rule::EvictSaved,
+        Rule::RemovalHidesRow,
+        Rule::RunTombstones,
+        Rule::ResetHidesRows,
+        Rule::OldDotsScanned,
         Rule::RemoveDurably,
         Rule::MoveDeletes,
         Rule::MoveCancels,

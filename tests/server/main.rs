@@ -57,7 +57,7 @@ use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::rt;
 use ringdove::security::{Credentials, Secrets};
-use ringdove::server::{Links, Node, NodeConfig};
+use ringdove::server::{Links, Node, NodeConfig, NodeOptions};
 use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
 use tempfile::TempDir;
 
@@ -87,6 +87,7 @@ struct Cluster {
     nodes: Vec<Option<Node>>,
     /// The cluster's secret file, if it has one.
     secrets: Option<PathBuf>,
+    options: NodeOptions,
 }
 
 impl Cluster {
@@ -95,13 +96,30 @@ impl Cluster {
         Cluster::start_in(shards, tempfile::tempdir().unwrap(), None)
     }
 
+    /// Like [`Cluster::start`], but without a protocol switch, so that the index stays in memory.
+    fn start_unswitched(shards: &[u16]) -> Self {
+        let mut options = NodeOptions::default();
+        options.hold_protocol = true;
+        Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, options)
+    }
+
     fn start_in(shards: &[u16], directory: TempDir, secrets: Option<PathBuf>) -> Self {
+        Cluster::start_as(shards, directory, secrets, NodeOptions::default())
+    }
+
+    fn start_as(
+        shards: &[u16],
+        directory: TempDir,
+        secrets: Option<PathBuf>,
+        options: NodeOptions,
+    ) -> Self {
         // `RUST_LOG=debug` shows what the nodes say while a test runs.
         let _ = env_logger::builder().is_test(true).try_init();
         let addrs: Vec<_> = shards.iter().map(|_| free_addr()).collect();
         let mut cluster = Cluster {
             directory,
             secrets,
+            options,
             shards: shards.to_vec(),
             links: Links::new(),
             nodes: addrs.iter().map(|_| None).collect(),
@@ -132,8 +150,12 @@ impl Cluster {
     }
 
     fn start_node(&mut self, node: usize) {
+        self.start_node_as(node, &self.config(node));
+    }
+
+    fn start_node_as(&mut self, node: usize, config: &NodeConfig) {
         let started = eventually("a node starts", || {
-            Node::start(self.config(node)).map_err(|error| error.to_string())
+            Node::start_with(config.clone(), self.options.clone()).map_err(|it| it.to_string())
         });
         self.nodes[node] = Some(started);
     }

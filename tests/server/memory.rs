@@ -1,20 +1,104 @@
-//! The memory limit for keys: a node that reaches it reports that, and so do the other nodes.
+//! The memory for keys. It is a cache once the cluster has switched protocols. Before that it is a
+//! limit: a node that reaches it reports that, and so do the other nodes.
 
 use ringdove::client::ClientError;
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig};
+use ringdove::server::NodeConfig;
 use ringdove::wire::{Answer, Level, Question};
 
+use super::http::Http;
+use super::redis::{Redis, Reply};
 use super::{Cluster, eventually, key, put};
+
+const CACHE_BYTES: u64 = 100_000;
+const KEYS: usize = 2_000;
+
+fn start_with_small_cache(cluster: &mut Cluster, node: usize) {
+    let config = NodeConfig { key_memory: Some(CACHE_BYTES), ..cluster.config(node) };
+    cluster.start_node_as(node, &config);
+}
+
+fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
+    eventually("every shard answers", || {
+        let page = Http::to(cluster.addrs[node]).ask("GET /metrics", &[], b"").text();
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.and_then(|it| it.parse().ok()).ok_or(page)
+    })
+}
+
+/// Runs a command for each key, which must give `expected`. On a loaded machine some time out, so
+/// the commands must be safe to repeat.
+fn for_each_key(redis: &mut Redis, command: &str, expected: impl Fn(usize) -> Option<Reply>) {
+    for chunk in Vec::from_iter(0..KEYS).chunks(200) {
+        let lines = Vec::from_iter(chunk.iter().map(|it| command.replace('#', &it.to_string())));
+        let replies = eventually("no request times out", || {
+            let replies = redis.pipeline(&lines);
+            let error = replies.iter().find(|it| matches!(it, Reply::Error(_))).map(Reply::text);
+            error.map_or(Ok(replies), Err)
+        });
+        for (number, reply) in chunk.iter().zip(replies) {
+            assert!(
+                expected(*number).is_none_or(|it| it == reply),
+                "{command} {number}: {reply:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_cluster_keeps_more_keys_than_its_caches_over_kills_stops_and_a_join() {
+    let mut cluster = Cluster::start(&[1, 2, 1]);
+    for node in 0..3 {
+        cluster.nodes[node].take().unwrap().stop();
+        start_with_small_cache(&mut cluster, node);
+    }
+    cluster.wait_until_whole();
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for_each_key(&mut redis, "SET string:# # EX 9000", |_| None);
+    cluster.nodes[1].take().unwrap().kill();
+    for_each_key(&mut redis, "HSET hash:# a # b #", |_| None);
+    start_with_small_cache(&mut cluster, 1);
+    cluster.add_node(1);
+    cluster.wait_for(0, |status| status.members == 4 && status.health == "healthy");
+    cluster.nodes[0].take().unwrap().stop();
+    start_with_small_cache(&mut cluster, 0);
+    cluster.wait_until_whole();
+
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let number = |number: usize| Some(Reply::bulk(&number.to_string()));
+    for_each_key(&mut redis, "GET string:#", number);
+    for_each_key(&mut redis, "HGET hash:# b", number);
+    assert_eq!(redis.ask("KEYS *").items().len(), 2 * KEYS);
+    assert!(metric(&cluster, 0, "ringdove_key_cache_misses_total") > 0);
+    assert_eq!(metric(&cluster, 0, "ringdove_index_rebuilds_total"), 0);
+    eventually("the cache keeps to its size", || {
+        let bytes = metric(&cluster, 0, "ringdove_key_memory_bytes");
+        if bytes <= CACHE_BYTES { Ok(()) } else { Err(format!("{bytes} bytes")) }
+    });
+}
+
+#[test]
+fn the_index_gets_files_only_at_the_protocol_switch() {
+    let mut cluster = Cluster::start_unswitched(&[1]);
+    let shard = cluster.config(0).data.join("shard-0");
+    let has_index = || shard.join("index.note").exists();
+    let value = "v".repeat(1_000);
+    for_each_key(&mut Redis::to(cluster.addrs[0]), &format!("SET # {value}"), |_| None);
+    cluster.nodes[0].take().unwrap().stop();
+    assert!(!has_index(), "the previous release must still find the directory as it knows it");
+
+    cluster.options.hold_protocol = false;
+    start_with_small_cache(&mut cluster, 0);
+    eventually("the index is written", || has_index().then_some(()).ok_or_else(String::new));
+    for_each_key(&mut Redis::to(cluster.addrs[0]), "GET #", |_| Some(Reply::bulk(&value)));
+}
 
 #[test]
 fn every_node_names_the_one_that_takes_no_new_keys() {
-    let mut cluster = Cluster::start(&[1, 1]);
+    let mut cluster = Cluster::start_unswitched(&[1, 1]);
     cluster.nodes[1].take().unwrap().kill();
     let config = NodeConfig { key_memory: Some(8_000), ..cluster.config(1) };
-    cluster.nodes[1] = Some(eventually("it starts again", || {
-        Node::start(config.clone()).map_err(|error| error.to_string())
-    }));
+    cluster.start_node_as(1, &config);
     cluster.wait_until_whole();
     let (first, second) = (cluster.client(0), cluster.client(1));
     for number in 0..150 {

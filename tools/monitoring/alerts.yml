@@ -70,11 +70,11 @@ groups:
         annotations:
           summary: "The control thread of {{ $labels.instance }} does not answer. Check its disk with `dmesg` and `iostat`."
       - alert: RingdoveKeyMemory
-        expr: ringdove_key_memory_bytes / ringdove_key_memory_max_bytes > 0.9
+        expr: ringdove_key_memory_bytes / ringdove_key_memory_max_bytes > 1.5
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Keys take {{ $value | humanizePercentage }} of their memory on {{ $labels.instance }}. Add nodes."
+          summary: "Keys take {{ $value | humanizePercentage }} of their cache on {{ $labels.instance }}, so its index is not being written. Check its disk."
       - alert: RingdoveConflictsGrow
         expr: delta(ringdove_conflicts[1h]) > 100
         for: 30m

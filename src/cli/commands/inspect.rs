@@ -23,7 +23,7 @@ pub(crate) fn inspect(args: &InspectArgs, output: &mut Output) -> Result<Exit, C
     if is_foreign(&name, &bytes) {
         return Err(CliError::new(
             Exit::Usage,
-            format!("{} is not a segment, key file or note of Ringdove", args.file.display()),
+            format!("{} is not a segment, run, key file or note of Ringdove", args.file.display()),
             "nothing was changed",
             "name a file in a data directory, like ringdove-data/shard-0/00000001.seg",
         ));

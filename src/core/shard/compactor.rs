@@ -9,7 +9,7 @@ use rand::RngExt;
 
 use super::core::Core;
 use crate::rules::{Rule, holds};
-use crate::storage::{CompactionProgress, Counters, Disk, HintId, VictimSegments};
+use crate::storage::{CompactionProgress, Disk, HintId, VictimSegments};
 
 /// The pause between two steps, in which requests are served.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
@@ -51,17 +51,11 @@ impl Compactor {
         if self.next_deadline(core).is_none_or(|due| due > now) {
             return None;
         }
-        let Core { store, config, counters, retired_counters: retired, rng, .. } = core;
-        if store.begins_pass() {
+        if core.store.begins_pass() {
             // Replicas have the same dead data. Jitter keeps them from all slowing down together.
-            self.next_pass = now + MIN_PASS_INTERVAL.mul_f64(rng.random_range(1.0..1.5));
+            self.next_pass = now + MIN_PASS_INTERVAL.mul_f64(core.rng.random_range(1.0..1.5));
         }
-        // A checkpoint records the counters of the actor ID that this process began with, even if
-        // it is retired, because the next process may resume that ID.
-        let reached = || retired.as_ref().unwrap_or(counters).reached().collect();
-        let wait = match store
-            .compact(|| Counters { actor_nonce: config.actor_nonce, reached: reached() })
-        {
+        let wait = match core.with_counters(|store, counters| store.compact(counters)) {
             Ok(CompactionProgress::More) => STEP_PAUSE,
             Ok(CompactionProgress::NoRoom) => NO_SPACE_RETRY_DELAY,
             Ok(CompactionProgress::Emptied) => RELEASE_RETRY_DELAY,

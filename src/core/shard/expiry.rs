@@ -14,7 +14,7 @@
 //!
 //! Invariant: nothing else removes a value from the disk because it has expired. Few removals are
 //! in flight at a time, and they are paced together with anti-entropy (`flow_control`), so that
-//! clients do not wait behind a million of them. Not here: the index of deadlines (`storage`).
+//! clients do not wait behind a million of them. Not here: the queue of deadlines (`storage`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,6 +51,54 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// How much later each further replica removes a value. It is long because many values that expire
 /// at once take the first replica a while, and it needs no help with them.
 const REPLICA_STAGGER_MS: u64 = 30_000;
+
+/// The most entries that one step scans for their deadlines.
+const SCANNED_ENTRIES_MAX: u64 = 4_096;
+
+/// Has the store list the deadlines of those slots in which it is this node's turn to remove
+/// something. The store lists only a bounded number by itself.
+#[derive(Debug, Default)]
+pub(super) struct DeadlineScan {
+    /// The last slot that was looked at, with its time.
+    last: Option<(u64, Slot)>,
+    /// When the next step may come.
+    next: Duration,
+}
+
+impl DeadlineScan {
+    /// When the next step is due, if any slot has deadlines that are not listed.
+    pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        let (at, _) = core.store.unlisted_deadlines(None).next()?;
+        let wait = Duration::from_millis(at.saturating_sub(core.now.wall_ms)).min(MAX_SLEEP);
+        core.store.has_room_for_deadlines().then(|| self.next.max(core.now.elapsed + wait))
+    }
+
+    /// Takes the next step if it is due.
+    pub(super) fn step<D: Disk>(&mut self, core: &mut Core<D>) {
+        let now = core.now;
+        if self.next_deadline(core).is_none_or(|due| due > now.elapsed) {
+            return;
+        }
+        self.next = now.elapsed + STEP_PAUSE;
+        let mut scanned = 0;
+        while scanned < SCANNED_ENTRIES_MAX && core.store.has_room_for_deadlines() {
+            let next = core.store.unlisted_deadlines(self.last).next();
+            let Some((at, slot)) = next.filter(|(at, _)| *at <= now.wall_ms) else {
+                self.last = None;
+                self.next = now.elapsed + RESCAN_DELAY;
+                return;
+            };
+            if has_turn(core, at, slot.first_token()) {
+                if core.store.defers_scan(slot, None) {
+                    return;
+                }
+                scanned += core.store.list_deadlines(slot, now.wall_ms);
+            }
+            scanned += 1;
+            self.last = Some((at, slot));
+        }
+    }
+}
 
 /// The removal of expired values.
 #[derive(Debug, Default)]
@@ -207,7 +255,7 @@ pub(super) fn note_expiries<D: Disk>(core: &mut Core<D>, slot: Slot, key: &Key, 
     // A value may have been replaced since it was read, and a renewal overrides its deadline.
     let counts = |dot: Dot| entry.value(dot).is_some() && !entry.renewals().renews(dot);
     for (dot, value) in values.iter().filter(|(dot, _)| counts(**dot)) {
-        let at = value.meta.expires_at().filter(|_| core.store.expires(token, *dot).is_none());
+        let at = value.meta.expires_at().filter(|_| core.store.expires(token, key, *dot).is_none());
         if let Some(at) = at {
             core.store.note_expiry(key, *dot, at);
             new = true;
@@ -246,9 +294,9 @@ mod tests {
         let entry = Entry::from_parts(vec![(dot, Body::Moved(stored(&value)))], DotSet::EMPTY);
         core.store.stage_entry(token.slot(), &key, &[dot], &[], entry);
         core.store.make_durable().expect("there is room");
-        assert_eq!(open().expires(token, dot), None);
+        assert_eq!(open().expires(token, &key, dot), None);
         note_expiries(&mut core, token.slot(), &key, &Values::from([(dot, value)]));
         core.store.make_durable().expect("there is room");
-        assert_eq!(open().expires(token, dot), Some(100));
+        assert_eq!(open().expires(token, &key, dot), Some(100));
     }
 }

@@ -15,7 +15,7 @@
 //! - A write has at most 16 KiB, replaces the existing value, and is not a retry.
 //! - A read needs one or two replicas, has no floor, and meets no expired value.
 //! - The key has one value or none, and no clock involved has a gap.
-//! - There is room on the disk and in memory.
+//! - There is room on the disk and in memory, and the key is cached or in the page cache.
 //! - A routed write goes to its preferred replica, and its key has no queue there.
 //!
 //! A node that does not coordinate such a request forwards it and its reply without decoding them.
@@ -108,6 +108,9 @@ impl<D: Disk> Shard<D> {
         // The slow path logs and drops a frame that is misaddressed.
         let fits = Token::of_bytes(batch.key) == token && token.slot() == slot;
         if !self.core.is_peer(sender) || !self.core.is_in_shard(slot) || !fits {
+            return false;
+        }
+        if !self.core.passes_gate(token, batch.store.key) {
             return false;
         }
         self.core.slow_peers.on_message(sender);
@@ -211,6 +214,9 @@ impl<D: Disk> Shard<D> {
             | MessageRef::Fetch(_)
             | MessageRef::Fetched(_) => return false,
         };
+        if !self.core.passes_gate(token, key) {
+            return false;
+        }
         match self.admit(token, key.len() + value.len()) {
             Ok(()) => {}
             // An overloaded node must not spend the slow path's time on a rejection.
@@ -304,8 +310,12 @@ impl<D: Disk> Shard<D> {
                 let options = Options::from_flags(header.flags);
                 self.try_request(ReplyTo::Member(from, request), token, options, message)
             }
-            MessageRef::Store(store) => store_fast(core, from, head, &store),
-            MessageRef::Fetch(fetch) => fetch_fast(core, from, head, &fetch),
+            MessageRef::Store(store) => {
+                core.passes_gate(token, store.key) && store_fast(core, from, head, &store)
+            }
+            MessageRef::Fetch(fetch) => {
+                core.passes_gate(token, fetch.key) && fetch_fast(core, from, head, &fetch)
+            }
             MessageRef::Stored => {
                 core.relays.on_answer(from, request, core.now.elapsed);
                 // A write is usually answered before its last acknowledgement arrives. If nothing

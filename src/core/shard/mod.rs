@@ -71,6 +71,7 @@ mod handoff;
 mod hints;
 mod in_flight;
 mod keys;
+mod loading;
 mod local_replica;
 mod metrics;
 mod policy;
@@ -106,7 +107,7 @@ use actor_gc::ActorVotes;
 use anti_entropy::AntiEntropy;
 use commands::Coordinator;
 use compactor::Compactor;
-use expiry::Removals;
+use expiry::{DeadlineScan, Removals};
 use feed::Feeds;
 use forward::{Drains, Forwards, Router};
 use gather::Gathers;
@@ -163,6 +164,7 @@ pub struct Shard<D: Disk> {
     compactor: Compactor,
     /// The removal of expired values.
     removals: Removals,
+    deadline_scan: DeadlineScan,
     /// The commands on data types, and the serial operations.
     commands: commands::State,
     /// The watches that this shard coordinates.
@@ -194,6 +196,7 @@ impl<D: Disk> Shard<D> {
             actor_votes: ActorVotes::default(),
             compactor: Compactor::default(),
             removals: Removals::default(),
+            deadline_scan: DeadlineScan::default(),
             commands: commands::State::default(),
             watches: Watches::default(),
             forwarded_watches: Forwards::default(),
@@ -246,7 +249,19 @@ impl<D: Disk> Shard<D> {
             // the data. So nothing more is appended.
             return Ok(None);
         }
-        self.core.store.flush()
+        let flushed = self.core.store.flush();
+        self.core.tend_index();
+        flushed
+    }
+
+    /// Saves the index before a clean stop: see [`Store::save_index`].
+    pub fn save_index(&mut self) -> Result<(), StoreError> {
+        self.core.with_counters(|store, counters| store.save_index(counters))
+    }
+
+    /// Whether new keys are refused for lack of memory.
+    pub fn refuses_new_keys(&self) -> bool {
+        self.core.refuses_new_keys()
     }
 
     /// When the next [`Event::Tick`] is due, in terms of [`Now::elapsed`].
@@ -276,6 +291,8 @@ impl<D: Disk> Shard<D> {
             look,
             compaction,
             removal,
+            self.deadline_scan.next_deadline(&self.core),
+            self.core.store.must_tend_index().then_some(self.core.now.elapsed),
         ];
         next.into_iter().flatten().min()
     }

@@ -85,8 +85,10 @@ impl<D: Disk> Shard<D> {
         }
         let deadline_of = |dot: Dot| {
             // A value that has arrived here during the read is in none of its answers.
-            let own =
-                deadlines.get(&dot).copied().unwrap_or_else(|| core.store.expires(token, dot));
+            let own = deadlines
+                .get(&dot)
+                .copied()
+                .unwrap_or_else(|| core.store.expires(token, &put.key, dot));
             (dot, seen.renewals.deadline(dot, own))
         };
         let meant = seen.dots().filter(|dot| only.as_ref().is_none_or(|only| only.contains(*dot)));

@@ -58,6 +58,9 @@ impl<D: Disk> Shard<D> {
             return;
         }
         self.core.now = now;
+        if let Some(token) = self.core.gate_of(&event) {
+            return self.core.gate.hold(token, Held::Frame(Box::new(event)));
+        }
         match event {
             Event::View(view) => self.on_view(view),
             Event::Client(origin, frame) => self.on_client(origin, frame),
@@ -87,10 +90,17 @@ impl<D: Disk> Shard<D> {
         self.take_effects(effects);
     }
 
+    /// The next frame that has waited for the disk and can go on now. After each [`Event::Read`],
+    /// pass these to [`Shard::handle`] before any other event.
+    pub fn next_released(&mut self) -> Option<Event> {
+        self.core.next_released()
+    }
+
     /// Continues work that has waited for the disk.
     fn resume(&mut self, held: Held) {
         match held {
             Held::Group(id) => self.coordinator().on_gate_open(id),
+            Held::Frame(event) => self.core.gate.released.push_back(event),
         }
         self.run_ready();
     }
@@ -479,7 +489,9 @@ impl<D: Disk> Shard<D> {
         if let Some(hint) = corrupt {
             self.discard_hint(hint);
         }
+        self.deadline_scan.step(&mut self.core);
         self.removals.step(&mut self.core, &mut self.gets);
+        self.core.tend_index();
         self.run_ready();
     }
 

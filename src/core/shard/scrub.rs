@@ -69,6 +69,9 @@ impl Scrub {
             }
             self.next_walk = Some(now + core.config.scrub_interval);
         }
+        if self.at.as_ref().is_some_and(|(slot, at)| core.store.defers_scan(*slot, Some(at))) {
+            return;
+        }
         let (first, after) = self.at.take().unzip();
         let first = first.unwrap_or(leading_slot(0));
         let (mut bytes, mut some) = (0, Vec::new());

@@ -70,11 +70,11 @@ fn renewals_of<D: Disk>(core: &Core<D>, slot: Slot, retired: &[Actor]) -> Vec<(K
     let is_left = |(dot, renewal): &&(Dot, Renewal)| {
         !retired.contains(&dot.actor) && !retired.contains(&renewal.value.actor)
     };
-    let of_key = |(key, entry): (Key, Entry<ValuePointer>)| {
+    let of_key = |((_, key), entry): ((Token, Key), Entry<ValuePointer>)| {
         let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
         (!left.is_empty()).then(|| (key, Delta::renew(left)))
     };
-    core.store.complex_entries(slot).filter_map(of_key).collect()
+    core.store.walk(slot, None).filter_map(of_key).collect()
 }
 
 /// Applies an original delta again, as if it had been in flight all the time.

@@ -1,9 +1,10 @@
-//! The storage engine: a segmented write-ahead log that is also the store, with an in-memory index.
+//! The storage engine: a segmented write-ahead log that is also the store, and an index of it.
 //!
 //! Each shard has a directory of segments, which are append-only files of checksummed, atomic
-//! batches. For each slot, a [`Store`] keeps in memory the clock and an index that is ordered by
-//! (token, key) and points to each value's bytes in the log. This is the design of Bitcask (Sheehy
-//! and Smith, 2010): data are not written a second time to a separate store.
+//! batches. For each slot, a [`Store`] has the clock and an index that is ordered by (token, key)
+//! and points to each value's bytes in the log. As in Bitcask (Sheehy and Smith, 2010), values are
+//! not written a second time to a separate store. As in WiscKey (Lu and others, 2016), the index is
+//! a log-structured merge-tree, of which memory holds a cache.
 //!
 //! A write has three stages. Once *staged*, it is visible to readers in this process.
 //! [`Store::flush`] *appends* it to the log. It is *durable* when the syncer reports that the
@@ -13,8 +14,9 @@
 //! |---|---|---|
 //! | `files` | the disk, real or in memory | |
 //! | `log` | the file formats | `files` |
-//! | `index` | the keys in memory | `log` |
-//! | `recovery` | log replay and crash recovery | the three above |
+//! | `runs` | sorted files of rows | `files` |
+//! | `index` | the keys, in runs and in their cache | `log`, `runs` |
+//! | `recovery` | log replay and crash recovery | the four above |
 //! | `store` | the [`Store`]: staging, appending, reading, compaction | `recovery` and above |
 //! | `backup`, `repair` | verifying, copying and salvaging whole logs | `store` and above |
 //! | `restore_guard` | the restore-detection file | `files` |
@@ -34,6 +36,7 @@ mod log;
 mod recovery;
 mod repair;
 mod restore_guard;
+mod runs;
 mod saved_journal;
 mod store;
 #[cfg(test)]
@@ -53,15 +56,18 @@ pub use error::StoreError;
 pub use files::contents::{DiskCall, Fault};
 pub use files::directory::DirectoryError;
 pub use files::disk::{
-    Disk, DiskRead, Examine, Extract, FileName, FileRead, MakeHandle, ReadTicket, SyncHandle,
-    free_bytes, key_file_bytes, lacks_room,
+    Disk, DiskRead, Examine, Extract, FileRead, MakeHandle, SyncHandle, free_bytes, key_file_bytes,
+    lacks_room,
 };
+pub use files::index_files::{Contents, IndexFiles, ReadableFile};
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::meta_files::MetaFiles;
-pub use files::page_cache::ReadJob;
+pub use files::names::FileName;
+pub use files::page_cache::{ReadJob, ReadTicket};
 pub use files::real::{RealDisk, RealMake, RealSync};
-pub use index::collections::{Collection, Due};
-pub use index::expiries::Expiry;
+pub use index::deadlines::{Due, Expiry};
+pub use index::options::{IndexOptions, IndexStats};
+pub use index::summary::Collection;
 pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::LiveRecord;
@@ -71,6 +77,7 @@ pub use restore_guard::rollback::{RunEnd, Witness, note_end};
 pub use saved_journal::{JournalEnd, SavedJournal};
 pub use store::compact::{CompactionProgress, UnmovableValue};
 pub use store::fast_path::FoundKey;
+pub use store::index_jobs::{IndexJob, IndexJobResult};
 pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};
 pub use store::listed::IndexedKey;
 pub use store::{Opened, Options, Store};

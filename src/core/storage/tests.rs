@@ -16,7 +16,7 @@ use crate::causality::{Actor, Dot, DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::Token;
 
-const SMALL: Options = Options { segment_bytes: 8 << 10, last_actor_nonce: None };
+const SMALL: Options = Options::with_segments(8 << 10);
 const KEYS: u64 = 40;
 
 fn key(counter: u64) -> Key {

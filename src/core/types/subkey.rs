@@ -177,6 +177,16 @@ impl<'a> Subkey<'a> {
         Key::unchecked(start(parent, section, hash, 0).into())
     }
 
+    /// A position before all subkeys of a key.
+    pub(crate) fn first_position(parent: &Key) -> Key {
+        Subkey::position(parent, Section::TtlRecord, 0)
+    }
+
+    /// A position after all subkeys of a key.
+    pub(crate) fn last_position(parent: &Key) -> Key {
+        Subkey::position(parent, Section::Marks, u64::MAX)
+    }
+
     /// Whether both subkeys of one key belong to the same cell.
     pub fn is_in_cell_of(&self, other: &Subkey<'_>) -> bool {
         (self.section, self.member) == (other.section, other.member)

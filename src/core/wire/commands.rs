@@ -488,6 +488,20 @@ impl Command {
             || matches!(self, Command::Script(_))
     }
 
+    /// The type of the members that the command names, if it names any.
+    pub fn type_of_names(&self) -> Option<DataType> {
+        match self {
+            Command::Increment { data_type, .. }
+            | Command::Explain { data_type, .. }
+            | Command::Remove { data_type, .. }
+            | Command::Lookup { data_type, .. }
+            | Command::Put { data_type, .. } => Some(*data_type),
+            Command::Rank { .. } => Some(DataType::SortedSet),
+            Command::PutIfAbsent { .. } => Some(DataType::Hash),
+            _ => None,
+        }
+    }
+
     /// The members that the command names.
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         let (one, many, written): (Option<&Bytes>, &[Bytes], &[Member]) = match self {

@@ -26,7 +26,7 @@ use rand::rngs::SysRng;
 use super::config::StartError;
 use super::new_directory::{MissingParts, NewDirectory, SHARDS_MAX};
 use super::node_note::{
-    CONTROL, FORMAT, NODE, NodeNote, decode_node, encode_node, format_for, halves,
+    CONTROL, FORMAT, INDEX_FORMAT, NODE, NodeNote, decode_node, encode_node, format_for, halves,
 };
 use crate::control::ControlState;
 use crate::ring::NodeId;
@@ -403,6 +403,11 @@ impl DataDirectory {
     /// The path of the directory.
     pub(in crate::server) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the shards may have the files of an index, which earlier releases do not know.
+    pub(in crate::server) fn may_have_index(&self) -> bool {
+        self.format.load(Ordering::Relaxed) >= INDEX_FORMAT
     }
 
     /// The node note with the current format. Saving `self.note` instead could undo a protocol

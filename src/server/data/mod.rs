@@ -3,7 +3,7 @@
 //! - `config` and `options` are the settings of a node.
 //! - `data_directory` opens a directory, with `node_note` and `new_directory`.
 //! - `backup`, `describe`, `revoked` and `standalone` read a directory without starting a node.
-//! - `syncer`, `segment_worker` and `read_pool` are the disk threads of each shard.
+//! - `syncer`, `segment_worker` and `pool` are the disk threads of each shard.
 //! - `growth` forecasts when the disk will be full.
 //! - `journal_file` keeps the feed's journals over a graceful restart.
 
@@ -16,7 +16,7 @@ pub(super) mod journal_file;
 mod new_directory;
 pub(super) mod node_note;
 pub(super) mod options;
-pub(super) mod read_pool;
+pub(super) mod pool;
 pub(super) mod revoked;
 pub(super) mod segment_worker;
 pub(super) mod standalone;

@@ -20,6 +20,8 @@ pub(in crate::server) const CONTROL: &str = "control";
 /// checkpoint, and from format 3 on any segment may have been removed. Earlier releases would take
 /// such logs for damaged.
 pub(in crate::server) const FORMAT: u16 = 3;
+/// The first format in which a shard has its index on the disk.
+pub(in crate::server) const INDEX_FORMAT: u16 = 5;
 /// The newest format that this release opens.
 pub(crate) const NEWEST_FORMAT: u16 = format_for(PROTOCOL_MAX);
 

@@ -22,17 +22,19 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
 
 use super::connection::{BUFFER_BYTES, Connection};
+use super::index_writer::IndexWriter;
 use super::log_appender::LogAppender;
 use super::sockets::Sockets;
 use super::turn::Turn;
 use crate::resp::{Switches, Topology};
 use crate::server::data::journal_file;
-use crate::server::data::read_pool::ReadPool;
+use crate::server::data::pool::Pool;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::lanes::Lanes;
@@ -42,13 +44,15 @@ use crate::server::requests::gathers::Gathers;
 use crate::server::state::driver_context::DriverContext;
 use crate::shard::event::{Effect, Event, Now};
 use crate::shard::{Shard, ShardConfig};
-use crate::storage::{Disk, Store};
+use crate::storage::{Batch, Disk, ReadJob, Store};
 use crate::wire::Response;
 
 /// How many times as long as for its sockets a round may take for its inbox.
 const INBOX_TIME_FACTOR: u32 = 4;
 /// How much of the end of the log is cached in memory, because recent writes are often read.
 const TAIL_BYTES: usize = 32 << 20;
+/// The most threads that read for one shard, which is the queue depth that the disk sees from it.
+const READERS_MAX: usize = 16;
 const INBOX_TOKEN: Token = Token(usize::MAX);
 
 /// A poll for sockets, and its waker.
@@ -74,7 +78,8 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) drain_guard: Option<DrainGuard>,
     inbox: Inbox,
     log: LogAppender<D>,
-    readers: ReadPool,
+    pub(super) index: IndexWriter,
+    readers: Pool<ReadJob>,
     /// The buffer into which sockets are read.
     pub(in crate::server) buffer: Vec<u8>,
     pub(in crate::server) effects: Vec<Effect>,
@@ -113,8 +118,11 @@ impl<D: Disk> Driver<D> {
         store.keep_tail(TAIL_BYTES);
         let log = LogAppender::start(context.clone(), store.end())?;
         let mailbox = context.drivers[usize::from(context.number)].clone();
-        let done = move |ticket, result| mailbox.complete(Completion::Read(ticket, result));
-        let readers = ReadPool::new(format!("read-{}", context.number), Arc::new(done));
+        let read = move |job: ReadJob| {
+            let (ticket, result) = job.run();
+            mailbox.complete(Completion::Read(ticket, result));
+        };
+        let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let mut shard = Shard::new(store, config);
         journal_file::restore(&context.data, context.number, &mut shard);
         if let Some(scripts) = context.scripts.clone() {
@@ -132,6 +140,7 @@ impl<D: Disk> Driver<D> {
             drain_guard: None,
             inbox,
             log,
+            index: IndexWriter::new(&context),
             readers,
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
@@ -164,7 +173,16 @@ impl<D: Disk> Driver<D> {
             }
         };
         self.log.end(end == End::Orderly);
+        self.index.end(self.shard.store_mut());
         if end == End::Orderly {
+            let synced = Batch(self.context.synced_position.load(Ordering::Acquire));
+            self.shard.store_mut().on_synced(synced);
+            if let Err(error) = self.shard.save_index() {
+                let number = self.context.number;
+                log::warn!(
+                    "shard {number}: cannot save the index: {error}; the next start is slower"
+                );
+            }
             journal_file::save(&self.context.data, self.context.number, &self.shard);
         }
         Ok(())
@@ -172,13 +190,12 @@ impl<D: Disk> Driver<D> {
 
     fn publish_stats(&self) {
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
-        let (key_memory, key_memory_max) = self.shard.key_memory();
         self.inbox.publish_stats(ShardStats {
             hints,
             copied,
             log,
             frames: self.shard.request_frames(),
-            keys_full: key_memory >= key_memory_max,
+            keys_full: self.shard.refuses_new_keys(),
         });
     }
 
@@ -190,6 +207,7 @@ impl<D: Disk> Driver<D> {
             keys: self.shard.store().key_count(),
             key_memory,
             key_memory_max,
+            index: self.shard.store().index_stats(),
             disk: self.log.disk(),
         }
     }
@@ -217,7 +235,7 @@ impl<D: Disk> Driver<D> {
             self.gathers.next_deadline(),
             self.sockets.next_deadline(),
         ];
-        let others = [self.log.next_deadline(), self.lanes_expire];
+        let others = [self.log.next_deadline(), self.index.next_deadline(), self.lanes_expire];
         timers.into_iter().chain(others).flatten().min()
     }
 
@@ -251,6 +269,7 @@ impl<D: Disk> Driver<D> {
         self.close_scheduled();
         self.report_drained();
         self.append();
+        self.index.tend(self.shard.store_mut(), self.now.elapsed);
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
         for job in self.shard.store_mut().disk_mut().take_read_jobs() {
             self.readers.submit(job);
@@ -338,6 +357,9 @@ impl<D: Disk> Driver<D> {
             Completion::Read(ticket, result) => {
                 self.readers.on_done();
                 self.step(Event::Read(ticket, result));
+                while let Some(event) = self.shard.next_released() {
+                    self.step(event);
+                }
             }
             Completion::FenceActors(actors) => self.step(Event::Refuse(actors)),
             Completion::ActorRetired(old, new) => self.step(Event::Retire(old, new)),

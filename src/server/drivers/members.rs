@@ -21,6 +21,7 @@ use crate::wire::{Frame, Payload, Traffic};
 impl<D: Disk> Driver<D> {
     /// Handles a new view from the control machine.
     pub(in crate::server) fn on_view(&mut self, view: View) {
+        self.index.on_view(self.shard.store_mut(), &view);
         let newly_down = self.lanes.newly_down(&view);
         self.lanes.view = Some(view);
         // A new ring may list newly revoked tokens.

@@ -1,6 +1,6 @@
 //! The event loop of each shard, and its handling of the bytes of clients and members.
 //!
-//! - `driver` is the loop, and `log_appender` maintains the shard's log.
+//! - `driver` is the loop. `log_appender` maintains the shard's log, and `index_writer` its index.
 //! - `sockets`, `connection`, `redis_client`, `in_flight` and `slab` hold the state of connections.
 //! - `frames` parses input, which then goes to `fast_path`, `clients`, `members` or
 //!   `load_shedding`.
@@ -18,6 +18,7 @@ pub(super) mod fast_path;
 pub(super) mod frames;
 pub(super) mod gather;
 pub(super) mod in_flight;
+mod index_writer;
 mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;

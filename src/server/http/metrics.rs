@@ -149,9 +149,10 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // One disk that refuses writes decides this, whatever the stalled shards would report.
     let refuses = reports.iter().flatten().any(|it| it.disk != DiskState::Fine);
     let writable = (refuses || stalled == 0).then_some(u64::from(!refuses));
-    let gauges: [(&str, &str, Option<u64>); 9] = [
+    let gauges: [(&str, &str, Option<u64>); 10] = [
         ("keys", "Keys with a value on this node.", sum(&|it| it.keys)),
-        ("key_memory_bytes", "Memory that the keys take.", sum(&|it| it.key_memory)),
+        ("key_memory_bytes", "Memory that the cached keys take.", sum(&|it| it.key_memory)),
+        ("index_runs", "Sorted runs of the index on the disk.", sum(&|it| it.index.runs)),
         ("conflicts", "Keys with conflicting values on this node.", sum(&|it| it.shard.conflicts)),
         ("requests_open", "Requests in flight in the shards.", sum(&|it| it.shard.requests)),
         (
@@ -177,8 +178,8 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     }
     // A machine that does not tell its memory sets no limit.
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
-    page.gauge("ringdove_key_memory_max_bytes", "Memory that the keys may take.", &known(most));
-    let counters: [(&str, &str, Option<u64>); 17] = [
+    page.gauge("ringdove_key_memory_max_bytes", "The size of the key cache.", &known(most));
+    let counters: [(&str, &str, Option<u64>); 21] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
@@ -224,7 +225,15 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
         (
             "blocking_reads",
             "Reads for which a whole shard may have waited for the disk.",
-            sum(&|it| it.shard.blocking_reads),
+            sum(&|it| it.shard.blocking_reads + it.index.blocking_reads),
+        ),
+        ("key_cache_hits", "Key lookups that the cache answered.", sum(&|it| it.index.hits)),
+        ("key_cache_misses", "Key lookups that read the index.", sum(&|it| it.index.misses)),
+        ("key_cache_evictions", "Entries that left the cache.", sum(&|it| it.index.evictions)),
+        (
+            "index_rebuilds",
+            "Rebuilds of a shard's index from its log, after damage.",
+            sum(&|it| it.index.rebuilds),
         ),
         ("values_scrubbed", "Values read to check the disk.", sum(&|it| it.shard.scrubbed)),
         ("values_healed", "Unreadable values copied from a replica.", sum(&|it| it.shard.healed)),
@@ -386,7 +395,8 @@ mod tests {
 
     fn shard(disk: DiskState) -> Option<ShardGauges> {
         let shard = crate::shard::Metrics { fast: 5, ..Default::default() };
-        Some(ShardGauges { shard, keys: 3, key_memory: 10, key_memory_max: 100, disk })
+        let index = Default::default();
+        Some(ShardGauges { shard, keys: 3, key_memory: 10, key_memory_max: 100, index, disk })
     }
 
     /// The samples of a page, without its comments.

@@ -5,6 +5,7 @@
 //! cheap.
 
 use crate::shard::Metrics;
+use crate::storage::IndexStats;
 use crate::wire::gossip::DiskState;
 
 /// The gauges of one shard.
@@ -18,6 +19,8 @@ pub(in crate::server) struct ShardGauges {
     pub(in crate::server) key_memory: u64,
     /// The memory that the keys may take, in bytes.
     pub(in crate::server) key_memory_max: u64,
+    /// What the index has done.
+    pub(in crate::server) index: IndexStats,
     /// Whether the disk accepts writes.
     pub(in crate::server) disk: DiskState,
 }

@@ -20,8 +20,11 @@ use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
 use crate::server::metrics::counters::Counters;
 use crate::server::metrics::descriptors::{log_files, raise_limit};
+use crate::server::metrics::memory;
 use crate::server::queues::inbox::{Inbox, Mailbox, inbox};
-use crate::storage::{DirectoryError, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError};
+use crate::storage::{
+    DirectoryError, IndexOptions, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError,
+};
 
 /// A driver and its shard, before its thread runs.
 pub(super) struct PreparedDriver {
@@ -76,7 +79,12 @@ impl Startup<'_> {
     /// Opens the shards, and salvages the damaged ones if that is allowed.
     fn open_shards(&mut self) -> Result<Vec<PreparedDriver>, StartError> {
         let (config, last_actor_nonce) = (self.config, self.directory.last_actor_nonce());
-        let options = Options { segment_bytes: config.segment_bytes, last_actor_nonce };
+        let index = IndexOptions {
+            is_on_disk: self.directory.may_have_index(),
+            memory: key_memory(config, self.directory.shards),
+            ..IndexOptions::IN_MEMORY
+        };
+        let options = Options { segment_bytes: config.segment_bytes, last_actor_nonce, index };
         let mut decided = config.salvage.then_some(SalvageDecision::ByOperator);
         let mut prepared = Vec::new();
         for opened in open_all(self.directory, options, config) {
@@ -181,7 +189,13 @@ impl Startup<'_> {
     }
 }
 
-/// Opens all shards in parallel, because each one reads its whole log.
+/// The memory for the keys of each shard.
+pub(super) fn key_memory(config: &NodeConfig, shards: u16) -> u64 {
+    let share = || memory::of_machine().map(|all| all / 2 / u64::from(shards));
+    config.key_memory.or_else(share).unwrap_or(u64::MAX)
+}
+
+/// Opens all shards in parallel, because each one replays a part of its log, or all of it.
 fn open_all(
     directory: &DataDirectory,
     options: Options,

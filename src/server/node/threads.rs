@@ -5,10 +5,9 @@ use std::thread::JoinHandle;
 
 use rand::RngExt;
 
-use super::startup::PreparedDriver;
+use super::startup::{PreparedDriver, key_memory};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
-use crate::server::metrics::memory;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::DriverContext;
 use crate::shard::ShardConfig;
@@ -48,8 +47,6 @@ pub(super) fn spawn_drivers(
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let share = || memory::of_machine().map(|all| all / 2 / u64::from(context.shards));
-    let key_memory = config.key_memory.or_else(share).unwrap_or(u64::MAX);
     #[cfg(feature = "lua")]
     let scripts = Some(Arc::new(crate::resp::Scripts::new(crate::lua::Lua51)));
     #[cfg(not(feature = "lua"))]
@@ -82,7 +79,7 @@ pub(super) fn spawn_drivers(
             requests_max: config.limits.requests,
             request_bytes_max: config.limits.request_bytes,
             hint_bytes_max: config.limits.hint_bytes,
-            key_memory_max: key_memory,
+            key_memory_max: key_memory(config, context.shards),
             ..ShardConfig::default()
         };
         let driver = Driver::new(driver_context, (one.poll, one.inbox), one.store, shard)?;

@@ -138,7 +138,7 @@ fn a_full_disk_is_emptied_by_deletes() {
     for mib in [22, 45, 60, 75] {
         let disk = MemoryDisk::new(0);
         disk.set_capacity(mib << 20);
-        let options = Options { segment_bytes: 64 << 20, last_actor_nonce: None };
+        let options = Options::with_segments(64 << 20);
         let (mut store, _) = Store::open(disk.clone(), options).expect("it opens");
         let key =
             |number: u64| Key::new("default", format!("k{number}").as_bytes()).expect("a key");

@@ -14,7 +14,7 @@ use crate::oracle::{State, state};
 use crate::settle;
 
 /// Segments of one kilobyte, so that the small fixture has two of them.
-const TINY: Options = Options { segment_bytes: 1024, last_actor_nonce: None };
+const TINY: Options = Options::with_segments(1024);
 
 fn dot(member: u16, counter: u64) -> Dot {
     Dot::new(Actor::new(member, 0x51), counter)

@@ -8,6 +8,7 @@ mod full;
 mod golden;
 #[path = "../../../src/core/histories.rs"]
 mod histories;
+mod index;
 mod keys;
 mod oracle;
 mod renewals;
@@ -22,7 +23,7 @@ use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::storage::{Body, MemoryDisk, Options, ReadResult, Store, SyncHandle, ValuePointer};
 
-const SMALL: Options = Options { segment_bytes: 4096, last_actor_nonce: None };
+const SMALL: Options = Options::with_segments(4096);
 
 fn open(disk: &MemoryDisk) -> (Store<MemoryDisk>, u64) {
     let (store, opened) = Store::open(disk.clone(), SMALL).expect("it opens");

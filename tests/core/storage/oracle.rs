@@ -110,9 +110,10 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
             let residual = entry.residual().clone();
             let held = (intact(store, entry.values()), residual);
             for (dot, value) in &held.0 {
-                assert_eq!(store.expires(token, *dot), value.meta.expires_at());
+                assert_eq!(store.expires(token, &key, *dot), value.meta.expires_at());
             }
-            expiring += entry.dots().filter(|dot| store.expires(token, *dot).is_some()).count();
+            expiring +=
+                entry.dots().filter(|dot| store.expires(token, &key, *dot).is_some()).count();
             state.entries.insert((slot.number(), token, key.as_bytes().to_vec()), held);
         }
     }

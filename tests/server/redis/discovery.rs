@@ -66,8 +66,11 @@ fn subscribers_on_all_shards_follow_a_failure_a_return_and_a_cut() {
     cluster.nodes[first].take().unwrap().kill();
     subscribers.iter_mut().for_each(|it| wait_for_switch(it, b));
     wait_until_named(c, &[b, c]);
-    let primary = connected.ask("SENTINEL MASTER ringdove");
-    assert_eq!(primary.field("port").text(), b.port().to_string());
+    // This client's shard may learn of the failure a moment later than the others.
+    eventually("a connected client is told the new primary", || {
+        let port = connected.ask("SENTINEL MASTER ringdove").field("port").text();
+        if port == b.port().to_string() { Ok(()) } else { Err(port) }
+    });
 
     cluster.start_node(first);
     subscribers.iter_mut().for_each(|it| wait_for_switch(it, a));
@@ -152,12 +155,12 @@ fn each_node_names_the_live_nodes_of_its_own_zone_first() {
 
 #[test]
 fn a_node_without_memory_for_keys_is_not_the_primary() {
-    let mut cluster = Cluster::start(&[2, 2, 2]);
+    let mut cluster = Cluster::start_unswitched(&[2, 2, 2]);
     let order = order(&cluster);
     let [a, b, c] = order.map(|node| cluster.addrs[node]);
     cluster.nodes[order[0]].take().unwrap().stop();
     let config = NodeConfig { key_memory: Some(8_000), ..cluster.config(order[0]) };
-    cluster.nodes[order[0]] = Some(Node::start(config).unwrap());
+    cluster.start_node_as(order[0], &config);
     cluster.wait_until_whole();
     Redis::to(b).pipeline(&Vec::from_iter((0..400).map(|number| format!("SET k{number} v"))));
     wait_until_named(a, &[b, c, a]);

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::Shutdown;
 
-use ringdove::server::{Limits, Node, NodeConfig};
+use ringdove::server::{Limits, NodeConfig};
 
 use super::{Redis, Reply, encoded};
 use crate::{Cluster, TIMEOUT, eventually};
@@ -15,8 +15,7 @@ pub fn restart_with(cluster: &mut Cluster, change: impl Fn(&mut NodeConfig)) {
     cluster.nodes[0].take().unwrap().stop();
     let mut config = cluster.config(0);
     change(&mut config);
-    let start = || Node::start(config.clone()).map_err(|error| error.to_string());
-    cluster.nodes[0] = Some(eventually("the node starts again", start));
+    cluster.start_node_as(0, &config);
     cluster.wait_until_whole();
 }
 
@@ -61,7 +60,7 @@ fn later_commands_wait_for_one_of_many_keys_and_for_a_list() {
 
 #[test]
 fn a_command_that_was_done_in_part_does_not_say_that_nothing_was_written() {
-    let mut cluster = Cluster::start(&[1]);
+    let mut cluster = Cluster::start_unswitched(&[1]);
     restart_with(&mut cluster, |config| config.key_memory = Some(20_000));
     let mut redis = Redis::to(cluster.addrs[0]);
     let partly = redis.ask(&mset(2_000)).text();

@@ -15,6 +15,7 @@ mod feed;
 mod frames;
 mod headers;
 mod http;
+mod index;
 mod leases;
 mod lua_patterns;
 mod memory;
@@ -44,7 +45,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 23] = [
+pub const TARGETS: [Target; 24] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -62,6 +63,7 @@ pub const TARGETS: [Target; 23] = [
     Target { name: "text", check: text::check, seeds: text::seeds },
     Target { name: "copies", check: copies::check, seeds: copies::seeds },
     Target { name: "segments", check: segments::check, seeds: seeds::segments },
+    Target { name: "index", check: index::check, seeds: index::seeds },
     Target { name: "types", check: types::check, seeds: types::seeds },
     Target { name: "typed-requests", check: typed_requests::check, seeds: typed_requests::seeds },
     Target { name: "cursors", check: feed::check_cursor, seeds: feed::cursors },

@@ -46,7 +46,7 @@ fn check_accounted(dump: &str, len: usize) {
     assert_eq!(at, len, "{dump}");
 }
 
-fn sealed_note(bytes: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn sealed_note(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut note = bytes.to_vec();
     let len = u32::try_from(note.len().checked_sub(NOTE_HEADER_BYTES)?).ok()?;
     note[8..12].copy_from_slice(&len.to_le_bytes());

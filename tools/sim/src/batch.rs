@@ -61,7 +61,7 @@ impl Batch {
             options.profile,
             Profile::Mixed | Profile::Ring | Profile::Sites | Profile::All
         );
-        if !all || options.nodes.is_some() || options.disks_stay {
+        if !all || options.nodes.is_some() || options.disks_stay || options.small_cache {
             return Exercised::Part;
         }
         if self.runs < ENOUGH {
@@ -111,9 +111,12 @@ pub fn replay_command(seed: u64, options: Options) -> String {
         other => format!(" --profile {}", format!("{other:?}").to_lowercase()),
     };
     let stay = if options.disks_stay { " --disks-stay" } else { "" };
+    let cache = if options.small_cache { " --small-cache" } else { "" };
     let feature = if options.broken.is_some() { " --features canaries" } else { "" };
     let without = options.broken.map_or_else(String::new, |rule| format!(" --without {rule:?}"));
-    format!("cargo run -p ringdove-sim{feature} -- replay {seed}{nodes}{profile}{stay}{without}")
+    format!(
+        "cargo run -p ringdove-sim{feature} -- replay {seed}{nodes}{profile}{stay}{cache}{without}"
+    )
 }
 
 impl fmt::Display for Failed {

@@ -252,6 +252,19 @@ pub(crate) const ALL_FEATURES: &[Rule] = &[
 const ROUTING: &[Rule] =
     &[Rule::OneCoordinator, Rule::KeyQueue, Rule::OverwriteOnce, Rule::RouteInOrder];
 
+/// The rules of the index on the disk. They are tested with a small cache.
+pub(crate) const INDEX: &[Rule] = &[
+    Rule::IndexChecked,
+    Rule::IndexRebuilt,
+    Rule::ManifestLink,
+    Rule::ManifestSynced,
+    Rule::EvictSaved,
+    Rule::RemovalHidesRow,
+    Rule::RunTombstones,
+    Rule::ResetHidesRows,
+    Rule::OldDotsScanned,
+];
+
 /// The rules of watches and of the feed.
 const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
 
@@ -320,9 +333,9 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
     }
     let profile = match seed % 2 {
         _ if ACTOR_GC.contains(&rule) => Profile::Closings,
-        _ if MOVES.contains(&rule) => Profile::Ring,
+        _ if MOVES.contains(&rule) || rule == Rule::ResetHidesRows => Profile::Ring,
         _ if RENEWALS.contains(&rule) => Profile::Renewals,
-        _ if TYPES.contains(&rule) => Profile::Types,
+        _ if TYPES.contains(&rule) || rule == Rule::OldDotsScanned => Profile::Types,
         _ if SERIAL.contains(&rule) => Profile::Serial,
         _ if ALL_FEATURES.contains(&rule) => Profile::All,
         _ if ROUTING.contains(&rule) => Profile::Routed,
@@ -335,7 +348,8 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
     };
     // The checkers of replica sets can assert less once a disk is rolled back.
     let disks_stay = MOVES.contains(&rule) || SITES.contains(&rule);
-    run(seed, Options { broken, profile, disks_stay, ..Options::default() }).violations
+    let small_cache = INDEX.contains(&rule);
+    run(seed, Options { broken, profile, disks_stay, small_cache, ..Options::default() }).violations
 }
 
 /// The results for one rule in all windows.

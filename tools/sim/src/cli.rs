@@ -37,6 +37,9 @@ enum Command {
         /// Wipe, copy or restore no disk in runs where replica sets change.
         #[arg(long)]
         disks_stay: bool,
+        /// Keep the index on the disk, with a cache of a few entries, and damage its files.
+        #[arg(long)]
+        small_cache: bool,
         #[command(flatten)]
         switch: Switch,
         /// Stop after this many failures.
@@ -56,6 +59,9 @@ enum Command {
         /// Wipe, copy or restore no disk where replica sets change, as in the run.
         #[arg(long)]
         disks_stay: bool,
+        /// Keep the index on the disk, as in the run.
+        #[arg(long)]
+        small_cache: bool,
         #[command(flatten)]
         switch: Switch,
         /// Write the clients' requests and answers to this file, a JSON object per line, and do not
@@ -140,24 +146,26 @@ macro_rules! say {
 /// succeeded.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -> bool {
     match Arguments::parse_from(arguments).command {
-        Command::Run { seeds, nodes, profile, disks_stay, switch, failures } => {
+        Command::Run { seeds, nodes, profile, disks_stay, small_cache, switch, failures } => {
             let nodes = nodes.map(|nodes| nodes as usize);
             let options = Options {
                 nodes,
                 profile,
                 disks_stay,
+                small_cache,
                 broken: switch.broken(),
                 ..Options::default()
             };
             run_batch(out, seeds, options, failures)
         }
-        Command::Replay { seed, nodes, profile, disks_stay, switch, export } => {
+        Command::Replay { seed, nodes, profile, disks_stay, small_cache, switch, export } => {
             let nodes = nodes.map(|nodes| nodes as usize);
             let (trace, exported) = (export.is_none(), export.is_some());
             let options = Options {
                 nodes,
                 profile,
                 disks_stay,
+                small_cache,
                 trace,
                 export: exported,
                 broken: switch.broken(),

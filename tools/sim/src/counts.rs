@@ -220,6 +220,16 @@ counts! {
     mixed_reads "reads of several types",
     /// Calls that were rejected because their key had only other types.
     wrong_types "calls of a wrong type",
+    /// Cuts of an index that were written.
+    index_cuts "cuts of an index",
+    /// Merges of runs that were completed.
+    index_merges "merges of runs",
+    /// Requests whose key had to be loaded from the runs.
+    cache_misses "misses of the key cache",
+    /// Frames that were handled only after the disk had read for them.
+    held_frames "frames that waited for the disk",
+    /// Indexes that were made anew from their log.
+    index_rebuilds "rebuilds of an index",
     /// Keys with several runs of folded actors in one cell, which increments then had to shrink.
     bloated_counters "counters shrunk",
     /// Histories in which replica sets changed.

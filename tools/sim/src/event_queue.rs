@@ -11,7 +11,7 @@ use ringdove::causality::Actor;
 use ringdove::ring::MemberNumber;
 use ringdove::ring::steps::Report;
 use ringdove::shard::Origin;
-use ringdove::storage::{MemoryMake, MemorySync, ReadTicket, SegmentJob, SyncJob};
+use ringdove::storage::{IndexJob, MemoryMake, MemorySync, ReadTicket, SegmentJob, SyncJob};
 use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect};
 
 use crate::calls::CallId;
@@ -66,6 +66,10 @@ pub(crate) enum SimEvent {
     Detect { node: usize },
     /// A segment job of a shard's log completes, or fails.
     Segment { node: usize, start: u64, shard: usize, job: SegmentJob<MemoryMake> },
+    /// A job of a shard's index completes, or fails.
+    Index { node: usize, start: u64, shard: usize, job: Box<IndexJob> },
+    /// Something happens to the index of some node.
+    IndexFault,
     /// A node notices that its lane to a member broke.
     LaneLost { node: usize, start: u64, member: MemberNumber },
     /// A shard learns that another shard of its node has stopped using their actor ID.
@@ -117,6 +121,7 @@ impl SimEvent {
             | SimEvent::Synced { node, start, .. }
             | SimEvent::Read { node, start, .. }
             | SimEvent::Segment { node, start, .. }
+            | SimEvent::Index { node, start, .. }
             | SimEvent::Retire { node, start, .. }
             | SimEvent::LaneLost { node, start, .. } => Some((*node, Some(*start))),
             SimEvent::Reply { .. }
@@ -134,6 +139,7 @@ impl SimEvent {
             | SimEvent::NewEpoch(_)
             | SimEvent::Learn { .. }
             | SimEvent::Fault
+            | SimEvent::IndexFault
             | SimEvent::Resume { .. }
             | SimEvent::Recover { .. }
             | SimEvent::Flap { .. }

@@ -123,6 +123,22 @@ fn histories_with_all_features_keep_every_promise() {
 }
 
 #[test]
+fn histories_with_a_small_cache_keep_every_promise() {
+    let mut counts = crate::Counts::default();
+    for profile in [Profile::Mixed, Profile::Renewals, Profile::Types, Profile::All] {
+        counts.add(
+            &clean(0..200, Options { profile, small_cache: true, ..Options::default() }).counts,
+        );
+    }
+    let done =
+        [counts.index_merges, counts.cache_misses, counts.held_frames, counts.index_rebuilds];
+    assert!(
+        done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} merges, misses, frames that waited, rebuilds"
+    );
+}
+
+#[test]
 fn routed_commands_are_exact_without_faults_and_keep_every_promise_with_them() {
     let counts = clean(0..600, profile(Profile::Routed)).counts;
     assert!(counts.exact_calls > 0 && counts.unknown_calls > 0, "vacuous: {counts}");

@@ -67,6 +67,8 @@ pub struct Options {
     pub profile: Profile,
     /// Whether runs with replica set changes leave out all restores, wipes and copies of disks.
     pub disks_stay: bool,
+    /// Whether the index is on the disk, with a cache of a few entries and faults of its own.
+    pub small_cache: bool,
     /// Whether the trace is kept.
     pub trace: bool,
     /// Whether the history is kept, as JSON lines.

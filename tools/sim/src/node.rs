@@ -46,6 +46,8 @@ pub(crate) struct Node {
     pub(crate) unnoticed_until: Duration,
     /// Whether a bit on the node's disks has flipped since its last start.
     pub(crate) corrupt: bool,
+    /// Whether the node has yet to move its index to the disk, as before an upgrade.
+    pub(crate) keeps_index_in_memory: bool,
     /// Whether the node's disks are full.
     pub(crate) full: bool,
     /// How often the node was started.
@@ -127,6 +129,8 @@ pub(crate) struct Running {
     pub(crate) unsynced: Option<SyncJob<MemorySync>>,
     /// Whether an fsync is in flight.
     pub(crate) syncing: bool,
+    /// How many jobs of the index are in flight.
+    pub(crate) index_jobs: u32,
     /// The shard's count of created hints when the observer last looked at them.
     pub(crate) hints_noted: u64,
     /// Whether an append or fsync failed. The shard is then read-only until it is restarted.
@@ -170,6 +174,7 @@ impl Node {
             slowdown: 1,
             unnoticed_until: Duration::ZERO,
             corrupt: false,
+            keeps_index_in_memory: false,
             full: false,
             starts: 0,
             pauses: 0,
@@ -245,7 +250,8 @@ impl Node {
         assert!(self.process.is_none(), "a node runs once at a time");
         self.starts += 1;
         let shards = self.disks.len() as u16;
-        let options = Options { last_actor_nonce: self.last_actor_nonce, ..start.options };
+        let mut options = Options { last_actor_nonce: self.last_actor_nonce, ..start.options };
+        options.index.is_on_disk &= !self.keeps_index_in_memory;
         let open = |disk: &MemoryDisk| Store::open(disk.clone(), options).map(|(store, _)| store);
         let mut stores: Vec<_> = self.disks.iter().map(open).collect::<Result<_, _>>()?;
         let ends = |stores: &[Store<MemoryDisk>]| stores.iter().map(Store::end).collect();
@@ -287,6 +293,7 @@ impl Node {
                 flush_due: false,
                 unsynced: None,
                 syncing: false,
+                index_jobs: 0,
                 hints_noted: 0,
                 poisoned: false,
                 folded: 0,

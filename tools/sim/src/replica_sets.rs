@@ -68,7 +68,7 @@ pub(crate) struct OldCopy {
 
 impl ReplicaSets {
     pub(crate) fn new(mix: &Mix) -> Self {
-        let options = Options { segment_bytes: mix.disks.segment_bytes, last_actor_nonce: None };
+        let options = Options::with_segments(mix.disks.segment_bytes);
         ReplicaSets {
             change: mix.moves.is_some(),
             options,

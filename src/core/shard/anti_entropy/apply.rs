@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, position, set_bytes};
 use crate::causality::{Delta, Dot, DotSet, Entry, Value};
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::{Body, Disk, Position};
@@ -77,9 +77,13 @@ pub(super) fn drop_late_values<D: Disk>(
     }
     // The sender knew of such a value from the first page on, and would have sent it if it had it.
     let is_late = |dot: Dot| page.began.contains(dot) && !had.contains(dot);
-    let plain = core.store.walk_plain(slot, None).filter(|(_, entry)| entry.dots().any(is_late));
-    let keys =
-        plain.map(|((_, key), _)| key).chain(core.store.subkeys_unknown_to(slot, had).cloned());
+    let recent = core.store.subkeys_unknown_to(slot, had);
+    let walked = match recent {
+        Some(_) => core.store.walk_plain(slot, None),
+        None => core.store.walk(slot, None),
+    };
+    let walked = walked.filter(|(_, entry)| entry.dots().any(is_late)).map(|((_, key), _)| key);
+    let keys = walked.chain(recent.into_iter().flatten().cloned());
     for key in Vec::from_iter(keys.filter(|key| position(key) <= after)) {
         let own = core.local_entry(slot, &key);
         if own.dots().any(is_late) {
@@ -158,6 +162,7 @@ fn apply_entry<D: Disk>(
     // Every value that the sender knows of and does not list was replaced or deleted.
     let mut context = page_clock.clone();
     context.union(theirs.residual());
+    core.store.load(Token::of(key), key.as_bytes());
     let before = core.local_entry(slot, key);
     let values = theirs.values().iter().filter_map(|(dot, value)| match value {
         Some(value) => Some((*dot, Body::New(value.clone()))),

@@ -65,6 +65,7 @@ use page::Exchange;
 use queue::PullQueue;
 
 pub(super) use page::{push_values, send_page};
+pub(super) use sizes::position;
 
 /// How many rounds may serve replica set changes between two ordinary rounds.
 const TRANSITION_ROUNDS: u32 = 4;

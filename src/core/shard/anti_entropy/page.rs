@@ -315,7 +315,7 @@ fn entries_and_deletes<'a, D: Disk>(
 fn changed_subkeys<D: Disk>(core: &Core<D>, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>> {
     let most = core.config.members_per_step;
     let mut keys =
-        Vec::from_iter(core.store.subkeys_unknown_to(slot, theirs).take(most + 1).cloned());
+        Vec::from_iter(core.store.subkeys_unknown_to(slot, theirs)?.take(most + 1).cloned());
     let is_small = core.store.has_collections(slot) && keys.len() <= most;
     keys.extend(core.entry_counts.few_residues_of(slot, most).filter(|_| is_small)?);
     Some(keys)

@@ -32,6 +32,8 @@ const STEP_PAUSE: Duration = Duration::from_millis(2);
 const PASS_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for a deadline, because the node's wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// A key that a renewal keeps alive gives up its place among the deadlines for this long.
+const POSTPONEMENT_MS: u64 = 60_000;
 
 /// The least time for which sweeps ask only a majority after one has failed to ask all replicas.
 const QUORUM_ONLY_MIN: Duration = Duration::from_millis(1500);
@@ -133,11 +135,13 @@ impl<D: Disk> Coordinator<'_, D> {
                     || self.core.is_short_of_room()
                     || self.core.store.collection(token, &key).is_some_and(|it| it.is_live())
             };
-            if has_turn(self.core, at, token)
-                && has_work()
-                && !self.core.is_kept_by_renewal(token, &key, self.core.now.wall_ms)
-                && !self.begin_sweep(token, key, Vec::new())
-            {
+            if !has_turn(self.core, at, token) || !has_work() {
+                continue;
+            }
+            let now_ms = self.core.now.wall_ms;
+            if self.core.is_kept_by_renewal(token, &key, now_ms) {
+                self.core.store.postpone(&(at, (token, key)), now_ms + POSTPONEMENT_MS);
+            } else if !self.begin_sweep(token, key, Vec::new()) {
                 break;
             }
         }

@@ -37,7 +37,7 @@ impl EntryCounts {
     pub(in crate::shard) fn of<D: Disk>(store: &Store<D>) -> Self {
         let mut counts = EntryCounts::default();
         for slot in store.occupied() {
-            for (key, entry) in store.complex_entries(slot) {
+            for (key, entry) in store.irregular_entries(slot) {
                 counts.changed(slot, &key, 0, &entry);
                 counts.note_stored_change(slot, &key, store);
             }

@@ -43,7 +43,7 @@ use super::send_buffer::SendBuffer;
 use crate::causality::{Dot, Renewal};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, View};
-use crate::storage::{Disk, Store, ValuePointer};
+use crate::storage::{Counters, Disk, Store, ValuePointer};
 use crate::types::Subkey;
 use crate::wire::ScriptEngine;
 
@@ -205,6 +205,26 @@ impl<D: Disk> Core<D> {
     pub(super) fn load(&mut self, wanted: Vec<(Dot, ValuePointer)>, then: AfterRead) {
         let load = self.loads.begin(&mut self.store, wanted, then);
         self.ready.extend(load.map(Ready::Loaded));
+    }
+
+    /// Calls `with` for the store, and for a function that gives the counters which a checkpoint or
+    /// a manifest records. They are those of the actor ID that this process began with, even if it
+    /// is retired, because the next process may resume that ID.
+    pub(super) fn with_counters<T>(
+        &mut self,
+        with: impl FnOnce(&mut Store<D>, &dyn Fn() -> Counters) -> T,
+    ) -> T {
+        let reached = self.retired_counters.as_ref().unwrap_or(&self.counters);
+        let actor_nonce = self.config.actor_nonce;
+        with(&mut self.store, &|| Counters { actor_nonce, reached: reached.reached().collect() })
+    }
+
+    /// Takes a step of the work on the index, if there is any.
+    #[inline]
+    pub(super) fn tend_index(&mut self) {
+        if self.store.must_tend_index() {
+            self.with_counters(|store, counters| store.tend_index(counters));
+        }
     }
 
     /// How many frames of reads and writes were handled.

@@ -1,5 +1,7 @@
 //! Reads and writes the entries of one key: its plain entry, and the cells under its subkeys.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use super::{Execution, Stop};
@@ -104,12 +106,13 @@ impl<D: Disk> Execution<'_, D> {
     pub(super) fn stored_cell(&self, data_type: DataType, member: &[u8]) -> StoredCell {
         let subkey = Subkey::member(data_type, member);
         let first = subkey.key(self.key);
-        let in_cell =
-            |(key, _): &(&Key, _)| Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey));
+        let in_cell = |(key, _): &(Cow<'_, Key>, _)| {
+            Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey))
+        };
         let mut entries = self.subkeys(&first).take_while(in_cell).peekable();
         let own = entries.next_if(|(key, _)| **key == first).map(|(_, entry)| entry);
         let runs = entries.filter(|(_, entry)| !entry.values().is_empty());
-        let runs = runs.map(|(key, entry)| (key.clone(), entry)).collect();
+        let runs = runs.map(|(key, entry)| (key.into_owned(), entry)).collect();
         match data_type {
             DataType::String => {
                 StoredCell { key: self.key.clone(), entry: self.entry(self.key), runs }
@@ -158,16 +161,17 @@ impl<D: Disk> Execution<'_, D> {
         let mut entries = self.subkeys(from).peekable();
         let is_live = |key: &Key, entry: &Entry<_>| entry.dots().any(|dot| self.shows(key, dot));
         Box::new(std::iter::from_fn(move || {
-            let (first, entry, subkey, data_type) = entries.find_map(|(key, entry)| {
-                let subkey = Subkey::of(key)?;
-                let Section::Cells(data_type) = subkey.section else { return None };
-                Some((key, entry, subkey, data_type))
+            let (first, entry, data_type) = entries.find_map(|(key, entry)| {
+                let Section::Cells(data_type) = Subkey::of(&key)?.section else { return None };
+                Some((key, entry, data_type))
             })?;
-            let mut has_live = is_live(first, &entry);
-            let in_cell =
-                |(key, _): &(&Key, _)| Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey));
+            let subkey = Subkey::of(&first)?;
+            let mut has_live = is_live(&first, &entry);
+            let in_cell = |(key, _): &(Cow<'_, Key>, _)| {
+                Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey))
+            };
             while let Some((key, entry)) = entries.next_if(in_cell) {
-                has_live |= is_live(key, &entry);
+                has_live |= is_live(&key, &entry);
             }
             // An empty slice has no place in the key's bytes.
             let member = if subkey.member.is_empty() {
@@ -179,7 +183,7 @@ impl<D: Disk> Execution<'_, D> {
                 data_type,
                 hash: subkey.hash,
                 member,
-                first: first.clone(),
+                first: first.as_ref().clone(),
                 is_live: has_live,
             })
         }))

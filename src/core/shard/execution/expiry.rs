@@ -61,7 +61,7 @@ impl<D: Disk> Execution<'_, D> {
         };
         let plain = self.entry(self.key);
         let shown = plain.dots().filter(|dot| self.shows(self.key, *dot));
-        Ok(shown.map(|dot| self.expires(dot)).chain(of_subkeys).collect())
+        Ok(shown.map(|dot| self.expires(self.key, dot)).chain(of_subkeys).collect())
     }
 
     /// The deadline that a new member or increment carries: that of its key.
@@ -80,7 +80,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     fn expired_plain_values(&self) -> Vec<Dot> {
-        let expired = |dot: &Dot| self.is_past(self.expires(*dot));
+        let expired = |dot: &Dot| self.is_past(self.expires(self.key, *dot));
         self.entry(self.key).dots().filter(expired).collect()
     }
 
@@ -125,7 +125,7 @@ impl<D: Disk> Execution<'_, D> {
         let read = self.read(key, entry, needs_stamp)?;
         let deadline = |dot: Dot| {
             let meta = read.iter().find(|(other, _)| *other == dot).map(|(_, value)| &value.meta);
-            (dot, ttl_records.deadline_of(dot, meta, self.expires(dot)))
+            (dot, ttl_records.deadline_of(dot, meta, self.expires(key, dot)))
         };
         Ok(entry.dots().filter(|dot| subkey.is_live(*dot)).map(deadline).collect())
     }
@@ -134,7 +134,7 @@ impl<D: Disk> Execution<'_, D> {
     fn entries_from(&self, from: Option<&Key>, limit: usize) -> Vec<(Key, Entry<ValuePointer>)> {
         let first = Subkey::position(self.key, Section::TtlRecord, u64::MAX);
         let entries = self.subkeys(from.unwrap_or(&first));
-        entries.take(limit).map(|(key, entry)| (key.clone(), entry)).collect()
+        entries.take(limit).map(|(key, entry)| (key.into_owned(), entry)).collect()
     }
 
     /// Deletes these values of an entry, and leaves their siblings.

@@ -164,6 +164,7 @@ impl<'a, D: Disk> Execution<'a, D> {
         (now_ms, stable): (u64, Option<&'a DotSet>),
         draft: &'a mut Draft,
     ) -> Self {
+        core.store.load(token, key.as_bytes());
         let (steps, hidden) = (core.config.members_per_step, Hidden::default());
         let (answer_bytes, wants_stable) = (0, false);
         Execution {

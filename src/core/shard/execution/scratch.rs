@@ -4,7 +4,8 @@
 //!
 //! Invariant: commands give the same results on a scratch copy as on the store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::Execution;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
@@ -35,8 +36,9 @@ pub(super) struct SummaryChanges {
     cells: [i64; DataType::ALL.len()],
     values: i64,
     has_ttl_record: Option<bool>,
-    added: BTreeSet<(u64, Dot)>,
-    removed: BTreeSet<(u64, Dot)>,
+    /// How many more values carry each deadline, and any.
+    deadlines: BTreeMap<u64, i64>,
+    expiring: i64,
 }
 
 /// The summary of a key's subkeys, as commands see it. [`Collection`] describes its methods.
@@ -72,28 +74,28 @@ impl Summary<'_> {
         changed.unwrap_or_else(|| self.stored.is_some_and(Collection::has_ttl_record))
     }
 
-    /// The first of these stored deadlines that is not removed.
-    fn first_kept<'d>(self, mut stored: impl Iterator<Item = &'d (u64, Dot)>) -> Option<u64> {
-        let is_kept = |it: &&(u64, Dot)| self.changes.is_none_or(|all| !all.removed.contains(it));
-        stored.find(is_kept).map(|(at, _)| *at)
+    /// Whether any value carries this deadline.
+    fn is_carried(self, at: u64) -> bool {
+        let stored = |it: &Collection| it.deadlines().get(&at).copied().unwrap_or(0);
+        self.count(stored, |it| it.deadlines.get(&at).copied().unwrap_or(0)) > 0
     }
 
     pub(super) fn earliest_deadline(self) -> Option<u64> {
-        let stored = self.stored.and_then(|it| self.first_kept(it.deadlines().iter()));
-        let added = self.changes.and_then(|it| it.added.first()).map(|(at, _)| *at);
-        stored.into_iter().chain(added).min()
+        let is_carried = |at: &&u64| self.is_carried(**at);
+        let stored = self.stored.and_then(|it| it.deadlines().keys().find(is_carried));
+        let added = self.changes.and_then(|it| it.deadlines.keys().find(is_carried));
+        stored.into_iter().chain(added).min().copied()
     }
 
     pub(super) fn latest_deadline(self) -> Option<u64> {
-        let stored = self.stored.and_then(|it| self.first_kept(it.deadlines().iter().rev()));
-        let added = self.changes.and_then(|it| it.added.last()).map(|(at, _)| *at);
-        let with_deadline = self.count(
-            |it| it.deadlines().len() as u64,
-            |it| it.added.len() as i64 - it.removed.len() as i64,
-        );
+        let is_carried = |at: &&u64| self.is_carried(**at);
+        let stored = self.stored.and_then(|it| it.deadlines().keys().rfind(is_carried));
+        let added = self.changes.and_then(|it| it.deadlines.keys().rfind(is_carried));
+        let expiring = self.count(Collection::expiring, |it| it.expiring);
         stored
             .max(added)
-            .filter(|_| with_deadline == self.count(Collection::values, |it| it.values))
+            .filter(|_| expiring == self.count(Collection::values, |it| it.values))
+            .copied()
     }
 }
 
@@ -127,7 +129,7 @@ impl<D: Disk> Execution<'_, D> {
 
     /// The summary of the key's subkeys, if it has any.
     pub(super) fn collection(&self) -> Option<Summary<'_>> {
-        let stored = self.core.store.collection(self.token, self.key);
+        let stored = self.core.store.loaded_collection(self.token, self.key);
         let summary = Summary { stored, changes: self.scratch().map(|it| &it.changes) };
         (summary.entries() > 0).then_some(summary)
     }
@@ -141,7 +143,7 @@ impl<D: Disk> Execution<'_, D> {
     pub(super) fn subkeys<'s>(
         &'s self,
         from: &Key,
-    ) -> impl Iterator<Item = (&'s Key, Entry<ValuePointer>)> + use<'s, D> {
+    ) -> impl Iterator<Item = (Cow<'s, Key>, Entry<ValuePointer>)> + use<'s, D> {
         let mut stored = self.core.store.subkeys(self.token, from).peekable();
         // The plain key sorts before all subkeys.
         let changed = self.scratch().map(|it| it.entries.range(from.clone()..));
@@ -149,21 +151,21 @@ impl<D: Disk> Execution<'_, D> {
         std::iter::from_fn(move || {
             loop {
                 let Some(&(next, entry)) = changed.peek() else { return stored.next() };
-                if let Some(before) = stored.next_if(|(key, _)| *key < next) {
+                if let Some(before) = stored.next_if(|(key, _)| **key < *next) {
                     return Some(before);
                 }
-                stored.next_if(|(key, _)| *key == next);
+                stored.next_if(|(key, _)| **key == *next);
                 changed.next();
                 if !entry.is_empty() {
-                    return Some((next, entry.clone()));
+                    return Some((Cow::Borrowed(next), entry.clone()));
                 }
             }
         })
     }
 
-    /// When a value expires. For a plain value that includes its renewals.
-    pub(super) fn expires(&self, dot: Dot) -> Option<u64> {
-        let stored = || self.core.store.expires(self.token, dot);
+    /// When a value under a stored key expires. For a plain value that includes its renewals.
+    pub(super) fn expires(&self, key: &Key, dot: Dot) -> Option<u64> {
+        let stored = || self.core.store.expires(self.token, key, dot);
         let Some(scratch) = self.scratch() else { return stored() };
         let own = scratch.deadlines.get(&dot).copied().unwrap_or_else(stored);
         scratch.entries.get(self.key).map_or(own, |plain| plain.renewals().deadline(dot, own))
@@ -197,7 +199,7 @@ impl<D: Disk> Execution<'_, D> {
         let was_live = subkey.is_some_and(|it| self.has_live_cell(&it));
         let deadlines = |it: &Self, entry: &Entry<ValuePointer>| {
             let live = entry.dots().filter(|dot| subkey.is_some_and(|it| it.is_live(*dot)));
-            Vec::from_iter(live.map(|dot| (it.expires(dot), dot)))
+            Vec::from_iter(live.map(|dot| it.expires(key, dot)))
         };
         let live_before = deadlines(self, &before);
 
@@ -230,16 +232,10 @@ impl<D: Disk> Execution<'_, D> {
             Section::TtlRecord => changes.has_ttl_record = Some(!entry.values().is_empty()),
             Section::Marks => unreachable!("commands write no marks"),
         }
-        let timed =
-            |all: Vec<(Option<u64>, Dot)>| all.into_iter().filter_map(|(at, dot)| Some((at?, dot)));
-        for gone in timed(live_before) {
-            if !changes.added.remove(&gone) {
-                changes.removed.insert(gone);
-            }
-        }
-        for new in timed(live) {
-            if !changes.removed.remove(&new) {
-                changes.added.insert(new);
+        for (deadlines, change) in [(live_before, -1), (live, 1)] {
+            for at in deadlines.into_iter().flatten() {
+                *changes.deadlines.entry(at).or_default() += change;
+                changes.expiring += change;
             }
         }
     }
@@ -247,9 +243,10 @@ impl<D: Disk> Execution<'_, D> {
     /// Whether any entry in the cell of a subkey makes its member exist.
     fn has_live_cell(&self, subkey: &Subkey<'_>) -> bool {
         let first = Subkey { run: None, ..*subkey }.key(self.key);
-        let entries =
-            self.subkeys(&first).filter_map(|(key, entry)| Some((Subkey::of(key)?, entry)));
-        let mut of_cell = entries.take_while(|(other, _)| other.is_in_cell_of(subkey));
-        of_cell.any(|(other, entry)| entry.dots().any(|dot| other.is_live(dot)))
+        let has_live = |(key, entry): (Cow<'_, Key>, Entry<ValuePointer>)| {
+            let other = Subkey::of(&key).filter(|it| it.is_in_cell_of(subkey))?;
+            Some(entry.dots().any(|dot| other.is_live(dot)))
+        };
+        self.subkeys(&first).map_while(has_live).any(|is_live| is_live)
     }
 }

@@ -111,9 +111,9 @@ impl<D: Disk> Execution<'_, D> {
         }
         let mut dots = Vec::new();
         for (key, entry) in self.subkeys(&Subkey::position(self.key, Section::TtlRecord, 0)) {
-            let is_ttl = Subkey::of(key).is_some_and(|it| it.section == Section::TtlRecord);
+            let is_ttl = Subkey::of(&key).is_some_and(|it| it.section == Section::TtlRecord);
             dots.extend(
-                entry.dots().filter(|dot| if is_ttl { with_ttl } else { self.shows(key, *dot) }),
+                entry.dots().filter(|dot| if is_ttl { with_ttl } else { self.shows(&key, *dot) }),
             );
         }
         Some(dots)

@@ -103,7 +103,7 @@ pub(in crate::shard) fn local_counts<D: Disk>(
         // A status wants no siblings, so these two fields carry other news in its answer.
         counted.set_problems(&ShardProblems {
             unreadable: core.unreadable_keys(class, classes),
-            is_key_memory_full: core.is_key_memory_full(),
+            is_key_memory_full: core.refuses_new_keys(),
         });
     }
     counted
@@ -122,8 +122,11 @@ fn list_siblings<D: Disk>(core: &Core<D>, count: &Count) -> (Vec<(Key, u16)>, bo
         // Expired values that are not deleted yet are no siblings, because no read shows them.
         if keeps_expired {
             let entry = core.local_entry(slot, key);
-            let expired = core.expired_in(Token::of(key), &entry, core.now.wall_ms);
-            let unexpired = entry.values().len() - expired.len();
+            let expires = |dot| core.store.expires(Token::of(key), key, dot);
+            let unexpired = entry
+                .dots()
+                .filter(|dot| expires(*dot).is_none_or(|at| at > core.now.wall_ms))
+                .count();
             siblings = u16::try_from(unexpired).unwrap_or(u16::MAX);
         }
         if siblings < 2 {

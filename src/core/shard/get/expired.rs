@@ -86,7 +86,7 @@ impl GetRequest {
     pub(super) fn original_deadline<D: Disk>(&self, core: &Core<D>, dot: Dot) -> Option<u64> {
         match self.values.get(&dot) {
             Some(value) => value.meta.expires_at(),
-            None => core.store.expires(self.token, dot),
+            None => core.store.expires(self.token, &self.key, dot),
         }
     }
 

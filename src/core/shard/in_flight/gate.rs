@@ -1,15 +1,16 @@
 //! Holds back work until what it will read is in the page cache.
 //!
-//! Commands read the store synchronously. So that a miss does not hold up the other keys, other
-//! threads first read the same bytes, and the work then begins again.
+//! The index and the values of data types are read synchronously. So that a miss does not hold up
+//! the other keys, other threads first read the same bytes, and the work then begins again.
 //!
 //! Invariant: the gate only decides when work runs. It keeps none of the bytes, so a write in the
 //! meantime cannot be undone by a stale load, and a read that misses all the same simply blocks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::causality::Dot;
 use crate::ring::Token;
+use crate::shard::event::Event;
 use crate::storage::ReadTicket;
 
 /// How often commands begin again without getting any further. After that they block. Only a script
@@ -23,6 +24,8 @@ const WARMED_MAX: usize = 16_384;
 pub(in crate::shard) enum Held {
     /// The group of commands with this ID.
     Group(u64),
+    /// The event of a client's or a member's frame.
+    Frame(Box<Event>),
 }
 
 /// The reads for one token, and the work that waits for all of them.
@@ -30,6 +33,7 @@ pub(in crate::shard) enum Held {
 struct Queue {
     reads: usize,
     held: Vec<Held>,
+    has_frames: bool,
 }
 
 /// What has been read for the commands on one key.
@@ -45,6 +49,10 @@ pub(in crate::shard) struct Gate {
     queues: BTreeMap<Token, Queue>,
     tickets: BTreeMap<ReadTicket, Token>,
     warmed: BTreeMap<Token, Warmed>,
+    /// The frames that have waited, and that the driver has yet to hand in again.
+    pub(in crate::shard) released: VecDeque<Box<Event>>,
+    /// Whether the next frame is one of those, and so must not wait again.
+    pub(in crate::shard) has_waited: bool,
 }
 
 impl Gate {
@@ -52,6 +60,17 @@ impl Gate {
     #[inline]
     pub(in crate::shard) fn is_closed(&self, token: Token) -> bool {
         !self.queues.is_empty() && self.queues.contains_key(&token)
+    }
+
+    /// Whether frames for a token wait, so that later ones must wait too.
+    #[inline]
+    pub(in crate::shard) fn holds_frames(&self, token: Token) -> bool {
+        !self.queues.is_empty() && self.queues.get(&token).is_some_and(|queue| queue.has_frames)
+    }
+
+    /// How many reads are in flight.
+    pub(in crate::shard) fn reads(&self) -> usize {
+        self.tickets.len()
     }
 
     /// Closes the gate for a token until this read has finished.
@@ -62,7 +81,9 @@ impl Gate {
 
     /// Holds back work. The gate must be closed for its token.
     pub(in crate::shard) fn hold(&mut self, token: Token, work: Held) {
-        self.queues.get_mut(&token).expect("the gate is closed").held.push(work);
+        let queue = self.queues.get_mut(&token).expect("the gate is closed");
+        queue.has_frames |= !matches!(work, Held::Group(_));
+        queue.held.push(work);
     }
 
     /// Handles a finished read, and returns the work that can go on, oldest first.

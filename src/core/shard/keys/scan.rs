@@ -84,16 +84,23 @@ fn has_expired<D: Disk>(core: &mut Core<D>, key: &Key, now_ms: u64) -> bool {
     }
     let may_live = |subkey: &Key| {
         let parts = Subkey::of(subkey).filter(|it| matches!(it.section, Section::Cells(_)));
-        let is_running = |dot: Dot| !seen.contains(dot) && !is_past(core.store.expires(token, dot));
+        let is_running =
+            |dot: Dot| !seen.contains(dot) && !is_past(core.store.expires(token, subkey, dot));
         parts.is_some_and(|parts| {
             let entry = core.local_entry(token.slot(), subkey);
             entry.dots().any(|dot| parts.is_live(dot) && is_running(dot))
         })
     };
-    let unseen = core.store.subkeys_unknown_to(token.slot(), &seen);
-    !unseen.enumerate().any(|(count, subkey)| {
+    let is_in_doubt = |count: usize, subkey: &Key| {
         count >= UNSEEN_VALUES_MAX || subkey.parts() == key.parts() && may_live(subkey)
-    })
+    };
+    match core.store.subkeys_unknown_to(token.slot(), &seen) {
+        Some(unseen) => !unseen.enumerate().any(|(count, subkey)| is_in_doubt(count, subkey)),
+        None => {
+            let all = core.store.subkeys(token, &Subkey::first_position(key));
+            !all.enumerate().any(|(count, (subkey, _))| is_in_doubt(count, &subkey))
+        }
+    }
 }
 
 /// Like [`list_local_keys`], but with the collections that have expired.
@@ -173,14 +180,15 @@ fn add_keys<D: Disk>(
     loop {
         let typed = collections
             .next_if(|((token, _), _)| plain.peek().is_none_or(|key| *token < key.token));
-        let token = typed.map(|((token, _), _)| *token).or(plain.peek().map(|key| key.token));
+        let token =
+            typed.as_ref().map(|((token, _), _)| *token).or(plain.peek().map(|key| key.token));
         let Some(token) = token.filter(|token| *token <= list.through) else { break };
         budget.visit(token, last, first > list.from)?;
         last = Some(token);
         if let Some((at, collection)) = typed {
             if collection.is_live() && list.wanted.has(at.1.as_bytes()) {
                 budget.spend(at.1.as_bytes().len() + OVERHEAD * SAMPLE_DOTS);
-                add_collection(core, at, collection, of_slot);
+                add_collection(core, &at, &collection, of_slot);
             } else if collection.has_ttl_record() && list.wanted.has(at.1.as_bytes()) {
                 budget.spend(at.1.as_bytes().len() + OVERHEAD);
                 add_ttl_records(core, &at.1, collection.expires_at(), of_slot);
@@ -193,7 +201,7 @@ fn add_keys<D: Disk>(
             continue;
         }
         let mut entry = key.dots();
-        let expired = core.expired_in(key.token, &entry, list.began_ms.unwrap_or(core.now.wall_ms));
+        let expired = key.expired(list.began_ms.unwrap_or(core.now.wall_ms));
         budget.bytes = budget.bytes.saturating_sub(OVERHEAD * expired.len());
         if view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
             // Another replica may have a renewal that this one missed, so the requester decides.
@@ -245,7 +253,7 @@ fn add_collection<D: Disk>(
     for data_type in DataType::ALL.into_iter().filter(|it| collection.members(*it) > 0) {
         let mut dots = Vec::new();
         for (key, entry) in core.store.subkeys(*token, &first).take_while(|_| is_small) {
-            let subkey = Subkey::of(key).filter(|it| it.section == Section::Cells(data_type));
+            let subkey = Subkey::of(&key).filter(|it| it.section == Section::Cells(data_type));
             dots.extend(entry.dots().filter(|dot| subkey.is_some_and(|it| it.is_live(*dot))));
         }
         if dots.len() >= SAMPLE_DOTS {

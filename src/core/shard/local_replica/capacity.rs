@@ -41,6 +41,9 @@ impl<D: Disk> Core<D> {
         if !self.is_key_memory_full() {
             return Ok(());
         }
+        if !self.refuses_new_keys() {
+            return Err(FailureReason::Overloaded);
+        }
         Err(FailureReason::KeyMemoryFull {
             keys: self.store.key_count(),
             limit_bytes: self.config.key_memory_max,
@@ -52,14 +55,29 @@ impl<D: Disk> Core<D> {
         self.is_key_memory_full() && self.store.entry(Token::of(key).slot(), key).is_none()
     }
 
-    /// Whether the keys have used three quarters of their memory, or the disk is nearly full.
+    /// Whether keys that have expired should leave nothing behind, because memory or the disk is
+    /// nearly full.
     pub(in crate::shard) fn is_short_of_room(&self) -> bool {
-        self.store.memory() >= self.config.key_memory_max / 4 * 3 || !self.disk_has_room()
+        let is_nearly_full = self.store.memory() >= self.config.key_memory_max / 4 * 3;
+        is_nearly_full && !self.store.has_index_on_disk()
+            || self.store.has_too_many_ttl_records()
+            || !self.disk_has_room()
     }
 
-    /// Whether the keys have used up the memory that they may take.
+    /// Whether the keys' memory is full, and will stay so. An index on the disk catches up by itself,
+    /// unless it cannot be written.
+    pub(in crate::shard) fn refuses_new_keys(&self) -> bool {
+        self.is_key_memory_full()
+            && (!self.store.has_index_on_disk() || self.store.is_index_failing())
+    }
+
+    /// Whether the keys have used up the memory that they may take. With an index on the disk, only
+    /// the changes count that it does not have yet.
     pub(in crate::shard) fn is_key_memory_full(&self) -> bool {
-        self.store.memory() >= self.config.key_memory_max
+        match self.store.has_index_on_disk() {
+            true => self.store.is_index_behind(),
+            false => self.store.memory() >= self.config.key_memory_max,
+        }
     }
 
     /// Returns why the disk cannot take a member's delta, or `None` if it can.

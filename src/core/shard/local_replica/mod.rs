@@ -102,7 +102,9 @@ impl<D: Disk> Core<D> {
         // enter a clock, and folding closes those gaps anyway.
         delta.replaced.retain(|dot| !self.is_retired(dot.actor));
         let written = delta.dots().next();
-        let before = self.local_entry(slot, key);
+        let token = Token::of(key);
+        self.store.load(token, key.as_bytes());
+        let before = self.store.entry_at(token, key).unwrap_or_default();
         let count = before.values().len();
         let mut clock = self.store.clock(slot).clone();
         let mut entry = before.map(|_, pointer| Body::Kept(pointer));
@@ -116,7 +118,7 @@ impl<D: Disk> Core<D> {
         let entry = self.canary_dedup(entry);
         let others = entry.dots().any(|dot| Some(dot) != written);
         let gone = |dot: &Dot| {
-            let at = self.store.expires(Token::of(key), *dot);
+            let at = self.store.expires(token, key, *dot);
             at.is_some_and(|at| at <= self.now.wall_ms)
         };
         let live = LiveValues { values: entry.dots().filter(|dot| !gone(dot)).count(), others };

@@ -4,7 +4,7 @@
 //! Invariant: a value keeps its dot, its operation ID and the context that it was written with, so
 //! its delta can be repeated exactly.
 
-use crate::causality::{Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
+use crate::causality::{Delta, Dot, DotSet, Resolve, RetiredActors, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
@@ -40,25 +40,9 @@ impl<D: Disk> Core<D> {
         })
     }
 
-    /// Whether any expired value is still stored here.
+    /// Whether an expired value may still be stored here.
     pub(in crate::shard) fn keeps_expired(&self) -> bool {
-        self.store.expiring(None).next().is_some_and(|(at, ..)| at <= self.now.wall_ms)
-    }
-
-    /// The dots of an entry's values that the local index shows as expired at this time.
-    pub(in crate::shard) fn expired_in<V>(
-        &self,
-        token: Token,
-        entry: &Entry<V>,
-        now_ms: u64,
-    ) -> Vec<Dot> {
-        // Usually nothing has expired, and the TTLs of single values need not be looked up.
-        if self.store.expiring(None).next().is_none_or(|(at, ..)| at > now_ms) {
-            return Vec::new();
-        }
-        let has_expired =
-            |dot: &Dot| self.store.expires(token, *dot).is_some_and(|at| at <= now_ms);
-        entry.dots().filter(has_expired).collect()
+        self.store.earliest_deadline().is_some_and(|at| at <= self.now.wall_ms)
     }
 }
 

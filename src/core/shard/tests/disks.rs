@@ -1,4 +1,4 @@
-//! A shard whose disk is behind its acknowledgements, or has failed.
+//! A shard whose disk is slow, is behind its acknowledgements, or has failed.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::cluster::{Cluster, Plan};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::Event;
-use crate::storage::Fault;
+use crate::storage::{Fault, IndexOptions};
 use crate::wire::{
     Basis, FailureReason, Frame, Get, Level, Outcome, Payload, PeerMessage, Put, Request, Response,
     RetiredDotsRequest,
@@ -41,6 +41,44 @@ fn get(request: u64) -> Frame<Request> {
     let (floor, level) = (bytes::Bytes::new(), Level::One);
     let get = Get { key: key(), floor, level, timeout_ms: 1_000, forwarded: false };
     frame(request, Request::from(get))
+}
+
+#[test]
+fn a_request_does_not_wait_for_the_index_rows_of_another_key() {
+    let index = IndexOptions { is_on_disk: true, memory: 0, ..IndexOptions::IN_MEMORY };
+    let plan = Plan { nodes: 1, replica_set: vec![1], filled: 200, index, ..Plan::default() };
+    let mut cluster = Cluster::new(plan);
+    let store = cluster.shard(1, Token(0).slot()).store();
+    let slot = store.occupied().next().expect("it was filled");
+    let ((token, cold), _) = store.walk(slot, None).next().expect("it is occupied");
+    // The walk has left the key's block in memory, which a restart clears.
+    cluster.kill_and_restart(1, false);
+    cluster.delay_reads(1);
+    let of_cold = |mut frame: Frame<Request>| {
+        match &mut frame.message {
+            Request::Put(write) => write.put.key = cold.clone(),
+            Request::Get(read) => read.get.key = cold.clone(),
+            other => panic!("{other:?}"),
+        }
+        Frame { slot, token, ..frame }
+    };
+    let blocked = |it: &Cluster| it.shard(1, slot).store().index_stats().blocking_reads;
+    let blocked_before = blocked(&cluster);
+    cluster.client(1, of_cold(put(1, 7)));
+    cluster.client(1, of_cold(get(2)));
+    cluster.client(1, put(3, 10));
+    let appended = cluster.shard(1, slot).store().end().batch;
+    cluster.step(1, 0, Event::Appended(appended));
+    assert!(cluster.reply(3).is_some(), "a key without rows needs no read");
+    assert!(cluster.reply(1).is_none() && cluster.reply(2).is_none());
+    assert_eq!(blocked(&cluster), blocked_before);
+
+    cluster.settle();
+    let Some(Response::GetReply(got)) = cluster.reply(2).map(|reply| &reply.message) else {
+        panic!("{:?}", cluster.reply(2))
+    };
+    let lengths = Vec::from_iter(got.values.iter().map(|it| it.1.bytes.len()));
+    assert_eq!(lengths, [7], "the read stays behind the write, which replaces the old value");
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn code(cluster: &Cluster, request: u64) -> Option<FailureCode> {
 
 /// A shard's answer to a client's frame before it knows any ring.
 fn alone(config: ShardConfig, frame: Frame<Request>) -> Response {
-    let options = Options { segment_bytes: 1 << 16, last_actor_nonce: None };
+    let options = Options::with_segments(1 << 16);
     let (store, _) = Store::open(MemoryDisk::new(1), options).expect("an empty disk");
     let (mut shard, mut effects) = (Shard::new(store, config), Vec::new());
     let origin = Origin { driver: 0, connection: 0, request: frame.request };

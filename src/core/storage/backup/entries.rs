@@ -49,7 +49,7 @@ fn read_log(
     now_ms: u64,
     visit: &mut impl FnMut(Key, BackupEntry) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, StoreError> {
-    let (mut store, _) = Store::open(snapshot, Options::default())?;
+    let (mut store, _) = Store::open(snapshot, Options::for_tool())?;
     for slot in store.occupied().collect::<Vec<_>>() {
         let mut typed = BTreeMap::new();
         for (key, values) in typed_values(&mut store, slot, now_ms) {

@@ -23,14 +23,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::storage::files::index_files::IndexFiles;
 use crate::storage::files::names::{file_name, key_file, segment_number};
+use crate::storage::files::read_only::ReadOnlyLog;
+use crate::storage::files::real_index_files::ScratchFiles;
 use crate::storage::files::zeros;
 use crate::storage::log::batch;
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::key_file::KeyFile;
-use crate::storage::{
-    Disk, DiskRead, Examine, Extract, FileName, MakeHandle, MetaFiles, StoreError, SyncHandle,
-};
+use crate::storage::{FileName, MetaFiles, StoreError};
 
 /// The maximum number of attempts to read a log from which compaction keeps removing segments.
 const MAX_SNAPSHOT_ATTEMPTS: u32 = 20;
@@ -213,82 +214,25 @@ fn intact_prefix_len(bytes: &[u8]) -> usize {
     end
 }
 
-/// A handle that refuses every change, as a full disk does.
-#[derive(Debug)]
-pub(in crate::storage) struct ReadOnlyHandle;
-
-impl ReadOnlyHandle {
-    fn refused() -> io::Error {
-        io::Error::new(ErrorKind::StorageFull, "this log is only read")
-    }
-}
-
-impl SyncHandle for ReadOnlyHandle {
-    fn sync(&self) -> io::Result<()> {
-        Err(Self::refused())
-    }
-
-    fn covers(&self, _: &Self) -> bool {
-        false
-    }
-}
-
-impl MakeHandle for ReadOnlyHandle {
-    fn make(&self) -> io::Result<()> {
-        Err(Self::refused())
-    }
-}
-
-impl Disk for &mut Snapshot {
-    type Sync = ReadOnlyHandle;
-    type Make = ReadOnlyHandle;
-
-    fn list(&mut self) -> io::Result<Vec<FileName>> {
+impl ReadOnlyLog for &mut Snapshot {
+    fn names(&mut self) -> io::Result<Vec<FileName>> {
         // While the snapshot is being taken, the checkpoint is looked up in the real directory.
         if self.segments.is_empty() {
-            return self.names();
+            return Snapshot::names(self);
         }
         // Key files are not listed, so opening reads the segments themselves.
         let held = self.buffered.keys().filter(|name| segment_number(name).is_none()).cloned();
         Ok(held.chain(self.segments.iter().copied().map(file_name)).collect())
     }
 
-    fn len(&mut self, name: &str) -> io::Result<u64> {
+    fn size(&mut self, name: &str) -> io::Result<u64> {
         match self.buffered.get(name) {
             Some(bytes) => Ok(bytes.len() as u64),
             None => Ok(self.named(name)?.metadata()?.len()),
         }
     }
 
-    fn make_handle(&mut self, _: &str, _: u64, _: u64) -> ReadOnlyHandle {
-        ReadOnlyHandle
-    }
-
-    fn room_handle(&mut self, _: u64) -> ReadOnlyHandle {
-        ReadOnlyHandle
-    }
-
-    fn read_ahead_handle(&mut self, _: Vec<FileName>, _: Arc<dyn Examine>) -> ReadOnlyHandle {
-        ReadOnlyHandle
-    }
-
-    fn trim_handle(&mut self, _: Vec<(FileName, Vec<u8>)>, _: Vec<FileName>) -> ReadOnlyHandle {
-        ReadOnlyHandle
-    }
-
-    fn extract_handle(&mut self, _: &str, _: &str, _: Arc<dyn Extract>) -> ReadOnlyHandle {
-        ReadOnlyHandle
-    }
-
-    fn write(&mut self, _: &str, _: u64, _: &[u8]) -> io::Result<()> {
-        Err(ReadOnlyHandle::refused())
-    }
-
-    fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
-        self.read_now(name, offset, len).map(DiskRead::Now)
-    }
-
-    fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    fn read_into(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
         if let Some(held) = self.buffered.get(name) {
             let range = offset as usize..offset as usize + bytes.len();
             bytes.copy_from_slice(held.get(range).ok_or(ErrorKind::UnexpectedEof)?);
@@ -297,7 +241,7 @@ impl Disk for &mut Snapshot {
         self.named(name)?.read_exact_at(bytes, offset)
     }
 
-    fn sync_handle(&mut self, _: &str) -> io::Result<ReadOnlyHandle> {
-        Err(ReadOnlyHandle::refused())
+    fn place_for_index(&self) -> Arc<dyn IndexFiles> {
+        Arc::new(ScratchFiles::default())
     }
 }

@@ -39,7 +39,7 @@ pub fn typed_values<D: Disk>(
     slot: Slot,
     now_ms: u64,
 ) -> Vec<(Key, Result<Vec<TypedValue>, StoreError>)> {
-    let keys = Vec::from_iter(store.collections_from(slot, Token(0)).map(|(at, _)| at.clone()));
+    let keys = Vec::from_iter(store.collections_from(slot, Token(0)).map(|(at, _)| at));
     let of_key = |(token, key): (Token, Key)| {
         let values = StoredKey::read(store, token, &key).map(|stored| {
             let values = stored.values_at(store, now_ms);
@@ -68,7 +68,7 @@ impl StoredKey {
         let renewals = entry.dots().filter_map(longest);
         let mut ttl_records = Vec::from_iter(renewals.map(|(_, it)| TtlRecord::of_renewal(it)));
         let entries = store.subkeys(token, &Subkey::position(key, Section::TtlRecord, 0));
-        let entries = Vec::from_iter(entries.map(|(key, entry)| (key.clone(), entry)));
+        let entries = Vec::from_iter(entries.map(|(key, entry)| (key.into_owned(), entry)));
         let mut cells: Vec<(Bytes, Cell)> = Vec::new();
         for (key, entry) in entries.iter().filter(|(_, entry)| !entry.values().is_empty()) {
             let (subkey, values) = (Subkey::of(key).expect("a subkey"), read_values(store, entry)?);

@@ -40,7 +40,7 @@ pub struct CheckedLog {
 /// damaged.
 pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
     with_snapshot(dir, |snapshot| {
-        let refused = match Store::open(&mut *snapshot, Options::default()) {
+        let refused = match Store::open(&mut *snapshot, Options::for_tool()) {
             Ok((mut store, _)) => {
                 let pointers = pointers(&store);
                 let (mut checked, broken) = read(store.disk_mut(), &pointers, least)?;

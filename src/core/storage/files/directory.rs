@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 
 use thiserror::Error;
 
-use super::disk::FileName;
 use super::lock::LockedFile;
+use super::names::FileName;
 use super::private;
 
 pub(super) const LOCK_FILE: &str = "lock";
@@ -20,7 +20,7 @@ pub(super) const LOCK_FILE: &str = "lock";
 const UNFINISHED: &str = ".new";
 pub(in crate::storage) const NOTE: &str = ".note";
 /// The suffixes of the files that a store creates.
-const OWN_SUFFIXES: [&str; 3] = [".seg", ".keys", NOTE];
+const OWN_SUFFIXES: [&str; 4] = [".seg", ".keys", ".run", NOTE];
 
 /// The reason why a directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]

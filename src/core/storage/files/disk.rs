@@ -1,6 +1,6 @@
 //! The interface between the store and a disk.
 //!
-//! Invariant: all file access of the data plane goes through [`Disk`] and
+//! Invariant: all file access of the data plane goes through [`Disk`], [`IndexFiles`] and
 //! [`MetaFiles`](crate::storage::MetaFiles). The exceptions are the restore-detection file outside
 //! the directory (`restore_guard`), and backups, which only read a directory that is in use. Not
 //! here: the real disk (`real`), and the simulator's disk with its injected faults (`memory`).
@@ -11,15 +11,9 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::names::key_number;
-use super::page_cache::ReadJob;
-
-/// The name of a file inside a shard's directory. No separators.
-pub type FileName = String;
-
-/// Identifies a read in flight. A disk never reuses a ticket.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ReadTicket(pub u64);
+use super::index_files::IndexFiles;
+use super::names::{FileName, key_number, run_number};
+use super::page_cache::{ReadJob, ReadTicket};
 
 /// The result of a read: the bytes, or a ticket for them.
 #[derive(Debug)]
@@ -105,6 +99,14 @@ pub trait Disk {
     }
     /// A handle with which the syncer makes everything written to the file so far durable.
     fn sync_handle(&mut self, name: &str) -> io::Result<Self::Sync>;
+    /// Where the index keeps its files. Without such a place, all of it stays in memory.
+    fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
+        None
+    }
+    /// Closes files that are about to be removed through [`Disk::index_files`].
+    fn close(&mut self, names: &[FileName]) {
+        let _ = names;
+    }
 }
 
 /// Derives the contents of one file from those of another.
@@ -144,11 +146,12 @@ pub fn free_bytes(dir: &Path) -> Option<u64> {
     Some(disk.f_bavail * disk.f_frsize)
 }
 
-/// The total size of the key files in a data directory. It is read from the file system because the
+/// The total size of the runs and key files in a data directory. It is read from the file system because the
 /// logs do not track it, which keeps that cost off the write path.
 pub fn key_file_bytes(data: &Path) -> u64 {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let is_keys = |file: &DirEntry| file.file_name().to_str().and_then(key_number).is_some();
+    let number = |name: &str| key_number(name).or(run_number(name));
+    let is_keys = |file: &DirEntry| file.file_name().to_str().and_then(number).is_some();
     let is_log = |dir: &DirEntry| dir.file_name().to_string_lossy().starts_with("shard-");
     let files = entries(data).filter(is_log).flat_map(|log| entries(&log.path()));
     files.filter(is_keys).filter_map(|file| file.metadata().ok()).map(|found| found.len()).sum()

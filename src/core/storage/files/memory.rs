@@ -25,6 +25,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::contents::{DiskCall, Fault, File, Shared, no_space};
 use super::disk::FileChange;
+use super::index_files::{Contents, IndexFiles, ReadableFile};
 use crate::storage::{
     Disk, DiskRead, Examine, Extract, FileName, MakeHandle, ReadTicket, SyncHandle,
 };
@@ -322,6 +323,70 @@ impl Disk for MemoryDisk {
     fn sync_handle(&mut self, name: &str) -> io::Result<MemorySync> {
         let before = self.shared().writes;
         Ok(MemorySync { shared: Arc::clone(&self.shared), file: name.to_owned(), before })
+    }
+
+    fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl IndexFiles for MemoryDisk {
+    fn names(&self) -> io::Result<Vec<FileName>> {
+        self.clone().list()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn ReadableFile>> {
+        let size = self.clone().len(name)?;
+        Ok(Box::new(MemoryFile { disk: self.clone(), name: name.to_owned(), size }))
+    }
+
+    fn create(&self, name: &str, contents: &mut Contents<'_>) -> io::Result<()> {
+        // The contents may be read from this disk, so it is not locked yet.
+        let mut bytes = Vec::new();
+        contents(&mut bytes)?;
+        let mut shared = self.shared();
+        let fault = shared.call(DiskCall::Make);
+        // Half of the failing calls take effect anyway, as when the fsync after a rename fails.
+        if fault.is_err() && shared.rng.random_bool(0.5) {
+            return fault;
+        }
+        shared.check_free_space(bytes.len() as u64)?;
+        shared.removed.remove(name);
+        shared.files.insert(name.to_owned(), File::durable(bytes));
+        fault
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let mut shared = self.shared();
+        shared.call(DiskCall::Make)?;
+        shared.trim(&[], &[name.to_owned()], false);
+        Ok(())
+    }
+
+    fn check_room(&self, bytes: u64) -> io::Result<()> {
+        self.shared().check_free_space(bytes)
+    }
+}
+
+/// A file of a [`MemoryDisk`] that is open for reading.
+#[derive(Debug)]
+struct MemoryFile {
+    disk: MemoryDisk,
+    name: FileName,
+    size: u64,
+}
+
+impl ReadableFile for MemoryFile {
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn fill(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.disk.clone().fill(&self.name, offset, bytes)
+    }
+
+    fn fill_at_once(&self, offset: u64, bytes: &mut [u8]) -> bool {
+        self.disk.clone().fill_at_once(&self.name, offset, bytes).unwrap_or(false)
     }
 }
 

@@ -7,6 +7,7 @@
 pub(super) mod contents;
 pub(super) mod directory;
 pub(super) mod disk;
+pub(super) mod index_files;
 pub(super) mod lock;
 pub(super) mod memory;
 pub(super) mod meta_files;
@@ -14,5 +15,7 @@ pub(super) mod names;
 pub(super) mod open_files;
 pub(super) mod page_cache;
 pub(super) mod private;
+pub(super) mod read_only;
 pub(super) mod real;
+pub(super) mod real_index_files;
 pub(super) mod zeros;

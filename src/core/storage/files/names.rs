@@ -1,6 +1,7 @@
 //! The names of a log's files.
 
-use crate::storage::FileName;
+/// The name of a file inside a shard's directory. No separators.
+pub type FileName = String;
 
 /// The file name of a segment.
 pub(in crate::storage) fn file_name(segment: u32) -> FileName {
@@ -23,4 +24,18 @@ pub(in crate::storage) fn key_file(segment: u32) -> FileName {
 pub(in crate::storage) fn key_number(name: &str) -> Option<u32> {
     let number = name.strip_suffix(".keys")?.parse().ok()?;
     (key_file(number) == name).then_some(number)
+}
+
+/// The name of the index's manifest.
+pub(in crate::storage) const MANIFEST_FILE: &str = "index.note";
+
+/// The file name of a run of the index.
+pub(in crate::storage) fn run_file(number: u32) -> FileName {
+    format!("{number:08}.run")
+}
+
+/// The number in a file's name, if it is a run.
+pub(in crate::storage) fn run_number(name: &str) -> Option<u32> {
+    let number = name.strip_suffix(".run")?.parse().ok()?;
+    (run_file(number) == name).then_some(number)
 }

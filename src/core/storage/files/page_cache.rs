@@ -8,7 +8,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use super::disk::ReadTicket;
+/// Identifies a read in flight. A disk never reuses a ticket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ReadTicket(pub u64);
 
 /// A read that has to wait for the disk. It can run on any thread.
 #[derive(Debug)]

@@ -12,8 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::directory::{Directory, DirectoryError, sync_directory};
 use super::disk::{FileChange, another_length, nearly_full};
+use super::index_files::IndexFiles;
 use super::open_files::OpenFiles;
 use super::page_cache::{ReadJob, fill_if_cached, is_in_memory};
+use super::real_index_files::RealFiles;
 use super::zeros::ZEROS;
 use crate::storage::{
     Disk, DiskRead, Examine, Extract, FileName, FileRead, MakeHandle, MetaFiles, ReadTicket,
@@ -281,6 +283,15 @@ impl Disk for RealDisk {
         let file = Arc::clone(self.file(name)?);
         Ok(RealSync { file, syncs: Arc::clone(&self.directory.syncs) })
     }
+
+    fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
+        let directory = self.directory.clone();
+        Some(Arc::new(RealFiles { directory, defers_reads: self.defers_reads }))
+    }
+
+    fn close(&mut self, names: &[FileName]) {
+        self.files.close(names);
+    }
 }
 
 impl SyncHandle for RealSync {
@@ -314,7 +325,7 @@ impl MakeHandle for RealMake {
 }
 
 impl Directory {
-    fn check_free_space(&self, bytes: u64) -> io::Result<()> {
+    pub(super) fn check_free_space(&self, bytes: u64) -> io::Result<()> {
         match free_bytes(&self.path) {
             Some(free) if free < bytes => Err(nearly_full(free, bytes)),
             Some(_) | None => Ok(()),

@@ -14,7 +14,7 @@ use crate::ring::Slot;
 
 /// The number of keys for each hash of a bucket and each slot, unless that is 0.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct Buckets(BTreeMap<(u32, Slot), u32>);
+pub(in crate::storage) struct Buckets(pub(super) BTreeMap<(u32, Slot), u32>);
 
 fn hash(bucket: &[u8]) -> u32 {
     crc32c(bucket)
@@ -32,6 +32,17 @@ impl Buckets {
         *count.get_mut() -= 1;
         if *count.get() == 0 {
             count.remove();
+        }
+    }
+
+    /// Forgets all keys of a slot.
+    pub(super) fn forget(&mut self, slot: Slot) {
+        let mut next = Some(0);
+        while let Some(&(bucket, _)) =
+            next.and_then(|from| self.0.range((from, Slot::FIRST)..).next().map(|(at, _)| at))
+        {
+            self.0.remove(&(bucket, slot));
+            next = bucket.checked_add(1);
         }
     }
 

@@ -11,30 +11,31 @@ use super::collections::known_to;
 use super::entry::{IndexEntry, account_replacement};
 use super::ordered::Lookup;
 use super::packed::PackedKey;
-use super::slots::{Index, LoggedDelete, SlotIndex};
+use super::slots::{Counts, Index, LoggedDelete, SlotIndex};
 use super::space;
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
+use crate::storage::log::record::EntryDots;
 use crate::storage::{HintHead, HintId, ValuePointer};
 
+/// The approximate memory of a plain entry in its table.
+const PLAIN_BYTES: u64 = 90;
+
 impl Index {
-    /// Replaces the key's entry, and adds the dots to the slot's clock. The caller must then
-    /// register the values that expire with [`Index::expire`].
+    /// Replaces the key's entry, and adds the dots to the slot's clock.
     pub(in crate::storage) fn put_entry(
         &mut self,
         slot: Slot,
-        token: Token,
-        key: &[u8],
-        dots: &[Dot],
-        deletes: &[Dot],
+        (token, key): (Token, &[u8]),
+        EntryDots { added: dots, deletes, expiries }: EntryDots<'_>,
         entry: Entry<ValuePointer>,
     ) {
         if !deletes.is_empty() {
             self.log_deletes(slot, key, deletes);
         }
         let recorded = self.recording;
-        let now = (!entry.is_empty()).then(|| IndexEntry::new(entry, recorded));
+        let now = (!entry.is_empty()).then(|| IndexEntry::new(entry, recorded, expiries));
         if now.is_none() {
             // The record hides the key's older records, so compaction must rewrite it as long as
             // they may exist.
@@ -44,22 +45,7 @@ impl Index {
             // Not even the delete log refers to the record, so it is garbage from the start.
             self.space.add_garbage(recorded, space::record_bytes(key.len()));
         }
-        if let Some(IndexEntry::Full(other)) = &now {
-            self.memory += other.renewal_memory();
-        }
         self.replace_entry(slot, token, key, dots, now);
-    }
-
-    /// Like [`Index::put_entry`], for an entry with one value and no residual context.
-    pub(in crate::storage) fn put_value(
-        &mut self,
-        slot: Slot,
-        token: Token,
-        key: &[u8],
-        dots: &[Dot],
-        (dot, pointer): (Dot, ValuePointer),
-    ) {
-        self.replace_entry(slot, token, key, dots, Some(IndexEntry::Single(dot, pointer)));
     }
 
     fn log_deletes(&mut self, slot: Slot, key: &[u8], deletes: &[Dot]) {
@@ -76,7 +62,8 @@ impl Index {
         self.with_deletes.insert(slot);
     }
 
-    fn replace_entry(
+    /// Like [`Index::put_entry`], for an entry that needs no more than replacing.
+    pub(in crate::storage) fn replace_entry(
         &mut self,
         slot: Slot,
         token: Token,
@@ -84,23 +71,25 @@ impl Index {
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
+        self.load(token, key);
         if crate::key::is_subkey(key) {
             let at = (token, Key::unchecked(Bytes::copy_from_slice(key)));
             return self.replace_subkey(&at, dots, now);
         }
         let index = self.slot_mut(slot);
-        let (spot, in_slot) = (index.keys.find(token, key), index.key_count);
+        let (spot, in_slot) = (index.keys.find(token, key), index.counts.keys);
         let summary =
             index.collections.as_ref().and_then(|it| it.summary(token, crate::key::parts(key)));
-        let (is_counted, in_shard) = (summary.is_some_and(|(_, it)| it.is_live()), self.key_count);
+        let (is_counted, in_shard) =
+            (summary.is_some_and(|(_, it)| it.is_live()), self.counts.keys);
         self.replace_entry_at(spot, (slot, token, key), dots, now);
         // A key with live subkeys counts once, whatever becomes of its plain value.
         if is_counted {
-            (self.slot_mut(slot).key_count, self.key_count) = (in_slot, in_shard);
+            (self.slot_mut(slot).counts.keys, self.counts.keys) = (in_slot, in_shard);
         }
     }
 
-    /// Replaces the entry of a key, given the result of looking that key up.
+    /// Replaces the entry of a key that has been loaded, given the result of looking it up.
     pub(in crate::storage) fn replace_entry_at(
         &mut self,
         spot: Lookup,
@@ -108,49 +97,91 @@ impl Index {
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
-        let Index { slots, space, fingerprints, buckets, .. } = self;
+        self.save_before_change(number);
+        let Index { slots, space, fingerprints, buckets, deadlines, unsaved, .. } = self;
         if !dots.is_empty() {
             fingerprints.changed(number);
         }
         let slot = slots[usize::from(number.number())].as_deref_mut();
         let slot = slot.expect("a key was looked up in it");
         dots.iter().for_each(|dot| slot.clock.insert(*dot));
-        let size = |held: &IndexEntry| (u64::from(held.has_values()), held.bytes());
-        let (keys_now, bytes_now) = now.as_ref().map_or((0, 0), size);
-        let memory = slot.keys.needed_memory() as u64;
-        let before = match (spot, now) {
-            (Lookup::Taken(at), Some(now)) => {
-                let held = slot.keys.value_mut(at);
-                account_replacement(space, key, Some(held), Some(&now));
-                Some(std::mem::replace(held, now))
-            }
+        slot.stamp = unsaved.stamp();
+        let now = now.map(|it| it.stamped(unsaved.stamp()));
+        let before = slot.keys.at(spot);
+        account_replacement(space, key, before, now.as_ref());
+        if let Some(before) = before {
+            before.each_deadline(|dot, at| deadlines.remove_value((at, token, dot)));
+        }
+        if let Some(now) = &now {
+            now.each_deadline(|dot, at| deadlines.add_value((at, token, dot)));
+        }
+        let heap_before = before.map_or(0, IndexEntry::heap_bytes);
+        let heap_now = now.as_ref().map_or(0, IndexEntry::heap_bytes);
+        unsaved.count(before, PLAIN_BYTES + key.len() as u64 + heap_now);
+        let counts_before = Counts::of_plain(before);
+        let counts_now = Counts::of_plain(now.as_ref());
+        let table_before = slot.keys.needed_memory() as u64;
+        match (spot, now) {
+            (Lookup::Taken(at), Some(now)) => *slot.keys.value_mut(at) = now,
             (Lookup::Taken(at), None) => {
-                let before = slot.keys.remove(at);
+                slot.keys.remove(at);
                 buckets.remove(number, key);
-                account_replacement(space, key, Some(&before), None);
-                Some(before)
             }
             (Lookup::Free(at), Some(now)) => {
-                account_replacement(space, key, None, Some(&now));
                 slot.keys.insert(at, token, key, now);
                 buckets.add(number, key);
-                None
             }
-            (Lookup::Free(_), None) => None,
-        };
-        let (keys_before, bytes_before) = before.as_ref().map_or((0, 0), size);
-        slot.bytes = slot.bytes + bytes_now - bytes_before;
-        slot.key_count = slot.key_count + keys_now - keys_before;
-        let grown = slot.keys.needed_memory() as u64;
-        self.memory = self.memory + grown - memory;
-        self.key_count = self.key_count + keys_now - keys_before;
-        if let Some(IndexEntry::Full(other)) = &before {
-            self.memory -= other.renewal_memory();
+            (Lookup::Free(_), None) => {}
         }
-        // Forget the expiry of every previous value. The caller registers those that survive again.
-        if let Some(before) = before.filter(|_| !self.expiries.is_empty()) {
-            before.each_dot(|dot| self.expiries.remove(token, dot));
+        let memory_now = slot.keys.needed_memory() as u64 + heap_now;
+        self.memory = self.memory + memory_now - table_before - heap_before;
+        self.recount(number, counts_before, counts_now);
+        if counts_before.entries > counts_now.entries {
+            self.note_removal(number, || (token, Key::unchecked(Bytes::copy_from_slice(key))));
         }
+    }
+
+    /// Updates the counts of a slot and of the shard for an entry that has changed.
+    #[inline]
+    pub(super) fn recount(&mut self, slot: Slot, before: Counts, now: Counts) {
+        let index = self.slots[usize::from(slot.number())].as_deref_mut().expect("it has changed");
+        index.counts.replace(before, now);
+        self.counts.replace(before, now);
+        if index.counts.entries == 0 {
+            self.deadlines.forget_unlisted(slot);
+        }
+    }
+
+    /// Empties the slot.
+    pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
+        self.save_before_change(slot);
+        let mut space = std::mem::take(&mut self.space);
+        let mut deadlines = std::mem::take(&mut self.deadlines);
+        for (token, key, held) in self.held(slot, None, true) {
+            account_replacement(&mut space, &key.bytes(), Some(&held), None);
+            held.each_deadline(|dot, at| deadlines.remove_value((at, token, dot)));
+        }
+        for (key, summary) in self.summaries(slot, slot.first_token()) {
+            if let Some(at) = summary.due() {
+                deadlines.remove_collection(&(at, key));
+            }
+        }
+        deadlines.forget_unlisted(slot);
+        self.space = space;
+        self.deadlines = deadlines;
+        let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
+        self.hide_rows_of(slot);
+        let from = (slot.first_token(), Key::FIRST);
+        let void_runs = self.void_runs.range(from..).take_while(|(token, _)| token.slot() == slot);
+        Vec::from_iter(void_runs.cloned()).iter().for_each(|at| _ = self.void_runs.remove(at));
+        self.buckets.forget(slot);
+        before.deletes.values().for_each(|one| self.space.mark_garbage(one.recorded, one.bytes()));
+        self.touched.remove(&slot);
+        self.fingerprints.emptied(slot);
+        self.counts.replace(before.counts, Counts::default());
+        self.memory -= before.memory();
+        self.with_deletes.remove(&slot);
+        self.delete_count -= before.deletes.len() as u64;
     }
 
     /// Adds these dots to the slot's clock.

@@ -1,21 +1,38 @@
-//! The in-memory index: all keys, with pointers to their values in the log.
+//! The index: all keys, with pointers to their values in the log.
+//!
+//! The entries are rows of sorted runs on the disk (`stored`, `rows`), and the tables in memory are
+//! their cache (`cache`). From time to time `saving` copies the changed entries into a `cut`, which
+//! becomes a new run, and everything else into the `manifest`.
+//! `walk` reads tables and runs as one, and
+//! `describe` prints the files.
 //!
 //! `slots` is the index of one shard, and `changes` applies records to it. Each slot has an
-//! `ordered` table that maps `packed` keys to their `entry`. The index also has the `fingerprints`
-//! of the slots' clocks, the `expiries` of values with a TTL, and the counts of live bytes and
-//! garbage (`space`). `victims` finds the data that compaction must move. The members of counters
-//! and collections are in `collections`, and `subkeys` applies their records. `buckets` says which
-//! slots have keys of a bucket. Not here: the bytes of values.
+//! `ordered` table that maps `packed` keys to their `entry`. The members of counters and collections
+//! are in `collections`, each key with its `summary`, and `subkeys` applies their records.
+//!
+//! Some state is always in memory: the `fingerprints` of the slots' clocks, the next `deadlines`,
+//! the counts of live bytes and garbage (`space`), and which slots have keys of which `buckets`.
+//! `victims` finds the data that compaction must move. Not here: the bytes of values.
 
 mod buckets;
+mod cache;
 mod changes;
 pub(super) mod collections;
+pub(super) mod cut;
+pub(super) mod deadlines;
+pub(super) mod describe;
 pub(super) mod entry;
-pub(super) mod expiries;
 pub(super) mod fingerprints;
+pub(super) mod manifest;
+pub(super) mod options;
 pub(super) mod ordered;
 pub(super) mod packed;
+mod rows;
+mod saving;
 pub(super) mod slots;
 pub(super) mod space;
+pub(super) mod stored;
 pub(super) mod subkeys;
+pub(super) mod summary;
 pub(super) mod victims;
+pub(super) mod walk;

@@ -103,10 +103,6 @@ impl<V> OrderedTable<V> {
         OrderedTable { first, blocks: Vec::new(), homes: 0, len: 0, long_keys: 0 }
     }
 
-    pub(in crate::storage) fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
     /// The allocated memory, excluding what the values point to.
     pub(in crate::storage) fn memory(&self) -> usize {
         self.blocks.len() * size_of::<Block<V>>() + self.long_keys
@@ -269,6 +265,27 @@ impl<V> OrderedTable<V> {
         cell.value
     }
 
+    /// Removes the keys for which `keeps` is false.
+    pub(in crate::storage) fn retain(
+        &mut self,
+        mut keeps: impl FnMut(Token, &PackedKey, &V) -> bool,
+    ) {
+        let before = self.len;
+        for Block { tokens, cells } in self.blocks.iter_mut().map(Box::as_mut) {
+            for (token, cell) in tokens.iter_mut().zip(cells) {
+                if let Some(gone) = cell.take_if(|it| !keeps(*token, &it.key, &it.value)) {
+                    *token = FREE;
+                    self.len -= 1;
+                    self.long_keys -= gone.key.heap_bytes();
+                }
+            }
+        }
+        // The free cells would end the search for the keys behind them.
+        if self.len < before {
+            self.rebuild(blocks_for(self.len));
+        }
+    }
+
     /// Makes room for `more` additional keys.
     pub(in crate::storage) fn reserve(&mut self, more: usize) {
         let blocks = blocks_for(self.len + more);
@@ -365,7 +382,7 @@ mod tests {
             after.is_none_or(|after| (position.0, position.1.as_slice()) > after)
         });
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected));
-        assert_eq!(table.is_empty(), model.is_empty());
+        assert_eq!(table.len == 0, model.is_empty());
     }
 
     proptest! {

@@ -1,28 +1,30 @@
-//! The in-memory state of a shard: clocks, entries with pointers to their values, and hints.
+//! The state of a shard: clocks, entries with pointers to their values, and hints.
 //!
 //! Invariant: the index is the result of applying all records in log order. Newly staged records
 //! and records replayed at startup go through the same functions. The entries of a slot are ordered
 //! by (token, key), which is the order in which anti-entropy pages through a slot. Not here: the
-//! bytes of values, and which data are durable.
+//! bytes of values, which data are durable, and looking up entries (`walk`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
-use std::ops::Bound::{Excluded, Unbounded};
 
 use super::buckets::Buckets;
-use super::collections::{Collections, Due, known_to, unknown_to};
-use super::entry::{IndexEntry, account_replacement};
-use super::expiries::Expiries;
+use super::collections::{Collections, entry_memory, known_to, summary_memory, unknown_to};
+use super::cut::{Cut, Unsaved};
+use super::deadlines::Deadlines;
+use super::entry::IndexEntry;
 use super::fingerprints::Fingerprints;
+use super::options::IndexOptions;
 use super::ordered::OrderedTable;
 use super::packed::PackedKey;
 use super::space::{self, SpaceUsage};
-use crate::causality::{Actor, Dot, DotSet, Entry, RetiredActors};
+use super::stored::Stored;
+use crate::causality::{Actor, Dot, DotSet, RetiredActors};
 use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::RemovedSegments;
-use crate::storage::{HintHead, HintId, Position, ValuePointer};
+use crate::storage::{HintHead, HintId, Position};
 
 /// The unused end of a sealed segment counts as garbage up to the segment's length divided by this.
 const END_SHARE: u32 = 8;
@@ -40,31 +42,63 @@ impl LoggedDelete {
     }
 }
 
-/// A key as the index holds it.
-pub(in crate::storage) enum HeldKey<'a> {
-    Packed(&'a PackedKey),
-    Subkey(&'a Key),
+/// What some entries add up to, whether or not they are cached.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::storage) struct Counts {
+    /// The keys that have a value.
+    pub(in crate::storage) keys: u64,
+    /// The size of all values as stored.
+    pub(in crate::storage) bytes: u64,
+    pub(in crate::storage) entries: u64,
+    /// The entries under subkeys.
+    pub(in crate::storage) subkeys: u64,
+    /// See [`IndexEntry::is_irregular`].
+    pub(in crate::storage) irregular: u64,
 }
 
-impl HeldKey<'_> {
-    pub(in crate::storage) fn to_key(&self) -> Key {
-        match self {
-            HeldKey::Packed(key) => key.unpack(),
-            HeldKey::Subkey(key) => (*key).clone(),
-        }
+impl Counts {
+    #[inline]
+    pub(super) fn of_plain(entry: Option<&IndexEntry>) -> Self {
+        entry.map_or_else(Counts::default, |it| Counts {
+            keys: it.has_values().into(),
+            bytes: it.bytes(),
+            entries: 1,
+            subkeys: 0,
+            irregular: it.is_irregular().into(),
+        })
+    }
+
+    /// The key of a subkey is counted by its summary.
+    pub(super) fn of_subkey(entry: Option<&IndexEntry>) -> Self {
+        Counts { keys: 0, subkeys: entry.is_some().into(), ..Counts::of_plain(entry) }
+    }
+
+    #[inline]
+    pub(super) fn replace(&mut self, before: Counts, now: Counts) {
+        self.keys = self.keys + now.keys - before.keys;
+        self.bytes = self.bytes + now.bytes - before.bytes;
+        self.entries = self.entries + now.entries - before.entries;
+        self.subkeys = self.subkeys + now.subkeys - before.subkeys;
+        self.irregular = self.irregular + now.irregular - before.irregular;
     }
 }
 
 /// One slot: its clock and its keys.
 pub(super) struct SlotIndex {
     pub(super) clock: DotSet,
+    /// The plain entries that are cached.
     pub(super) keys: OrderedTable<IndexEntry>,
-    /// The entries under subkeys, if there are any.
+    /// The cached entries under subkeys, if there are any.
     pub(super) collections: Option<Box<Collections>>,
-    /// The number of keys that have a value.
-    pub(super) key_count: u64,
-    /// The size of all values as stored.
-    pub(super) bytes: u64,
+    /// Whether all entries are cached, so that the runs need not be asked.
+    pub(super) is_whole: bool,
+    /// The stamp of the entry that has changed last.
+    pub(super) stamp: u16,
+    pub(super) counts: Counts,
+    /// The entries that are gone but may still have a row, each with the stamp of its removal.
+    pub(super) removed: BTreeMap<Position, u16>,
+    /// Covers the values under subkeys that cannot be found by their dots.
+    pub(super) unindexed: DotSet,
     /// The delete log: the deletes that anti-entropy sends to a replica that lacks their dots.
     pub(super) deletes: BTreeMap<Dot, LoggedDelete>,
     /// The low-water mark: the dots whose deletes may have been trimmed from the delete log.
@@ -77,12 +111,36 @@ impl SlotIndex {
             clock: DotSet::EMPTY,
             keys: OrderedTable::new(slot),
             collections: None,
-            key_count: 0,
-            bytes: 0,
+            is_whole: true,
+            stamp: 0,
+            counts: Counts::default(),
+            removed: BTreeMap::new(),
+            unindexed: DotSet::EMPTY,
             deletes: BTreeMap::new(),
             mark: DotSet::EMPTY,
         })
     }
+
+    /// The memory of the cached entries.
+    pub(super) fn memory(&self) -> u64 {
+        let plain = self.keys.walk(None).map(|(_, _, entry)| entry.heap_bytes());
+        let subkeys = self.collections.iter().flat_map(|it| {
+            let entries = it.entries.iter().map(|(at, entry)| entry_memory(&at.1, entry));
+            entries.chain(it.summaries.keys().map(|at| summary_memory(&at.1)))
+        });
+        self.keys.needed_memory() as u64 + plain.chain(subkeys).sum::<u64>()
+    }
+}
+
+/// Where eviction goes on.
+#[derive(Debug, Default)]
+pub(super) struct Hand {
+    /// The number of the slot.
+    pub(super) slot: u16,
+    /// The last subkey that was looked at there.
+    pub(super) after: Option<Position>,
+    /// How often the hand has come round since anything was evicted, saved or loaded.
+    pub(super) futile_rounds: u32,
 }
 
 /// The clocks, entries, delete logs and hints of one shard.
@@ -96,8 +154,9 @@ pub(in crate::storage) struct Index {
     /// The undelivered hints, each with the segment of its record.
     pub(super) hints: BTreeMap<HintId, (u32, HintHead)>,
     pub(super) next_hint: HintId,
-    pub(super) key_count: u64,
-    /// The memory that all slots' keys need.
+    /// The counts of all slots.
+    pub(in crate::storage) counts: Counts,
+    /// The memory of the cached entries.
     pub(super) memory: u64,
     /// The segment of the record that is applied next.
     pub(super) recording: u32,
@@ -112,18 +171,23 @@ pub(in crate::storage) struct Index {
     pub(super) retired: RetiredActors,
     /// Actors that are not retired yet, but whose dots are already refused.
     pub(super) refused: BTreeSet<Actor>,
-    pub(super) expiries: Expiries,
+    pub(in crate::storage) deadlines: Deadlines,
     pub(super) buckets: Buckets,
-    /// The keys whose subkeys expire, or that have a TTL record without values.
-    pub(super) due: BTreeSet<Due>,
     /// The subkeys of the runs that have only floors.
     pub(super) void_runs: BTreeSet<Position>,
+    pub(in crate::storage) options: IndexOptions,
+    /// The runs, if the index is on the disk.
+    pub(in crate::storage) stored: Option<Stored>,
+    pub(in crate::storage) unsaved: Unsaved,
+    /// The cut that is being saved.
+    pub(super) cut: Option<Box<Cut>>,
+    pub(super) hand: Hand,
 }
 
 static NO_CLOCK: DotSet = DotSet::EMPTY;
 
 impl Index {
-    pub(in crate::storage) fn new() -> Self {
+    pub(in crate::storage) fn new(options: IndexOptions) -> Self {
         let mut slots = Vec::new();
         slots.resize_with(usize::from(SLOTS), || None);
         Index {
@@ -132,7 +196,7 @@ impl Index {
             fingerprints: Fingerprints::new(),
             hints: BTreeMap::new(),
             next_hint: HintId(1),
-            key_count: 0,
+            counts: Counts::default(),
             memory: 0,
             recording: 1,
             space: SpaceUsage::default(),
@@ -141,10 +205,14 @@ impl Index {
             recovering: false,
             retired: RetiredActors::NONE,
             refused: BTreeSet::new(),
-            expiries: Expiries::default(),
+            deadlines: Deadlines::with_capacity(options.deadlines()),
             buckets: Buckets::default(),
-            due: BTreeSet::new(),
             void_runs: BTreeSet::new(),
+            options,
+            stored: None,
+            unsaved: Unsaved::after(0),
+            cut: None,
+            hand: Hand::default(),
         }
     }
 
@@ -202,34 +270,14 @@ impl Index {
         self.space.on_segments_removed(removed);
     }
 
-    /// Empties the slot.
-    pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
-        let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
-        for (token, key, held) in before.keys.walk(None) {
-            let key = key.to_bytes();
-            account_replacement(&mut self.space, &key, Some(held), None);
-            self.buckets.remove(slot, &key);
-            held.each_dot(|dot| self.expiries.remove(token, dot));
-            if let IndexEntry::Full(other) = held {
-                self.memory -= other.renewal_memory();
-            }
-        }
-        before.collections.iter().for_each(|it| self.forget_collections(it));
-        before.deletes.values().for_each(|one| self.space.mark_garbage(one.recorded, one.bytes()));
-        self.touched.remove(&slot);
-        self.fingerprints.emptied(slot);
-        self.key_count -= before.key_count;
-        self.memory -= before.keys.needed_memory() as u64;
-        self.with_deletes.remove(&slot);
-        self.delete_count -= before.deletes.len() as u64;
-    }
-
     #[inline]
     pub(super) fn slot(&self, slot: Slot) -> Option<&SlotIndex> {
         self.slots[usize::from(slot.number())].as_deref()
     }
 
+    /// A slot that is about to change.
     pub(super) fn slot_mut(&mut self, slot: Slot) -> &mut SlotIndex {
+        self.save_before_change(slot);
         let index = &mut self.slots[usize::from(slot.number())];
         index.get_or_insert_with(|| {
             self.touched.insert(slot);
@@ -262,24 +310,6 @@ impl Index {
         }
     }
 
-    pub(in crate::storage) fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
-        self.entry_at(slot, Token::of(key), key)
-    }
-
-    pub(in crate::storage) fn entry_at(
-        &self,
-        slot: Slot,
-        token: Token,
-        key: &Key,
-    ) -> Option<Entry<ValuePointer>> {
-        let index = self.slot(slot)?;
-        let held = match key.is_subkey() {
-            true => index.collections.as_ref()?.get(&(token, key.clone())),
-            false => index.keys.get(token, key.as_bytes()),
-        };
-        held.map(IndexEntry::entry)
-    }
-
     /// Loads the memory that requests for these tokens will need. Each load depends on the one
     /// before, so all tokens take each step together and their cache misses overlap. The result is
     /// meaningless.
@@ -287,7 +317,7 @@ impl Index {
     pub(in crate::storage) fn prefetch(&self, tokens: &[Token]) -> u64 {
         let slots = tokens.iter().filter_map(|token| Some((self.slot(token.slot())?, *token)));
         let heads = slots.clone().map(|(slot, _)| {
-            slot.bytes ^ slot.clock.by_actor().len() as u64 ^ slot.keys.memory() as u64
+            slot.counts.bytes ^ slot.clock.by_actor().len() as u64 ^ slot.keys.memory() as u64
         });
         let lists = slots.clone().map(|(slot, token)| {
             slot.clock
@@ -312,50 +342,15 @@ impl Index {
         }
     }
 
-    pub(in crate::storage) fn walk<'a>(
-        &'a self,
-        slot: Slot,
-        after: Option<&Position>,
-    ) -> impl Iterator<Item = (Position, Entry<ValuePointer>)> + use<'a> {
-        self.held(slot, after, true).map(|(token, key, held)| ((token, key.to_key()), held.entry()))
-    }
-
-    /// The entries of a slot after a position, in order, with or without those under subkeys.
-    pub(in crate::storage) fn held<'a>(
-        &'a self,
-        slot: Slot,
-        after: Option<&Position>,
-        with_subkeys: bool,
-    ) -> impl Iterator<Item = (Token, HeldKey<'a>, &'a IndexEntry)> + use<'a> {
-        let plain_after = after.map(|(token, key)| (*token, key.as_bytes()));
-        let plain = self.slot(slot).map(|slot| slot.keys.walk(plain_after));
-        let mut plain = plain.into_iter().flatten().peekable();
-        let collections = self.collections(slot).filter(|_| with_subkeys);
-        let subkeys = collections.map(|it| it.entries_from(after.map_or(Unbounded, Excluded)));
-        let mut subkeys = subkeys.into_iter().flatten().peekable();
-        std::iter::from_fn(move || {
-            // A key sorts before the subkeys that have its token.
-            let is_next = |(at, _): &(&Position, _)| plain.peek().is_none_or(|it| at.0 < it.0);
-            match subkeys.next_if(is_next) {
-                Some(((token, key), held)) => Some((*token, HeldKey::Subkey(key), held)),
-                None => plain.next().map(|(token, key, held)| (token, HeldKey::Packed(key), held)),
-            }
-        })
-    }
-
     pub(in crate::storage) fn buckets(&self) -> &Buckets {
         &self.buckets
-    }
-
-    pub(in crate::storage) fn due(&self) -> &BTreeSet<Due> {
-        &self.due
     }
 
     pub(in crate::storage) fn void_runs(&self) -> &BTreeSet<Position> {
         &self.void_runs
     }
 
-    /// The keys of a slot, if it was ever written to.
+    /// The cached plain keys of a slot, if it was ever written to.
     #[inline]
     pub(in crate::storage) fn keys(&self, slot: Slot) -> Option<&OrderedTable<IndexEntry>> {
         self.slot(slot).map(|slot| &slot.keys)
@@ -374,9 +369,7 @@ impl Index {
     }
 
     pub(in crate::storage) fn is_occupied(&self, slot: Slot) -> bool {
-        let held = |slot: &SlotIndex| {
-            !slot.clock.is_empty() || !slot.keys.is_empty() || slot.collections.is_some()
-        };
+        let held = |slot: &SlotIndex| !slot.clock.is_empty() || slot.counts.entries > 0;
         self.fingerprints.shows_dots(slot) || self.slot(slot).is_some_and(held)
     }
 
@@ -429,51 +422,15 @@ impl Index {
         self.recovering = recovering;
     }
 
-    pub(in crate::storage) fn key_count(&self) -> u64 {
-        self.key_count
+    #[inline]
+    pub(in crate::storage) fn counts_of(&self, slot: Slot) -> Counts {
+        self.slot(slot).map_or_else(Counts::default, |slot| slot.counts)
     }
 
-    pub(in crate::storage) fn key_count_in(&self, slot: Slot) -> u64 {
-        self.slot(slot).map_or(0, |slot| slot.key_count)
-    }
-
-    /// The memory that all keys need, including their entries and expiry times.
+    /// The memory of the cached entries and the listed deadlines.
     #[inline]
     pub(in crate::storage) fn memory(&self) -> u64 {
-        self.memory + self.expiries.memory()
-    }
-
-    /// The values that expire.
-    pub(in crate::storage) fn expiries(&self) -> &Expiries {
-        &self.expiries
-    }
-
-    /// Registers the expiry times of live values of a key.
-    pub(in crate::storage) fn expire(
-        &mut self,
-        token: Token,
-        key: &[u8],
-        values: impl IntoIterator<Item = (Dot, u64)>,
-    ) {
-        for (dot, at) in values {
-            match crate::key::is_subkey(key) {
-                true => self.expire_subkey(token, key, dot, at),
-                false => self.expiries.insert(token, dot, at),
-            }
-        }
-    }
-
-    /// The key with this token that has a value under this dot.
-    pub(in crate::storage) fn key_of(&self, token: Token, dot: Dot) -> Option<Key> {
-        // The empty key sorts before all keys with this token, so the walk starts at the first of
-        // them.
-        let mut keys = self.slot(token.slot())?.keys.walk(Some((token, &[])));
-        let found = keys.find(|(other, _, held)| *other != token || held.has_dot(dot));
-        found.filter(|(other, ..)| *other == token).map(|(_, key, _)| key.unpack())
-    }
-
-    pub(in crate::storage) fn bytes(&self, slot: Slot) -> u64 {
-        self.slot(slot).map_or(0, |slot| slot.bytes)
+        self.memory + self.deadlines.memory()
     }
 
     pub(in crate::storage) fn hints(&self) -> impl Iterator<Item = (HintId, &HintHead)> + '_ {

@@ -4,9 +4,11 @@
 //! compaction terminates if there are no new writes. The sizes are estimates that are off by a few
 //! per cent. Not here: the decisions that use these counts (`compact`).
 
+use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::DEFAULT_FRONT;
 use crate::storage::ValuePointer;
 use crate::storage::log::removed::RemovedSegments;
+use crate::storage::runs::small_varint;
 
 /// The approximate size of a long-form record, excluding its key and values.
 const RECORD_OVERHEAD: u64 = 32;
@@ -14,6 +16,8 @@ const RECORD_OVERHEAD: u64 = 32;
 const SHORT_RECORD_OVERHEAD: u64 = 4;
 /// The approximate overhead of each value in a record.
 const VALUE_OVERHEAD: u64 = 11;
+/// No count of a segment is believed to be larger, so that their sums cannot overflow.
+const BYTES_MAX: u64 = 1 << 40;
 
 /// The approximate size of a long-form record with a key of this length, excluding its values.
 pub(in crate::storage) fn record_bytes(key: usize) -> u64 {
@@ -94,6 +98,26 @@ impl SpaceUsage {
     pub(in crate::storage) fn on_segments_removed(&mut self, removed: &RemovedSegments) {
         self.segments.retain(|one| one.segment > 0 && !removed.contains(one.segment));
         self.garbage_bytes = self.segments.iter().map(|one| one.garbage).sum();
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.live_bytes);
+        out.put_varint(self.segments.len() as u64);
+        for one in &self.segments {
+            [one.segment.into(), one.garbage, one.tombstones]
+                .into_iter()
+                .for_each(|it| out.put_varint(it));
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let mut usage = SpaceUsage { live_bytes: reader.varint()?, ..SpaceUsage::default() };
+        for _ in 0..reader.count(3)? {
+            let segment = small_varint(reader)?;
+            usage.add_garbage(segment, reader.varint()?.min(BYTES_MAX));
+            usage.add_tombstone(segment, reader.varint()?.min(BYTES_MAX));
+        }
+        Ok(usage)
     }
 
     fn find(&self, segment: u32) -> Result<usize, usize> {

@@ -4,11 +4,10 @@
 //! Invariant: a key counts once, whether it has a plain value, live subkeys, or both. Not here: the
 //! entries and summaries of one slot (`collections`).
 
-use std::ops::Bound::Unbounded;
-
-use super::collections::{COLLECTION_BYTES, Collection, Collections, ENTRY_BYTES, live_values};
+use super::collections::{Collections, entry_memory, summary_memory};
 use super::entry::{IndexEntry, account_replacement};
-use super::slots::Index;
+use super::slots::{Counts, Index};
+use super::summary::{Collection, live_values};
 use crate::causality::Dot;
 use crate::key::{self, Key};
 use crate::ring::{Slot, Token};
@@ -32,7 +31,7 @@ impl Totals {
 }
 
 /// The position of the client's key to which a subkey belongs.
-fn parent_of(collections: &Collections, token: Token, subkey: &[u8]) -> Position {
+pub(super) fn parent_of(collections: &Collections, token: Token, subkey: &[u8]) -> Position {
     let (bucket, name, _) = key::split_subkey(subkey).expect("a subkey");
     match collections.summary(token, (bucket, name)) {
         Some((known, _)) => known.clone(),
@@ -40,18 +39,14 @@ fn parent_of(collections: &Collections, token: Token, subkey: &[u8]) -> Position
     }
 }
 
-fn memory_of(key: &Key, fixed: u64) -> u64 {
-    fixed + key.as_bytes().len() as u64
-}
-
 impl Index {
-    /// The subkeys of a slot, if it has any.
+    /// The cached subkeys of a slot, if it has any.
     #[inline]
     pub(in crate::storage) fn collections(&self, slot: Slot) -> Option<&Collections> {
         self.slot(slot)?.collections.as_deref()
     }
 
-    /// Like [`Index::replace_entry_at`], for a subkey.
+    /// Like [`Index::replace_entry_at`], for a subkey that has been loaded.
     pub(in crate::storage) fn replace_subkey(
         &mut self,
         at: &Position,
@@ -60,74 +55,68 @@ impl Index {
     ) {
         let (slot, token, key) = (at.0.slot(), at.0, at.1.as_bytes());
         self.slot_mut(slot);
-        let Index { slots, space, fingerprints, expiries, void_runs, .. } = self;
+        let Index { slots, space, fingerprints, void_runs, unsaved, .. } = self;
         let index = slots[usize::from(slot.number())].as_deref_mut().expect("it was made just now");
         if !dots.is_empty() {
             fingerprints.changed(slot);
         }
         dots.iter().for_each(|dot| index.clock.insert(*dot));
+        index.stamp = unsaved.stamp();
         let collections = index.collections.get_or_insert_default();
         let subkey = Subkey::parse(key).expect("a stored key is valid");
-        // Most writes replace one live value without a TTL by another, which changes no summary.
-        let is_member = |dot| subkey.section != Section::TtlRecord && subkey.is_live(dot);
-        let is_alike = |old| is_member(old) && expiries.get(token, old).is_none();
-        if let Some(now @ IndexEntry::Single(dot, pointer)) = &now
-            && is_member(*dot)
-            && let Some(before) = collections.replace_single(at, (*dot, *pointer), is_alike)
-        {
-            account_replacement(space, key, Some(&before), Some(now));
-            index.bytes = index.bytes + now.bytes() - before.bytes();
-            return;
+        let mut now = now.map(|it| it.stamped(unsaved.stamp()));
+        // Most writes replace one live value by another with the same deadline, which changes no
+        // summary.
+        if let Some(single) = now.take_if(|it| matches!(it, IndexEntry::Single { .. })) {
+            let is_member = |dot| subkey.section != Section::TtlRecord && subkey.is_live(dot);
+            match collections.replace_single(at, single.clone(), is_member) {
+                Ok(before) => {
+                    account_replacement(space, key, Some(&before), Some(&single));
+                    for counts in [&mut index.counts, &mut self.counts] {
+                        counts.bytes = counts.bytes + single.bytes() - before.bytes();
+                    }
+                    return unsaved.count(Some(&before), entry_memory(&at.1, &single));
+                }
+                Err(single) => now = Some(single),
+            }
         }
         let parent = parent_of(collections, token, key);
         let is_void = |it: &IndexEntry| {
             subkey.run.is_some() && it.has_values() && live_values(&subkey, it) == 0
         };
-        let size = |it: Option<&IndexEntry>| {
-            it.map_or((0, 0), |it| (it.bytes(), memory_of(&at.1, ENTRY_BYTES)))
-        };
-        let (is_void_now, size_now) = (now.as_ref().is_some_and(is_void), size(now.as_ref()));
+        let is_void_now = now.as_ref().is_some_and(is_void);
+        let memory_of =
+            |entry: &Option<IndexEntry>| entry.as_ref().map_or(0, |it| entry_memory(&at.1, it));
+        let memory_now = memory_of(&now);
+        let counts_now = Counts::of_subkey(now.as_ref());
         account_replacement(space, key, collections.get(at), now.as_ref());
 
         let totals_before = Totals::of(collections.summary_mut(&parent));
-        let before = collections.replace((&parent, at), now, |dot| expiries.get(token, dot));
+        let before = collections.replace((&parent, at), now);
         let totals = Totals::of(collections.summary_mut(&parent));
         if collections.is_empty() {
             index.collections = None;
         }
 
-        before.iter().for_each(|before| before.each_dot(|dot| expiries.remove(token, dot)));
-        let size_before = size(before.as_ref());
-        index.bytes = index.bytes + size_now.0 - size_before.0;
-        self.memory = self.memory + size_now.1 - size_before.1;
         if is_void_now {
             void_runs.insert(at.clone());
         } else if before.as_ref().is_some_and(is_void) {
             void_runs.remove(at);
         }
-        if let Some(IndexEntry::Full(other)) = &before {
-            self.memory -= other.renewal_memory();
+        // The key's summary stays in memory as long as the entry does.
+        let summary_bytes =
+            u64::from(totals.exists && !totals_before.exists) * summary_memory(&parent.1);
+        unsaved.count(before.as_ref(), memory_now + summary_bytes);
+        self.memory = self.memory + memory_now - memory_of(&before);
+        self.recount(slot, Counts::of_subkey(before.as_ref()), counts_now);
+        if before.is_some() && counts_now.entries == 0 {
+            self.note_removal(slot, || at.clone());
         }
         self.update_totals(slot, parent, totals_before, totals);
     }
 
-    /// Like [`Index::expire`], for a subkey. Its values are not listed one by one for removal,
-    /// because the key's TTL record may extend them.
-    pub(super) fn expire_subkey(&mut self, token: Token, key: &[u8], dot: Dot, at: u64) {
-        self.expiries.insert_unlisted(token, dot, at);
-        let collections = self.slot_mut(token.slot()).collections.as_deref_mut();
-        let Some(collections) = collections else { return };
-        let parent = parent_of(collections, token, key);
-        let Some(summary) = collections.summary_mut(&parent) else { return };
-        let before = Totals::of(Some(summary));
-        summary.add_deadline(&Subkey::parse(key).expect("a stored key is valid"), dot, at);
-        let after = Totals::of(Some(summary));
-        self.update_totals(token.slot(), parent, before, after);
-    }
-
     fn update_totals(&mut self, slot: Slot, parent: Position, before: Totals, now: Totals) {
-        let memory =
-            |totals: Totals| u64::from(totals.exists) * memory_of(&parent.1, COLLECTION_BYTES);
+        let memory = |totals: Totals| u64::from(totals.exists) * summary_memory(&parent.1);
         self.memory = self.memory + memory(now) - memory(before);
         match (before.exists, now.exists) {
             (false, true) => self.buckets.add(slot, parent.1.as_bytes()),
@@ -138,29 +127,18 @@ impl Index {
             let index = self.slot_mut(slot);
             let plain = index.keys.get(parent.0, parent.1.as_bytes());
             if !plain.is_some_and(IndexEntry::has_values) {
-                let (added, removed) = (u64::from(now.is_live), u64::from(before.is_live));
-                index.key_count = index.key_count + added - removed;
-                self.key_count = self.key_count + added - removed;
+                let keys =
+                    |totals: Totals| Counts { keys: totals.is_live.into(), ..Counts::default() };
+                self.recount(slot, keys(before), keys(now));
             }
         }
         if before.due != now.due {
-            before.due.map(|at| self.due.remove(&(at, parent.clone())));
-            self.due.extend(now.due.map(|at| (at, parent)));
-        }
-    }
-
-    /// Takes the subkeys of a slot that is being reset out of the shard's totals and lists.
-    pub(super) fn forget_collections(&mut self, collections: &Collections) {
-        for (at, held) in collections.entries_from(Unbounded) {
-            account_replacement(&mut self.space, at.1.as_bytes(), Some(held), None);
-            held.each_dot(|dot| self.expiries.remove(at.0, dot));
-            self.memory -= memory_of(&at.1, ENTRY_BYTES);
-            self.void_runs.remove(at);
-        }
-        for (parent, summary) in collections.summaries_from(Token(0)) {
-            self.memory -= memory_of(&parent.1, COLLECTION_BYTES);
-            self.buckets.remove(parent.0.slot(), parent.1.as_bytes());
-            summary.due().map(|at| self.due.remove(&(at, parent.clone())));
+            if let Some(at) = before.due {
+                self.deadlines.remove_collection(&(at, parent.clone()));
+            }
+            if let Some(at) = now.due {
+                self.deadlines.add_collection((at, parent));
+            }
         }
     }
 }

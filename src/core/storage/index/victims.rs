@@ -11,14 +11,18 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::storage::{HintHead, HintId, Position, ValuePointer, VictimSegments};
 
+/// A search in the runs goes on until it has found this many keys, because it begins with a seek in
+/// each run.
+const STORED_KEYS_PER_SEARCH: usize = 32;
+
 /// The result of one bounded search for keys with data in victim segments.
-pub(in crate::storage) enum VictimSearch {
-    /// The next such key.
-    Key(Position, Entry<ValuePointer>),
-    /// There is no such key up to this position, where the search reached its limit.
-    NoneUpTo(Position),
-    /// There is no such key in the rest of the slot.
-    None,
+#[derive(Default)]
+pub(in crate::storage) struct VictimKeys {
+    pub(in crate::storage) keys: Vec<(Position, Entry<ValuePointer>)>,
+    /// How many keys were examined.
+    pub(in crate::storage) looked: usize,
+    /// The last of them, unless the slot has ended.
+    pub(in crate::storage) reached: Option<Position>,
 }
 
 impl Index {
@@ -27,26 +31,28 @@ impl Index {
         self.touched.range(slot..).copied()
     }
 
-    /// Searches at most `most` keys of a slot, after a position, for one with data in a victim
-    /// segment. Also returns the number of keys that it examined.
-    pub(in crate::storage) fn next_victim_key(
+    /// Searches at most `most` keys of a slot, after a position, for some with data in a victim
+    /// segment.
+    pub(in crate::storage) fn victim_keys(
         &self,
         slot: Slot,
         after: Option<&Position>,
         victims: &VictimSegments,
         most: usize,
-    ) -> (VictimSearch, usize) {
-        let mut looked = 0;
+    ) -> VictimKeys {
+        let wanted = if self.has_evicted(slot) { STORED_KEYS_PER_SEARCH } else { 1 };
+        let mut found = VictimKeys::default();
         for (token, key, held) in self.held(slot, after, true) {
-            looked += 1;
+            found.looked += 1;
             if held.has_data_in(victims) {
-                return (VictimSearch::Key((token, key.to_key()), held.entry()), looked);
+                found.keys.push(((token, key.to_key()), held.entry()));
             }
-            if looked == most {
-                return (VictimSearch::NoneUpTo((token, key.to_key())), looked);
+            if found.looked == most || found.keys.len() == wanted {
+                found.reached = Some((token, key.to_key()));
+                break;
             }
         }
-        (VictimSearch::None, looked)
+        found
     }
 
     /// Searches at most `most` deletes of a slot's delete log, after a dot, for those whose records

@@ -51,6 +51,11 @@ impl SegmentFile {
     fn new(number: u32, len: u32, keyed: bool) -> Self {
         SegmentFile { number, name: file_name(number), len, keyed, end: None, is_pinned: false }
     }
+
+    /// The segment's last batch, or `None` while it is empty.
+    pub(in crate::storage) fn end(&self) -> Option<LogEnd> {
+        self.end
+    }
 }
 
 /// The segments that exist, by number.

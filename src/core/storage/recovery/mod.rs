@@ -5,9 +5,11 @@
 //! process's counters (`minted`). Then `tail_repair` repairs the log's tail. Not here: logs that
 //! are too damaged to open (`repair`).
 
+pub(super) mod index_files;
 mod key_files;
 pub(super) mod minted;
 mod reader;
+pub(super) mod rebuild;
 pub(super) mod recover;
 pub(super) mod replay;
 pub(super) mod tail_repair;

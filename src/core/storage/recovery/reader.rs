@@ -9,6 +9,8 @@ use super::replay::Replay;
 use super::tail_repair::Extent;
 use crate::rules::{Rule, holds};
 use crate::storage::files::zeros;
+use crate::storage::index::manifest::LogPlace;
+use crate::storage::index::slots::Index;
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::{LostBatch, describe};
@@ -29,6 +31,12 @@ pub(super) struct LogReader {
     /// The first segment after the last run of removed segments that was passed.
     first: u32,
     pub(super) replay: Replay,
+    /// The segment at which reading began if the index came from a manifest, and otherwise 0.
+    pub(super) manifest_segment: u32,
+    /// The last batch that such an index has already, until it has been met.
+    pub(super) indexed: Option<LogEnd>,
+    /// The bytes of the batches that were applied.
+    pub(super) replayed_bytes: u64,
     pub(super) last: Batch,
     pub(super) link: u32,
     /// The highest batch that a header, a key file or the checkpoint shows to be synced.
@@ -51,16 +59,36 @@ pub(super) struct LogReader {
 }
 
 impl LogReader {
-    /// Starts with the state in a checkpoint, at the log's first segment.
+    /// Starts with an empty index and the state in a checkpoint, at the log's first segment.
     pub(super) fn after(
         start: &Checkpoint,
+        index: Index,
         last_actor_nonce: Option<u64>,
     ) -> Result<Self, StoreError> {
-        let mut replay = Replay::new(last_actor_nonce);
+        let mut replay = Replay::new(index, last_actor_nonce);
         replay.minted.join(&start.counters);
         replay.checkpoint(start)?;
         let (first, before) = start.removed.start();
-        Ok(LogReader {
+        Ok(LogReader::at(first, before, replay))
+    }
+
+    /// Starts with the index of a manifest, at the beginning of the segment that it names.
+    pub(super) fn resuming(index: Index, place: &LogPlace, last_actor_nonce: Option<u64>) -> Self {
+        let mut replay = Replay::new(index, last_actor_nonce);
+        replay.minted.join(&place.counters);
+        LogReader {
+            manifest_segment: place.segment,
+            indexed: Some(place.end),
+            ends: place.ends.clone(),
+            ..LogReader::at(place.segment, place.before, replay)
+        }
+    }
+
+    fn at(first: u32, before: LogEnd, replay: Replay) -> Self {
+        LogReader {
+            manifest_segment: 0,
+            indexed: None,
+            replayed_bytes: 0,
             first,
             replay,
             last: before.batch,
@@ -74,7 +102,7 @@ impl LogReader {
             damage_witness: None,
             lost: None,
             intact_after_end: 0,
-        })
+        }
     }
 
     /// The end of the log as far as it was read.
@@ -86,6 +114,7 @@ impl LogReader {
     pub(super) fn keys(&mut self, span: SegmentSpan, end: u32, len: u32) {
         let SegmentSpan { segment, before, last } = span;
         self.replay.index.add_batches(segment, last.batch.0 - before.batch.0);
+        self.replayed_bytes += u64::from(end);
         self.ends.insert(segment, last);
         self.free.insert(segment, len - end);
         // A key file is written only after its whole segment is synced.
@@ -203,6 +232,38 @@ impl LogReader {
         offset: u32,
         file: &str,
     ) -> Result<(), StoreError> {
+        match self.indexed {
+            Some(end)
+                if end.batch == header.batch
+                    && (end.link == header.link || !holds(Rule::ManifestLink)) =>
+            {
+                self.indexed = None;
+                // A manifest is saved only after its batch is durable.
+                self.known_synced = header.batch;
+            }
+            Some(_) => {}
+            None => self.apply(header, body, offset, file)?,
+        }
+        (self.last, self.link) = (header.batch, header.link);
+        self.ends.insert(header.segment, header.end());
+        self.known_synced = self.known_synced.max(header.synced);
+        // A header says which batches were synced when it was written. Only the later ones need
+        // rewriting during the tail repair.
+        let bytes = offset as usize..offset as usize + header.stride();
+        while self.maybe_unsynced.front().is_some_and(|(batch, _)| *batch <= self.known_synced) {
+            self.maybe_unsynced.pop_front();
+        }
+        self.maybe_unsynced.push_back((header.batch, Extent { segment: header.segment, bytes }));
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        header: Header,
+        body: &[u8],
+        offset: u32,
+        file: &str,
+    ) -> Result<(), StoreError> {
         let first = offset + batch::HEADER_BYTES as u32;
         self.replay.index.record_in(header.segment);
         self.replay.index.add_batches(header.segment, 1);
@@ -217,16 +278,8 @@ impl LogReader {
             );
             return Err(damaged(file, offset as usize, why));
         }
-        (self.last, self.link) = (header.batch, header.link);
-        self.ends.insert(header.segment, header.end());
-        self.known_synced = self.known_synced.max(header.synced);
-        // A header says which batches were synced when it was written. Only the later ones need
-        // rewriting during the tail repair.
-        let bytes = offset as usize..offset as usize + header.stride();
-        while self.maybe_unsynced.front().is_some_and(|(batch, _)| *batch <= self.known_synced) {
-            self.maybe_unsynced.pop_front();
-        }
-        self.maybe_unsynced.push_back((header.batch, Extent { segment: header.segment, bytes }));
+        self.replayed_bytes += header.stride() as u64;
+        self.replay.make_room();
         Ok(())
     }
 

@@ -20,16 +20,20 @@
 //! Everything in the index is durable once the tail is repaired. Opening the log again gives the
 //! same index.
 
+use std::sync::Arc;
+
+use super::index_files::{Log, resume, without_runs};
 use super::key_files;
 use super::minted::MintedCounters;
 use super::reader::{End, LogReader};
 use super::replay::Replay;
 use super::tail_repair::TailRepair;
 use crate::rules::{Rule, holds};
+use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::segment::Segments;
-use crate::storage::{Batch, Disk, MakeHandle, StoreError, lacks_room};
+use crate::storage::{Batch, Disk, MakeHandle, Options, StoreError, lacks_room};
 
 /// The result of recovering a log.
 pub(in crate::storage) struct Recovered {
@@ -51,18 +55,21 @@ pub(in crate::storage) struct Recovered {
     pub(in crate::storage) synced: Batch,
     /// The tail repair, if the disk had no room for it.
     pub(in crate::storage) pending_repair: Option<TailRepair>,
+    /// The segment that the manifest names, or 0 if none was used.
+    pub(in crate::storage) manifest_segment: u32,
+    /// The bytes of the log that were applied to the index.
+    pub(in crate::storage) replayed_bytes: u64,
 }
 
 /// Replays a log and repairs its tail. No batch up to `known_synced` is cut off as a torn tail.
 pub(in crate::storage) fn recover<D: Disk>(
     disk: &mut D,
-    last_actor_nonce: Option<u64>,
+    options: &Options,
     known_synced: Batch,
 ) -> Result<Recovered, StoreError> {
     let (start, differ) = Checkpoint::load(disk)?.unwrap_or_default();
     let (mut segments, left) = Segments::list(disk, start.removed.clone())?;
-    let mut reading = LogReader::after(&start, last_actor_nonce)?;
-    let unkeyed = read_all(disk, &segments, &start, &mut reading)?;
+    let (reading, unkeyed) = read_log(Log { disk, segments: &segments, start: &start }, options)?;
     // Look for damage before modifying anything. Cutting off a synced batch would silently drop
     // acknowledged writes, and salvage needs the log as it is.
     if let Some(vouching) = reading.damage_witness {
@@ -88,6 +95,13 @@ pub(in crate::storage) fn recover<D: Disk>(
     };
     unkeyed.into_iter().for_each(|segment| segments.lacks_keys(segment));
     let Replay { mut index, minted, .. } = reading.replay;
+    if let Some(stored) = &mut index.stored {
+        if let Some(error) = stored.failure.take() {
+            return Err(error.into());
+        }
+        stored.remove_obsolete();
+        stored.covered = reading.last;
+    }
     // Count the unused ends of sealed segments as garbage, as the running store does.
     for (segment, free) in reading.free.range(..segment) {
         let len = segments.get(*segment).map_or(0, |file| file.len);
@@ -124,12 +138,43 @@ pub(in crate::storage) fn recover<D: Disk>(
         minted,
         synced,
         pending_repair,
+        manifest_segment: reading.manifest_segment,
+        replayed_bytes: reading.replayed_bytes,
     })
+}
+
+/// Reads the log from the place that the index's manifest names, or else from its start. Also
+/// returns the segments that have turned out to have no usable key file.
+fn read_log<D: Disk>(
+    log: Log<'_, D>,
+    options: &Options,
+) -> Result<(LogReader, Vec<u32>), StoreError> {
+    let Log { disk, segments, start } = log;
+    let mut index = Index::new(options.index);
+    if let Some(files) = disk.index_files().filter(|_| options.index.is_on_disk) {
+        let stored = without_runs(Arc::clone(&files), options.index)?;
+        let has_files = !stored.obsolete.borrow().is_empty();
+        // Runs alone are left by a crash before the first manifest.
+        let has_manifest = stored.obsolete.borrow().iter().any(|name| name == MANIFEST_FILE);
+        if has_manifest {
+            match resume(Log { disk, segments, start }, stored, options)? {
+                Ok(reading) => return Ok((reading, Vec::new())),
+                Err(why) => log::warn!("the index is rebuilt from the log: {why}"),
+            }
+        }
+        let mut stored = without_runs(files, options.index)?;
+        stored.stats.get_mut().rebuilds = has_manifest.into();
+        stored.needs_manifest.set(has_files);
+        index.stored = Some(stored);
+    }
+    let mut reading = LogReader::after(start, index, options.last_actor_nonce)?;
+    let unkeyed = read_all(disk, segments, start, &mut reading)?;
+    Ok((reading, unkeyed))
 }
 
 /// Replays each segment from its key file, or else from the segment itself. Returns the segments
 /// that have no usable key file.
-fn read_all<D: Disk>(
+pub(super) fn read_all<D: Disk>(
     disk: &mut D,
     segments: &Segments,
     start: &Checkpoint,

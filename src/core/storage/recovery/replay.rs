@@ -7,9 +7,11 @@ use super::minted::MintedCounters;
 use crate::causality::Resolve;
 use crate::ring::Token;
 use crate::storage::files::names::key_file;
+use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::slots::Index;
+use crate::storage::index::stored::Stored;
 use crate::storage::log::checkpoint::Checkpoint;
-use crate::storage::log::record::{BadRecord, Record, Records, ShortRecord};
+use crate::storage::log::record::{BadRecord, EntryDots, Record, Records, ShortRecord};
 use crate::storage::{Batch, HintHead, StoreError, ValuePointer};
 
 /// The number of records whose index entries are prefetched together.
@@ -48,18 +50,42 @@ impl ReplayError {
 pub(in crate::storage) struct Replay {
     pub(in crate::storage) index: Index,
     pub(in crate::storage) minted: MintedCounters,
+    may_spill: bool,
+    may_merge: bool,
     /// A reusable buffer for the bytes of a key.
     key: Vec<u8>,
 }
 
 impl Replay {
-    /// Starts with an empty index, and tracks the counters of the actor with this nonce.
-    pub(in crate::storage) fn new(last_actor_nonce: Option<u64>) -> Self {
+    /// Starts with an index, and tracks the counters of the actor with this nonce.
+    pub(in crate::storage) fn new(index: Index, last_actor_nonce: Option<u64>) -> Self {
         Replay {
-            index: Index::new(),
+            // The runs of a manifest stay until there is another.
+            may_merge: !index.unsaved.has_cuts(),
+            may_spill: true,
+            index,
             minted: MintedCounters::of(last_actor_nonce),
             key: Vec::new(),
         }
+    }
+
+    /// Keeps the index within its memory, if it has runs.
+    pub(in crate::storage) fn make_room(&mut self) {
+        if self.may_spill && self.index.must_spill() {
+            // The files of an index that is not resumed may take the space that is needed.
+            let stored = self.index.stored.as_ref().filter(|_| self.may_merge);
+            stored.into_iter().for_each(Stored::remove_obsolete);
+            let spilled = self.index.spill();
+            let merged =
+                spilled.and_then(|()| if self.may_merge { self.index.merge_now() } else { Ok(()) });
+            if let Err(error) = merged {
+                log::warn!(
+                    "cannot write the index: {error}; it stays in memory until that is possible"
+                );
+                self.may_spill = false;
+            }
+        }
+        self.index.evict(usize::MAX);
     }
 
     /// Applies the records of a checkpoint.
@@ -130,6 +156,7 @@ impl Replay {
             if let Some(slot) = part {
                 self.index.shrink_keys(slot);
             }
+            self.make_room();
             done = Some(part);
         }
         Ok(())
@@ -168,8 +195,8 @@ impl Replay {
     fn apply_short(&mut self, token: Token, short: &ShortRecord<'_>, pointer: ValuePointer) {
         self.minted.dots(short.slot, short.new_dots().iter().copied());
         let key = short.key.whole(&mut self.key);
-        self.index.put_value(short.slot, token, key, short.new_dots(), (short.dot, pointer));
-        self.index.expire(token, key, short.expires.map(|at| (short.dot, at)));
+        let entry = IndexEntry::single(short.dot, pointer, short.expires);
+        self.index.replace_entry(short.slot, token, key, short.new_dots(), Some(entry));
     }
 
     fn record(&mut self, mut record: Record) -> Result<(), String> {
@@ -181,8 +208,8 @@ impl Replay {
         match record {
             Record::Entry { slot, token, key, dots, deletes, expiries, entry } => {
                 let entry = entry.map(|_, stored| stored.pointer());
-                index.put_entry(slot, token, key.as_bytes(), &dots, &deletes, entry);
-                index.expire(token, key.as_bytes(), expiries);
+                let named = EntryDots { added: &dots, deletes: &deletes, expiries: &expiries };
+                index.put_entry(slot, (token, key.as_bytes()), named, entry);
             }
             Record::Clock { slot, clock } => index.join_clock(slot, &clock),
             Record::Hint { id, owed_to, slot, key, delta } => {

@@ -15,6 +15,7 @@ use crate::storage::files::directory::NOTE;
 use crate::storage::files::meta_files::MetaFiles;
 use crate::storage::files::names;
 use crate::storage::files::zeros;
+use crate::storage::index::describe::{print_manifest, print_run};
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::describe;
@@ -24,10 +25,13 @@ use crate::storage::log::record::{BadRecord, Record, Records, Stored, decode_val
 /// The maximum number of bytes that are shown of a value.
 const SHOWN_BYTES: usize = 32;
 
-/// Prints the file of this name: a segment, a key file, a checkpoint or another meta file.
+/// Prints the file of this name: a segment, a run, a key file, a checkpoint or another meta file.
 pub fn dump(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
     if names::key_number(name).is_some() || name.ends_with(NOTE) {
         return dump_note(name, bytes, out);
+    }
+    if let Some(number) = names::run_number(name) {
+        return print_run(number, bytes, out);
     }
     match names::segment_number(name) {
         Some(number) => writeln!(out, "{name}: segment {number}, {} bytes", bytes.len())?,
@@ -53,8 +57,9 @@ pub fn dump(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
 
 /// Whether neither the name nor the bytes are those of a file in a data directory.
 pub fn is_foreign(name: &str, bytes: &[u8]) -> bool {
-    let is_named =
-        names::segment_number(name).or(names::key_number(name)).is_some() || name.ends_with(NOTE);
+    let number =
+        names::segment_number(name).or(names::key_number(name)).or(names::run_number(name));
+    let is_named = number.is_some() || name.ends_with(NOTE);
     let begins = |at: usize| {
         !matches!(batch::read(&bytes[at..]), Err(BatchError::Nothing | BatchError::Header))
     };
@@ -66,6 +71,9 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
         Ok(document) => document,
         Err(why) => return writeln!(out, "{name}: {} bytes; it {why}", bytes.len()),
     };
+    if name == names::MANIFEST_FILE {
+        return print_manifest(document, out);
+    }
     let records = if names::key_number(name).is_some() {
         let keys = match KeyFile::decode(document) {
             Ok(keys) => keys,

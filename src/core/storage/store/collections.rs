@@ -2,7 +2,8 @@
 //!
 //! Not here: what their entries mean (`types`).
 
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::borrow::Cow;
+use std::ops::Bound::{self, Excluded, Unbounded};
 
 use super::Store;
 use crate::causality::{DotSet, Entry};
@@ -14,11 +15,16 @@ impl<D: Disk> Store<D> {
     /// Whether any key of a slot has subkeys.
     #[inline]
     pub fn has_collections(&self, slot: Slot) -> bool {
-        self.index.collections(slot).is_some()
+        self.index.counts_of(slot).subkeys > 0
     }
 
     /// The summary of a key's subkeys, if it has any.
-    pub fn collection(&self, token: Token, key: &Key) -> Option<&Collection> {
+    pub fn collection(&self, token: Token, key: &Key) -> Option<Cow<'_, Collection>> {
+        self.index.summary(token, key.as_bytes())
+    }
+
+    /// Like [`Store::collection`], for a key that has been [loaded](Store::load) in this step.
+    pub fn loaded_collection(&self, token: Token, key: &Key) -> Option<&Collection> {
         self.index.collections(token.slot())?.summary(token, key.parts()).map(|(_, it)| it)
     }
 
@@ -26,9 +32,7 @@ impl<D: Disk> Store<D> {
     /// something: a member, an increment or a TTL record. Void runs do not matter.
     #[inline]
     pub fn is_typed(&self, token: Token, key: &[u8]) -> bool {
-        let Some(collections) = self.index.collections(token.slot()) else { return false };
-        let summary = collections.summary(token, crate::key::parts(key));
-        summary.is_some_and(|(_, it)| it.is_live() || it.has_ttl_record())
+        self.index.summary(token, key).is_some_and(|it| it.is_live() || it.has_ttl_record())
     }
 
     /// The keys of a slot that have subkeys, in order, from a token on.
@@ -36,10 +40,9 @@ impl<D: Disk> Store<D> {
         &self,
         slot: Slot,
         from: Token,
-    ) -> impl Iterator<Item = (&Position, &Collection)> {
-        let all = self.index.collections(slot).into_iter();
+    ) -> impl Iterator<Item = (Position, Cow<'_, Collection>)> {
         // The marks of the slot belong to no key.
-        all.flat_map(move |it| it.summaries_from(from)).filter(|(at, _)| !at.1.parts().0.is_empty())
+        self.index.summaries(slot, from).filter(|(at, _)| !at.1.parts().0.is_empty())
     }
 
     /// The subkeys of one key with their entries, in order, from a subkey or a position on.
@@ -47,29 +50,34 @@ impl<D: Disk> Store<D> {
         &self,
         token: Token,
         from: &Key,
-    ) -> impl Iterator<Item = (&Key, Entry<ValuePointer>)> + use<'_, D> {
-        let from = (token, from.clone());
-        let entries =
-            self.index.collections(token.slot()).map(|it| it.entries_from(Included(&from)));
-        let entries = entries.into_iter().flatten();
-        let of_key =
-            entries.take_while(move |(at, _)| at.0 == token && at.1.parts() == from.1.parts());
-        of_key.map(|(at, held)| (&at.1, held.entry()))
+    ) -> impl Iterator<Item = (Cow<'_, Key>, Entry<ValuePointer>)> + use<'_, D> {
+        self.index.subkeys(token, from).map(|(key, held)| (key, held.entry()))
     }
 
-    /// The subkeys in a slot that have a value whose dot `clock` lacks. A subkey may appear several
-    /// times.
+    /// The subkeys in a slot that have a value whose dot `clock` lacks, unless only a walk over the
+    /// slot could find them. A subkey may appear several times.
     pub fn subkeys_unknown_to<'a>(
         &'a self,
         slot: Slot,
         clock: &'a DotSet,
-    ) -> impl Iterator<Item = &'a Key> {
-        self.index.collections(slot).into_iter().flat_map(|it| it.unknown_to(clock))
+    ) -> Option<impl Iterator<Item = &'a Key>> {
+        self.index.subkeys_unknown_to(slot, clock)
     }
 
-    /// The keys that have something to delete, now or later, in the order of that time.
+    /// The keys that are listed as having something to delete, now or later, in the order of that
+    /// time. See also [`Store::unlisted_deadlines`].
     pub fn due_collections(&self, after: Option<&Due>) -> impl Iterator<Item = &Due> + use<'_, D> {
-        self.index.due().range((excluded(after), Unbounded))
+        self.index.deadlines.collections.range((excluded(after), Unbounded))
+    }
+
+    /// Takes a key out of [`Store::due_collections`] until a later time, if others need the room.
+    pub fn postpone(&mut self, due: &Due, until_ms: u64) {
+        self.index.deadlines.postpone(due, until_ms);
+    }
+
+    /// Whether so many keys have only a TTL record that other deadlines find no room in the list.
+    pub fn has_too_many_ttl_records(&self) -> bool {
+        self.index.deadlines.is_clogged()
     }
 
     /// The subkeys of all void runs, in order.

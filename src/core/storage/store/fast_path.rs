@@ -50,7 +50,8 @@ impl<D: Disk> Store<D> {
     }
 
     /// Looks up a key. Returns `None` if the key needs the slow path, because it has several
-    /// values, a residual context or subkeys, or because its slot was never written to.
+    /// values, a residual context or subkeys, because it is not loaded, or because its slot was never
+    /// written to.
     pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         if self.is_typed(token, key) { None } else { self.find_plain(slot, token, key) }
     }
@@ -60,8 +61,9 @@ impl<D: Disk> Store<D> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
         let (value, renewed) = match keys.at(spot) {
-            Some(IndexEntry::Single(dot, pointer)) => (Some((*dot, *pointer)), false),
+            Some(IndexEntry::Single { dot, pointer, .. }) => (Some((*dot, *pointer)), false),
             Some(IndexEntry::Full(other)) => (Some(other.renewed_value()?), true),
+            None if self.index.needs_loading(slot, token, key) => return None,
             None => (None, false),
         };
         Some(FoundKey { spot, value, renewed })
@@ -73,7 +75,7 @@ impl<D: Disk> Store<D> {
         static NONE: Renewals = Renewals::NONE;
         match self.index.keys(slot).and_then(|keys| keys.at(found.spot)) {
             Some(IndexEntry::Full(other)) => other.renewals(),
-            Some(IndexEntry::Single(..)) | None => &NONE,
+            Some(IndexEntry::Single { .. }) | None => &NONE,
         }
     }
 
@@ -88,12 +90,9 @@ impl<D: Disk> Store<D> {
         let pointers = self.staging.add(&self.segments, |writer| {
             writer.value(slot, (token, key), dot, value);
         });
-        let held = IndexEntry::Single(dot, pointers[0]);
+        let held = IndexEntry::single(dot, pointers[0], value.expires_at());
         self.index.record_in(self.staging.end().0);
         self.index.replace_entry_at(found.spot, (slot, token, key), &[dot], Some(held));
-        if let Some(at) = value.expires_at() {
-            self.index.expire(token, key, [(dot, at)]);
-        }
     }
 
     /// Replaces the value of a subkey, and adds its dot to the slot's clock. Returns `false`, and
@@ -105,18 +104,18 @@ impl<D: Disk> Store<D> {
         replaces: impl FnOnce(Dot) -> bool,
     ) -> bool {
         let (slot, token, key) = (at.0.slot(), at.0, at.1.as_bytes());
+        self.index.load(token, key);
         match self.index.collections(slot).and_then(|it| it.get(at)) {
-            Some(IndexEntry::Single(old, _)) if replaces(*old) => {}
+            Some(IndexEntry::Single { dot: old, .. }) if replaces(*old) => {}
             Some(_) => return false,
             None => {}
         }
         let pointers = self.staging.add(&self.segments, |writer| {
             writer.value(slot, (token, key), dot, value);
         });
-        let held = IndexEntry::Single(dot, pointers[0]);
+        let held = IndexEntry::single(dot, pointers[0], value.expires_at());
         self.index.record_in(self.staging.end().0);
         self.index.replace_subkey(at, &[dot], Some(held));
-        self.index.expire(token, key, value.expires_at().map(|at| (dot, at)));
         true
     }
 

@@ -100,8 +100,8 @@ impl<D: Disk> Store<D> {
     /// The job that writes the next key file of a sealed segment.
     fn key_job(&mut self) -> Option<SegmentJob<D::Make>> {
         // A key file only speeds up recovery, so it must not take scarce space. A pending tail
-        // repair means that the disk is full, too.
-        if self.lacks_space() || self.pending_repair.is_some() {
+        // repair means that the disk is full, too. Runs make key files unnecessary.
+        if self.lacks_space() || self.pending_repair.is_some() || self.has_index_on_disk() {
             return None;
         }
         let open = self.written.0.min(self.staging.first_unwritten());

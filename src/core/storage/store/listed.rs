@@ -5,54 +5,63 @@
 
 use std::borrow::Cow;
 
-use crate::causality::Entry;
+use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
-use crate::storage::index::packed::PackedKey;
+use crate::storage::index::walk::HeldKey;
 use crate::storage::{Disk, Store, ValuePointer};
 
 /// A key in the index.
 pub struct IndexedKey<'a> {
     /// The key's token.
     pub token: Token,
-    key: &'a PackedKey,
-    held: &'a IndexEntry,
+    key: HeldKey<'a>,
+    held: Cow<'a, IndexEntry>,
 }
 
 impl IndexedKey<'_> {
     /// The key's bytes, as [`Key::as_bytes`] returns them.
     pub fn bytes(&self) -> Cow<'_, [u8]> {
-        self.key.to_bytes()
+        self.key.bytes()
     }
 
     /// A copy of the key.
     pub fn key(&self) -> Key {
-        self.key.unpack()
+        self.key.to_key()
     }
 
     /// The key's entry without the values.
     pub fn dots(&self) -> Entry<()> {
         self.held.entry().map(|_, _| ())
     }
+
+    /// The values that have expired at this time.
+    pub fn expired(&self, now_ms: u64) -> Vec<Dot> {
+        let mut expired = Vec::new();
+        self.held.each_deadline(|dot, at| expired.extend((at <= now_ms).then_some(dot)));
+        expired
+    }
 }
 
 impl<D: Disk> Store<D> {
-    /// The entries of a slot that have several values, renewals or a residual context.
-    pub fn complex_entries(
+    /// The entries of a slot that have several values, a residual context, or a renewal that waits
+    /// for its value.
+    pub fn irregular_entries(
         &self,
         slot: Slot,
     ) -> impl Iterator<Item = (Key, Entry<ValuePointer>)> + '_ {
-        let all = self.index.held(slot, None, true);
-        let slow = all.filter(|(_, _, held)| matches!(held, IndexEntry::Full(_)));
-        slow.map(|(_, key, held)| (key.to_key(), held.entry()))
+        let irregular =
+            self.index.held(slot, None, true).filter(|(_, _, held)| held.is_irregular());
+        // Most slots have none, and are then not read.
+        let irregular = irregular.take(self.index.counts_of(slot).irregular as usize);
+        irregular.map(|(_, key, held)| (key.to_key(), held.entry()))
     }
 
     /// The keys of a slot in (token, key) order, from a token on. Subkeys are left out.
     pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = IndexedKey<'_>> {
-        // No key is empty, so this position is before all keys with the token.
-        let keys = self.index.keys(slot).map(|keys| keys.walk(Some((from, &[]))));
-        keys.into_iter().flatten().map(|(token, key, held)| IndexedKey { token, key, held })
+        let keys = self.index.held(slot, Some(&(from, Key::FIRST)), false);
+        keys.map(|(token, key, held)| IndexedKey { token, key, held })
     }
 
     /// The slots from `first` on that may have keys of a bucket, each with an upper bound of their

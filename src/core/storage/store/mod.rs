@@ -3,9 +3,11 @@
 //! Each of these modules calls only those after it:
 //!
 //! - `file_jobs` schedules the `jobs` with which other threads create and remove files.
+//! - `cuts` saves the index from time to time, and schedules the `index_jobs` that write its files.
 //! - `compact` reclaims garbage, and records in `moved` where old data went.
 //! - `append` writes the batches that `stage` has filled.
-//! - `read` answers queries, and `capacity` knows how much the disk still takes.
+//! - `read` answers queries, and `loading` prepares for them.
+//! - `capacity` knows how much the disk still takes.
 //!
 //! Beside them are the `fast_path` for writes and reads, borrowed access for key listings
 //! (`listed`), queries about subkeys (`collections`), and the repair of a corrupt value
@@ -15,10 +17,13 @@ mod append;
 mod capacity;
 mod collections;
 pub(super) mod compact;
+mod cuts;
 pub(super) mod fast_path;
 mod file_jobs;
+pub(super) mod index_jobs;
 pub(super) mod jobs;
 pub(super) mod listed;
+mod loading;
 mod moved;
 mod read;
 mod repair_value;
@@ -28,6 +33,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::compact::{Compaction, Unreadable};
+use self::cuts::Cuts;
 use self::moved::MovedRanges;
 use crate::ring::Slot;
 use crate::storage::error::StoreError;
@@ -35,9 +41,10 @@ use crate::storage::index::slots::Index;
 use crate::storage::log::segment::Segments;
 use crate::storage::log::staging::Staging;
 use crate::storage::recovery::minted::MintedCounters;
+use crate::storage::recovery::rebuild::rebuild;
 use crate::storage::recovery::recover::{Recovered, recover};
 use crate::storage::recovery::tail_repair::TailRepair;
-use crate::storage::{Batch, Disk, LogEnd, ValuePointer};
+use crate::storage::{Batch, Disk, IndexOptions, LogEnd, ValuePointer};
 
 /// Options for opening the store.
 #[derive(Debug, Clone, Copy)]
@@ -48,11 +55,25 @@ pub struct Options {
     /// the counters that this actor reached, so that this process can continue them
     /// ([`Store::minted_by`]).
     pub last_actor_nonce: Option<u64>,
+    /// The settings of the index.
+    pub index: IndexOptions,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Options { segment_bytes: 64 << 20, last_actor_nonce: None }
+        Options::with_segments(64 << 20)
+    }
+}
+
+impl Options {
+    /// The default options with segments of this size.
+    pub const fn with_segments(segment_bytes: u32) -> Self {
+        Options { segment_bytes, last_actor_nonce: None, index: IndexOptions::IN_MEMORY }
+    }
+
+    /// The options of a tool that reads a log of any size once.
+    pub fn for_tool() -> Self {
+        Options { index: IndexOptions::for_tool(), ..Options::default() }
     }
 }
 
@@ -110,6 +131,9 @@ pub struct Store<D: Disk> {
     /// startup.
     pending_repair: Option<TailRepair>,
     blocking_reads: u64,
+    cuts: Cuts,
+    /// Whether the last step of a scan was put off until the disk had read for it.
+    has_scan_waited: bool,
 }
 
 impl<D: Disk> Store<D> {
@@ -125,7 +149,9 @@ impl<D: Disk> Store<D> {
         options: Options,
         synced: Batch,
     ) -> Result<(Self, Opened), StoreError> {
-        let recovered = recover(&mut disk, options.last_actor_nonce, synced)?;
+        let mut recovered = recover(&mut disk, &options, synced)?;
+        recovered.index.stored.iter_mut().for_each(|stored| stored.rebuild = Some(rebuild));
+        let cuts = Cuts::after(recovered.manifest_segment, recovered.replayed_bytes);
         let Recovered { index, segments, last, link, segment, offset, torn_bytes, .. } = recovered;
         let segment_bytes = options.segment_bytes;
         let staging = Staging::new(Batch(last.0 + 1), segment, offset, segment_bytes);
@@ -155,6 +181,8 @@ impl<D: Disk> Store<D> {
             append_blocked: None,
             pending_repair: recovered.pending_repair,
             blocking_reads: 0,
+            cuts,
+            has_scan_waited: false,
         };
         Ok((store, Opened { batches: last.0, torn_bytes, took: Duration::ZERO }))
     }

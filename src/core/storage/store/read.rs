@@ -2,6 +2,8 @@
 //!
 //! Not here: reads on the fast path (`fast_path`).
 
+use std::ops::Bound::{Excluded, Unbounded};
+
 use super::Store;
 use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::fields::Malformed;
@@ -33,12 +35,12 @@ impl<D: Disk> Store<D> {
 
     /// A key's entry.
     pub fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
-        self.index.entry(slot, key)
+        self.index.get(slot, Token::of(key), key).map(|it| it.entry())
     }
 
     /// Like [`Store::entry`], for a caller that knows the key's token.
     pub fn entry_at(&self, token: Token, key: &Key) -> Option<Entry<ValuePointer>> {
-        self.index.entry_at(token.slot(), token, key)
+        self.index.get(token.slot(), token, key).map(|it| it.entry())
     }
 
     /// The entries of a slot in (token, key) order, after a position.
@@ -47,7 +49,7 @@ impl<D: Disk> Store<D> {
         slot: Slot,
         after: Option<&Position>,
     ) -> Box<dyn Iterator<Item = (Position, Entry<ValuePointer>)> + '_> {
-        Box::new(self.index.walk(slot, after))
+        self.walk_with(slot, after, true)
     }
 
     /// Like [`Store::walk`], without the entries under subkeys.
@@ -56,7 +58,16 @@ impl<D: Disk> Store<D> {
         slot: Slot,
         after: Option<&Position>,
     ) -> Box<dyn Iterator<Item = (Position, Entry<ValuePointer>)> + '_> {
-        let held = self.index.held(slot, after, false);
+        self.walk_with(slot, after, false)
+    }
+
+    fn walk_with(
+        &self,
+        slot: Slot,
+        after: Option<&Position>,
+        subkeys: bool,
+    ) -> Box<dyn Iterator<Item = (Position, Entry<ValuePointer>)> + '_> {
+        let held = self.index.held(slot, after, subkeys);
         Box::new(held.map(|(token, key, held)| ((token, key.to_key()), held.entry())))
     }
 
@@ -132,27 +143,61 @@ impl<D: Disk> Store<D> {
 
     /// The number of keys with at least one value, in all slots.
     pub fn key_count(&self) -> u64 {
-        self.index.key_count()
+        self.index.counts.keys
     }
 
     /// The number of keys with at least one value in one slot.
     pub fn key_count_in(&self, slot: Slot) -> u64 {
-        self.index.key_count_in(slot)
+        self.index.counts_of(slot).keys
     }
 
-    /// The memory that all keys take, in bytes.
+    /// The memory that the cached keys take, in bytes.
     pub fn memory(&self) -> u64 {
         self.index.memory()
     }
 
-    /// The expiry of a live value in milliseconds since 1970, if the log records one.
-    pub fn expires(&self, token: Token, dot: Dot) -> Option<u64> {
-        self.index.expiries().get(token, dot)
+    /// The expiry of a live value of a key or subkey in milliseconds since 1970, if the log records
+    /// one.
+    pub fn expires(&self, token: Token, key: &Key, dot: Dot) -> Option<u64> {
+        self.index.get(token.slot(), token, key)?.deadline(dot)
     }
 
-    /// The live values with a TTL in order of expiry, after a given one.
+    /// The plain values that are listed as expiring, in order of expiry, after a given one. See
+    /// also [`Store::unlisted_deadlines`].
     pub fn expiring(&self, after: Option<Expiry>) -> Box<dyn Iterator<Item = Expiry> + '_> {
-        Box::new(self.index.expiries().after(after))
+        Box::new(
+            self.index
+                .deadlines
+                .values
+                .range((after.map_or(Unbounded, Excluded), Unbounded))
+                .copied(),
+        )
+    }
+
+    /// The slots that may have further deadlines, each with a time at or before the earliest, in
+    /// the order of that time.
+    pub fn unlisted_deadlines(
+        &self,
+        after: Option<(u64, Slot)>,
+    ) -> impl Iterator<Item = (u64, Slot)> + '_ {
+        self.index.deadlines.unlisted.range((after.map_or(Unbounded, Excluded), Unbounded)).copied()
+    }
+
+    /// A time at or before the earliest deadline of a plain value, if there may be one.
+    pub fn earliest_deadline(&self) -> Option<u64> {
+        let listed = self.index.deadlines.values.first().map(|(at, ..)| *at);
+        listed.into_iter().chain(self.unlisted_deadlines(None).next().map(|(at, _)| at)).min()
+    }
+
+    /// Whether [`Store::list_deadlines`] could list anything.
+    pub fn has_room_for_deadlines(&self) -> bool {
+        self.index.deadlines.has_room()
+    }
+
+    /// Scans a slot, and lists what expires next in [`Store::expiring`] and
+    /// [`Store::due_collections`]. Returns how many entries the slot has.
+    pub fn list_deadlines(&mut self, slot: Slot, now_ms: u64) -> u64 {
+        self.index.list_deadlines(slot, now_ms)
     }
 
     /// The key with this token that has a value under this dot.
@@ -162,7 +207,7 @@ impl<D: Disk> Store<D> {
 
     /// The stored size of a slot's current values, in bytes.
     pub fn bytes(&self, slot: Slot) -> u64 {
-        self.index.bytes(slot)
+        self.index.counts_of(slot).bytes
     }
 
     /// The undelivered hints, oldest first.
@@ -227,7 +272,7 @@ impl<D: Disk> Store<D> {
 
     /// How often the caller's thread has waited for the disk in order to read.
     pub fn blocking_reads(&self) -> u64 {
-        self.blocking_reads
+        self.blocking_reads + self.index_stats().blocking_reads
     }
 
     /// Begins to read a value into the page cache, unless it is there. An error is left to the read

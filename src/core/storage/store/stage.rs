@@ -7,6 +7,7 @@ use super::Store;
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
+use crate::storage::index::entry::IndexEntry;
 use crate::storage::log::record::EntryDots;
 use crate::storage::{Body, Disk, HintHead, HintId};
 
@@ -34,8 +35,8 @@ impl<D: Disk> Store<D> {
         #[cfg(test)]
         assert!(deletes.iter().all(|dot| dots.contains(dot)), "a delete is a new dot");
         let token = Token::of(key);
-        // Look up the expiries first, because replacing the entry removes them from the index.
-        let expiries = self.expiries_of(token, &entry);
+        self.index.load(token, key.as_bytes());
+        let expiries = self.expiries_of(token, key, &entry);
         let named = EntryDots { added: dots, deletes, expiries: &expiries };
         let pointers = self.staging.add(&self.segments, |writer| {
             writer.entry(slot, (token, key), named, &entry);
@@ -47,17 +48,16 @@ impl<D: Disk> Store<D> {
         });
         // Ask for the segment only after staging, which may have moved on to the next one.
         self.index.record_in(self.staging.end().0);
-        self.index.put_entry(slot, token, key.as_bytes(), dots, deletes, entry);
-        self.index.expire(token, key.as_bytes(), expiries);
+        self.index.put_entry(slot, (token, key.as_bytes()), named, entry);
     }
 
     /// The expiry of each value in an entry that has a TTL. The index need not remember the
     /// original deadline of a renewed value, because a live value never loses its last renewal.
-    fn expiries_of(&self, token: Token, entry: &Entry<Body>) -> Vec<(Dot, u64)> {
+    fn expiries_of(&self, token: Token, key: &Key, entry: &Entry<Body>) -> Vec<(Dot, u64)> {
         let at = |(dot, body): &(Dot, Body)| {
             let at = match body {
                 Body::New(value) => value.meta.expires_at(),
-                Body::Kept(_) | Body::Moved(_) => self.expires(token, *dot),
+                Body::Kept(_) | Body::Moved(_) => self.expires(token, key, *dot),
             };
             entry.renewals().deadline(*dot, at).map(|at| (*dot, at))
         };
@@ -67,7 +67,12 @@ impl<D: Disk> Store<D> {
     /// Registers an expiry that was found in a value's own bytes. Records of the first release have
     /// no expiry field; the key's next record will have it.
     pub fn note_expiry(&mut self, key: &Key, dot: Dot, at: u64) {
-        self.index.expire(Token::of(key), key.as_bytes(), [(dot, at)]);
+        let token = Token::of(key);
+        let Some(held) = self.index.get(token.slot(), token, key) else { return };
+        let mut expiries = vec![(dot, at)];
+        held.each_deadline(|other, at| expiries.extend((other != dot).then_some((other, at))));
+        let entry = IndexEntry::new(held.entry(), held.record_segment(), &expiries);
+        self.index.replace_entry(token.slot(), token, key.as_bytes(), &[], Some(entry));
     }
 
     /// Joins a clock into the slot's.

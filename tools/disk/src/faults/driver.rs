@@ -18,7 +18,7 @@ use super::change::{Change, Kind};
 use super::journal::Journal;
 
 /// Small segments, so that compaction runs all the time.
-pub const SMALL: Options = Options { segment_bytes: 4096, last_actor_nonce: None };
+pub const SMALL: Options = Options::with_segments(4096);
 
 /// The directory ID under which the restore-detection file is kept.
 pub const ID: u128 = 1;

@@ -23,7 +23,7 @@ fn entries(shard: &Shard<MemoryDisk>, key: &TypedKey) -> Vec<(Key, Entry<ValuePo
     let (store, at) = (shard.store(), &key.at);
     let plain = store.entry(at.slot, &at.key).filter(|it| !it.is_empty());
     let first = Subkey::position(&at.key, Section::TtlRecord, 0);
-    let subkeys = store.subkeys(at.token, &first).map(|(key, entry)| (key.clone(), entry));
+    let subkeys = store.subkeys(at.token, &first).map(|(key, entry)| (key.into_owned(), entry));
     plain.map(|entry| (at.key.clone(), entry)).into_iter().chain(subkeys).collect()
 }
 

@@ -10,6 +10,7 @@
 
 mod collections;
 pub(crate) mod final_checks;
+pub(crate) mod index;
 pub(crate) mod members;
 mod processes;
 mod restores;

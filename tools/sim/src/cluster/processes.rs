@@ -42,6 +42,7 @@ impl Cluster {
 
     /// Schedules the flush, the tick and the deferred reads that a shard needs after a step.
     pub(crate) fn after_step(&mut self, node: usize, shard: usize) {
+        self.schedule_index_jobs(node, shard, Duration::ZERO);
         let slowdown = self.nodes[node].slowdown;
         let Some(process) = &mut self.nodes[node].process else { return };
         let (start, since) = (process.start, process.since);
@@ -76,6 +77,20 @@ impl Cluster {
         let start = process.start;
         if let Some(job) = process.shards[shard].shard.store_mut().segment_job() {
             self.schedule_in(wait * slowdown, SimEvent::Segment { node, start, shard, job });
+        }
+    }
+
+    /// Schedules the jobs that a shard's index needs. They begin after `wait`.
+    pub(crate) fn schedule_index_jobs(&mut self, node: usize, shard: usize, wait: Duration) {
+        let slowdown = self.nodes[node].slowdown;
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let Some((low, high)) = self.mix.index.map(|it| it.job) else { return };
+        let start = process.start;
+        let running = &mut process.shards[shard];
+        while let Some(job) = running.shard.store_mut().index_job() {
+            running.index_jobs += 1;
+            let at = self.now + wait + self.disk_rng.micros(low, high) * slowdown;
+            self.queue.schedule(at, SimEvent::Index { node, start, shard, job: Box::new(job) });
         }
     }
 

@@ -14,13 +14,13 @@ use ringdove::storage::{Disk, MakeHandle, MemoryDisk, Options, Store, StoreError
 
 use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;
+use crate::cluster::index::is_index_file;
 
 impl Cluster {
     /// Whether a log opens although the value of an entry or a hint is unreadable. That is possible
-    /// because recovery does not read segments that have key files.
+    /// because recovery does not read segments that have key files, or that the index has.
     pub(crate) fn has_corrupt_value(&self, node: usize) -> bool {
-        let options =
-            Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
+        let options = self.mix.store_options();
         let disks = self.nodes[node].disks.iter().filter(|_| self.counts.flips > 0);
         disks.filter_map(|disk| Store::open(disk.copy(0), options).ok()).any(|(mut store, _)| {
             let entries = store.occupied().flat_map(|slot| store.walk(slot, None));
@@ -30,7 +30,7 @@ impl Cluster {
         })
     }
 
-    /// Removes a stopped node's key files, as an operator would, so that its next start finds the
+    /// Removes a stopped node's key files and index, as an operator would, so that its next start finds the
     /// damage. Otherwise the repair could come at any time, or never if no other node has the
     /// value.
     pub(crate) fn expose_damage(&mut self, node: usize) {
@@ -38,7 +38,8 @@ impl Cluster {
             format!("n{} has a corrupt value; its key files are removed", node + 1)
         });
         for disk in &mut self.nodes[node].disks {
-            let keys = disk.contents().into_keys().filter(|name| name.ends_with(".keys")).collect();
+            let is_derived = |name: &String| name.ends_with(".keys") || is_index_file(name);
+            let keys = disk.contents().into_keys().filter(is_derived).collect();
             disk.trim_handle(Vec::new(), keys).make().expect("the disk has no faults any more");
         }
         self.nodes[node].corrupt = true;
@@ -46,8 +47,7 @@ impl Cluster {
 
     /// Replaces each damaged log by its intact part. Returns whether that worked for all.
     pub(crate) fn salvage(&mut self, node: usize) -> bool {
-        let options =
-            Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
+        let options = Options::with_segments(self.mix.disks.segment_bytes);
         for disk in &self.nodes[node].disks {
             match Store::open(disk.copy(0), options) {
                 Ok(_) => continue,
@@ -115,7 +115,7 @@ impl Cluster {
             self.nodes.iter().flat_map(|node| (0..node.disks.len()).map(move |shard| (node, shard)))
         {
             let segment_bytes = self.mix.disks.segment_bytes;
-            let options = Options { segment_bytes, last_actor_nonce: None };
+            let options = Options::with_segments(segment_bytes);
             let disk = node.disks[shard].durable_copy(0);
             let Ok((store, _)) = Store::open(disk, options) else { continue };
             // If the running process has dropped a dot, its disk is about to lose it too.

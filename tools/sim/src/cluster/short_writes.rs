@@ -18,8 +18,7 @@ impl Cluster {
             return;
         }
         let key = &self.history.keys[self.history.op(id).key].key;
-        let options =
-            Options { segment_bytes: self.mix.disks.segment_bytes, last_actor_nonce: None };
+        let options = Options::with_segments(self.mix.disks.segment_bytes);
         let keeps = |hint: &HintHead| {
             let names = hint.delta.dots().any(|other| other == dot);
             hint.key == *key && (names || hint.delta.context.contains(dot))

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ringdove::storage::{DiskCall, MemoryDisk};
 
 use crate::cluster::Cluster;
+use crate::cluster::index::is_index_file;
 use crate::event_queue::SimEvent;
 use crate::faults::Faults;
 
@@ -62,7 +63,8 @@ impl Faults {
         let disk = &cluster.nodes[node].disks[shard];
         let written = disk.contents().into_iter().filter_map(|(name, bytes)| {
             let last = bytes.iter().rposition(|byte| *byte != 0)?;
-            Some((name, last as u64))
+            // The index has faults of its own, which excuse nothing.
+            (!is_index_file(&name)).then_some((name, last as u64))
         });
         let written: Vec<_> = written.collect();
         if written.is_empty() {

@@ -8,6 +8,7 @@
 mod all;
 mod commands;
 mod faults;
+mod index;
 mod routed;
 mod sites;
 mod stages;
@@ -27,6 +28,7 @@ use crate::random::SimRng;
 pub(crate) use all::ListMix;
 pub(crate) use commands::{CommandMix, KEYS_PER_SLOT_MAX};
 pub(crate) use faults::Fault;
+pub(crate) use index::IndexMix;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use stages::{Change, Stage, Target};
 pub(crate) use watches::WatchMix;
@@ -139,6 +141,8 @@ pub(crate) struct Mix {
     pub(crate) conditions: Conditions,
     /// The disks.
     pub(crate) disks: Disks,
+    /// The index on those disks, if the run has a small cache.
+    pub(crate) index: Option<IndexMix>,
     /// How often a node checks which members are up.
     pub(crate) detect_every: Duration,
     /// How likely the failure detector is wrong about a member in one check.
@@ -196,6 +200,7 @@ impl Mix {
             },
             conditions: Conditions::draw(rng, profile),
             disks: Disks::draw(rng),
+            index: None,
             detect_every: rng.micros(50_000, 500_000),
             mistake: if profile == Profile::Calm { 0.0 } else { rng.pick(&[0.0, 0.0, 0.01, 0.1]) },
             fault_every: rng.micros(100_000, 1_500_000),

@@ -13,6 +13,7 @@
 mod actor_gc;
 mod collections;
 mod export;
+mod index;
 mod listings;
 mod node_faults;
 pub(crate) mod phases;
@@ -78,6 +79,7 @@ pub(crate) struct World {
     pub(crate) floors: Floors,
     actor_nonce_rng: SimRng,
     detector_rng: SimRng,
+    index_faults: index::IndexFaults,
     effects: Vec<Effect>,
     steps: u64,
 }
@@ -86,7 +88,11 @@ impl World {
     /// The world of a seed, with all nodes started.
     pub(crate) fn new(seed: u64, options: Options) -> Self {
         let mix = Mix::draw(seed, options.nodes, options.profile);
-        let mix = if options.disks_stay { mix.with_disks_that_stay(options.profile) } else { mix };
+        let mut mix =
+            if options.disks_stay { mix.with_disks_that_stay(options.profile) } else { mix };
+        if options.small_cache {
+            mix.add_small_cache(seed);
+        }
         let ring = Arc::new(crate::setup::ring(&mix));
         let history =
             History { keys: crate::setup::keys(seed, &mix.workload), ..History::default() };
@@ -129,6 +135,7 @@ impl World {
             floors: Floors::default(),
             actor_nonce_rng: SimRng::new(seed, "lives"),
             detector_rng: SimRng::new(seed, "detectors"),
+            index_faults: index::IndexFaults::new(seed),
             effects: Vec::new(),
             steps: 0,
             cluster,
@@ -227,8 +234,11 @@ impl World {
             SimEvent::Synced { node, shard, job, .. } => self.synced(node, shard, &job),
             SimEvent::Read { node, shard, ticket, result, .. } => {
                 self.step(node, shard, Event::Read(ticket, result));
+                self.step_released(node, shard);
             }
             SimEvent::Segment { node, shard, job, .. } => self.segment_made(node, shard, job),
+            SimEvent::Index { node, shard, job, .. } => self.index_job_done(node, shard, *job),
+            SimEvent::IndexFault => self.index_fault(),
             SimEvent::Detect { node } => self.detect(node),
             SimEvent::LaneLost { node, member, .. } => {
                 self.cluster

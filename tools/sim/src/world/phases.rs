@@ -88,7 +88,11 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         world.finish_collections();
     }
     world.check_calls();
-    (0..world.cluster.nodes.len()).for_each(|node| world.cluster.check_hint_accounting(node));
+    for node in 0..world.cluster.nodes.len() {
+        world.cluster.check_hint_accounting(node);
+        world.cluster.check_index(node);
+        world.cluster.count_index(node);
+    }
     world.cluster.check_final_state(&final_reads);
     world.cluster.counts.site_runs += u64::from(world.cluster.mix.sites.is_some());
     world.cluster.counts.moving_runs += u64::from(world.cluster.counts.settled > 0);
@@ -108,6 +112,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
 
 impl World {
     fn begin(&mut self) {
+        self.prepare_index();
         for node in 0..self.cluster.nodes.len() {
             self.start(node);
             self.cluster.schedule_in(Duration::ZERO, SimEvent::Detect { node });
@@ -218,7 +223,7 @@ impl World {
                 if running.shard.store().recovering() {
                     return Some(format!("n{} catches up", node.number));
                 }
-                if running.shard.store().expiring(None).next().is_some() {
+                if running.shard.store().earliest_deadline().is_some() {
                     return Some(format!("n{} has a value that will expire", node.number));
                 }
                 if running.syncing || running.unsynced.is_some() {

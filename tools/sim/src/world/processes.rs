@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use ringdove::shard::Event;
 use ringdove::storage::{
-    DiskCall, MemoryDisk, MemoryMake, MemorySync, NonceChoice, Options, SegmentJob, StoreError,
-    SyncJob,
+    DiskCall, MemoryDisk, MemoryMake, MemorySync, NonceChoice, SegmentJob, StoreError, SyncJob,
 };
 
 use crate::event_queue::SimEvent;
@@ -30,10 +29,7 @@ impl World {
             seed: self.actor_nonce_rng.bits(),
             at: self.cluster.now,
             config: self.cluster.mix.config.clone(),
-            options: Options {
-                segment_bytes: self.cluster.mix.disks.segment_bytes,
-                last_actor_nonce: None,
-            },
+            options: self.cluster.mix.store_options(),
             next: (self.cluster.mix.takes_new_id && was_member)
                 .then(|| self.cluster.nodes.next_number()),
         };
@@ -55,6 +51,7 @@ impl World {
             }
             self.cluster.excuse();
         }
+        self.cluster.check_index(node);
         self.actor_gc.starts(node);
         self.cluster.counts.restarts += u64::from(again);
         self.cluster.counts.actors_kept += u64::from(matches!(actor_nonce, NonceChoice::Kept(_)));
@@ -120,7 +117,8 @@ impl World {
     /// Kills a node's process. Its completed writes survive in the page cache.
     pub(crate) fn kill(&mut self, node: usize) {
         self.cluster.check_hint_accounting(node);
-        // The hint counters were checked above, because they are lost with the process.
+        self.cluster.count_index(node);
+        // The counters were read above, because they are lost with the process.
         if !self.cluster.nodes[node].end_process() {
             return;
         }
@@ -160,6 +158,7 @@ impl World {
             self.cluster.schedule_in(SEGMENT_RETRY, SimEvent::Flush { node, start, shard });
         }
         self.cluster.schedule_segment_job(node, shard, SEGMENT_TAKES);
+        self.cluster.schedule_index_jobs(node, shard, Duration::ZERO);
         self.take_flushed(node, shard, flushed);
     }
 

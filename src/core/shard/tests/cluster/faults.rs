@@ -91,7 +91,7 @@ impl Cluster {
                 let saved = host.saved.get(name).expect("a copy was put aside");
                 host.disk.restore(saved);
                 if noticed {
-                    let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
+                    let options = Options::with_segments(SEGMENT_BYTES);
                     let (mut store, _) = Store::open(host.disk.clone(), options).expect("sound");
                     store.begin_recovering().expect("room");
                 }
@@ -136,7 +136,7 @@ impl Cluster {
         host.shard = None;
         host.disk.kill();
         host.disk.fail_call(n, fault);
-        let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce: None };
+        let options = Options::with_segments(SEGMENT_BYTES);
         drop(Store::open(host.disk.clone(), options));
         let reached = host.disk.fault_reached();
         self.kill_and_restart(node, power);

@@ -23,7 +23,7 @@ use crate::ring::{
 };
 use crate::rings::{member, ring_of};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
-use crate::storage::{Batch, Body, MemoryDisk, MemorySync, Options, Store, SyncJob};
+use crate::storage::{Batch, Body, IndexOptions, MemoryDisk, MemorySync, Options, Store, SyncJob};
 use crate::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
 
 pub(in crate::shard) use link::ZoneLink;
@@ -52,6 +52,7 @@ pub(in crate::shard) struct Plan {
     /// before, so that a test chooses the coordinator.
     pub(in crate::shard) is_routing: bool,
     pub(in crate::shard) policies: crate::ring::Policies,
+    pub(in crate::shard) index: IndexOptions,
 }
 
 impl Default for Plan {
@@ -71,6 +72,7 @@ impl Default for Plan {
             is_switched: true,
             is_routing: false,
             policies: Default::default(),
+            index: IndexOptions::IN_MEMORY,
         }
     }
 }
@@ -300,7 +302,8 @@ impl Cluster {
                 config.key_memory_max = 0;
             }
             let host = self.hosts.get_mut(&(node, index)).expect("made with the cluster");
-            let options = Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce };
+            let options =
+                Options { segment_bytes: SEGMENT_BYTES, last_actor_nonce, index: self.plan.index };
             let (store, _) = Store::open(host.disk.clone(), options).expect("a sound disk");
             host.jobs.clear();
             let shard = host.shard.insert(Shard::new(store, config));
@@ -459,10 +462,17 @@ impl Cluster {
         for (node, index) in places {
             for (ticket, result) in self.hosts[&(node, index)].disk.take_due_reads() {
                 self.step(node, index, Event::Read(ticket, result));
+                while let Some(event) = self.next_released((node, index)) {
+                    self.step(node, index, event);
+                }
                 any = true;
             }
         }
         any
+    }
+
+    fn next_released(&mut self, host: (u16, u16)) -> Option<Event> {
+        self.hosts.get_mut(&host)?.shard.as_mut()?.next_released()
     }
 
     fn complete_syncs(&mut self) -> bool {

@@ -8,7 +8,8 @@
 //!    older segments still need.
 //! 3. In short *steps* between requests, the shard rewrites these tombstones and all keys, deletes
 //!    and hints with data in the victims (`walk`).
-//! 4. The pass waits until the rewritten data are durable and no request reads from the victims.
+//! 4. The pass waits until the rewritten data are durable, no request reads from the victims, and
+//!    the manifest of the index is past them.
 //! 5. Another thread saves the checkpoint, then removes the victims.
 //!
 //! Invariant: a crash at any moment leaves a log with the same contents. A moved value keeps its
@@ -133,10 +134,12 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Whether the emptied victims cannot be removed before the next fsync.
+    /// Whether the emptied victims cannot be removed, or a cut cannot be written, before the next
+    /// fsync.
     pub fn waits_for_sync(&self) -> bool {
         let synced = self.synced();
         matches!(&self.compaction, Compaction::Moved { checkpoint, .. } if checkpoint.made_after > synced)
+            || self.cut_waits_for_sync()
     }
 
     /// Declares that no request holds a pointer into the emptied victims any more, so that they may
@@ -226,7 +229,8 @@ impl<D: Disk> Store<D> {
             // Wait for the fsync: until then the victims hold the only durable copy of the moved
             // data.
             Compaction::Moved { victims, checkpoint, released: true }
-                if checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably) =>
+                if (checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably))
+                    && !self.must_cut_before(victims) =>
             {
                 let gone =
                     victims.0.iter().flat_map(|one| [key_file(*one), file_name(*one)]).collect();
@@ -270,6 +274,7 @@ impl<D: Disk> Store<D> {
         };
         self.index.on_segments_removed(&checkpoint.removed);
         self.moved.removed(&victims);
+        self.note_removed(&victims);
         self.segments.remove(checkpoint.removed);
     }
 }

@@ -20,6 +20,9 @@ use crate::storage::log::key_file::{ScannedRecord, SegmentSpan};
 use crate::storage::log::record::Record;
 use crate::storage::{Examine, HintId};
 
+/// The most tombstones that a pass keeps in memory. A segment with more waits until it is the oldest.
+const TOMBSTONES_MAX: usize = 1 << 17;
+
 /// The key or hint that a tombstone is about.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::storage) enum Tombstone {
@@ -65,7 +68,9 @@ impl Examine for TombstoneSearch {
         let is_it = |span: &&SegmentSpan| Some(span.segment) == segment_number(name);
         let Some(span) = self.wanted.iter().find(is_it) else { return };
         let (segment, mut tombstones, mut has_slot_reset) = (span.segment, Vec::new(), false);
+        let room = TOMBSTONES_MAX.saturating_sub(self.found().tombstones.len());
         let read = span.read(bytes, |met| match met {
+            _ if tombstones.len() > room => {}
             ScannedRecord::Other(Record::Entry { slot, key, entry, .. }) => {
                 // A record with a value in this segment needs no extra care: either a later record
                 // has replaced it, or the entry is rewritten when the value is moved.
@@ -90,6 +95,7 @@ impl Examine for TombstoneSearch {
             // Rewritten at the end of the log, a slot reset would also wipe out all newer records
             // of the slot.
             Ok(_) if has_slot_reset => {}
+            Ok(_) if tombstones.len() > room => {}
             Ok(_) => {
                 let mut found = self.found();
                 found.removable.insert(segment);

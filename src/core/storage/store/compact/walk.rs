@@ -14,7 +14,6 @@ use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::file_name;
-use crate::storage::index::victims::VictimSearch;
 use crate::storage::log::record;
 use crate::storage::{Body, Disk, HintHead, HintId, Store, ValuePointer, VictimSegments};
 
@@ -54,6 +53,12 @@ impl<D: Disk> Store<D> {
         victims: &VictimSegments,
         cursor: &mut Cursor,
     ) -> Result<CompactionProgress, Box<UnmovableValue>> {
+        if let Cursor::Keys(slot, after) = cursor
+            && let Some(next) = { self.index.touched_from(*slot).next() }
+            && self.defers_scan(next, after.as_ref())
+        {
+            return Ok(CompactionProgress::More);
+        }
         let mut budget = self.step_budget();
         while !budget.is_used_up() {
             match self.move_next(victims, cursor, &mut budget) {
@@ -95,19 +100,22 @@ impl<D: Disk> Store<D> {
                 }
                 // Clients write only to the active segment, so keys behind the cursor cannot get
                 // new data in a victim.
-                let (found, looked) =
-                    self.index.next_victim_key(touched, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
-                budget.spend(LOOKUP_COST * (1 + looked as u64));
-                match found {
-                    VictimSearch::Key(at, entry) => {
-                        let bytes = self.move_entry(touched, &at.1, entry, &[], victims)?;
-                        budget.spend_on(&at.1, bytes);
-                        *after = Some(at);
+                let found =
+                    self.index.victim_keys(touched, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
+                budget.spend(LOOKUP_COST * (1 + found.looked as u64));
+                for (at, entry) in found.keys {
+                    let bytes = self.move_entry(touched, &at.1, entry, &[], victims)?;
+                    budget.spend_on(&at.1, bytes);
+                    *after = Some(at);
+                    if budget.is_used_up() {
+                        return Ok(true);
                     }
-                    VictimSearch::NoneUpTo(at) => *after = Some(at),
+                }
+                match found.reached {
+                    Some(at) => *after = Some(at),
                     // The slot's delete log may also name records in the victims, even for keys
                     // that no longer exist.
-                    VictimSearch::None => *cursor = Cursor::Deletes(touched, None),
+                    None => *cursor = Cursor::Deletes(touched, None),
                 }
             }
             Cursor::Deletes(slot, after) => {

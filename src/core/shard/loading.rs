@@ -1,0 +1,154 @@
+//! Loads the index entries that a frame needs before it is handled. If they are not in the page
+//! cache, the frame waits at the gate while other threads read them.
+//!
+//! Invariant: a frame that waits has had no effect, and later ones for its token wait behind it. It
+//! is then handled from its beginning, as if it had just arrived.
+
+use super::anti_entropy::position;
+use super::core::Core;
+use super::event::Event;
+use crate::key::Key;
+use crate::ring::Token;
+use crate::storage::{Disk, ReadTicket};
+use crate::types::Subkey;
+use crate::wire::{Action, Frame, Payload, PeerMessage, Request};
+
+/// If a message is about a page of anti-entropy, the key after which that begins.
+fn page_start(message: &PeerMessage) -> Option<Option<&Key>> {
+    match message {
+        PeerMessage::Ask(ask) => Some(ask.after.as_ref()),
+        PeerMessage::Page(page) => Some(page.after.as_ref()),
+        PeerMessage::Store(_)
+        | PeerMessage::KeepHint(_)
+        | PeerMessage::Stored
+        | PeerMessage::StoredBeside(_)
+        | PeerMessage::Declined(_)
+        | PeerMessage::Fetch(_)
+        | PeerMessage::Fetched(_)
+        | PeerMessage::Kept
+        | PeerMessage::Summary(_)
+        | PeerMessage::SlotHashes(_)
+        | PeerMessage::ClocksWanted(_)
+        | PeerMessage::Clocks(_)
+        | PeerMessage::ClosingWanted(_)
+        | PeerMessage::Closing(_)
+        | PeerMessage::Inspect(_)
+        | PeerMessage::Inspected(_)
+        | PeerMessage::Count(_)
+        | PeerMessage::Counted(_)
+        | PeerMessage::List(_)
+        | PeerMessage::Listed(_) => None,
+    }
+}
+
+impl<D: Disk> Core<D> {
+    /// Whether a request on the fast path can go on at once. `key` is the bytes of a key or subkey.
+    #[inline]
+    pub(super) fn passes_gate(&mut self, token: Token, key: &[u8]) -> bool {
+        !self.store.has_index_on_disk()
+            || !self.gate.holds_frames(token) && self.store.load_at_once(token, key)
+    }
+
+    /// Takes the next frame that has waited, and loads its key.
+    pub(super) fn next_released(&mut self) -> Option<Event> {
+        let event = *self.gate.released.pop_front()?;
+        let key = match &event {
+            Event::Client(_, frame) => frame.message.spec().keyed().map(|it| it.key),
+            Event::Peer(_, frame) => frame.message.spec().key,
+            _ => None,
+        };
+        key.into_iter().for_each(|key| self.store.load(Token::of(key), key.as_bytes()));
+        self.gate.has_waited = true;
+        Some(event)
+    }
+
+    /// The token for which an event must wait, if any.
+    #[inline]
+    pub(super) fn gate_of(&mut self, event: &Event) -> Option<Token> {
+        if !self.store.has_index_on_disk() || std::mem::take(&mut self.gate.has_waited) {
+            return None;
+        }
+        match event {
+            Event::Client(_, frame) => self.gate_of_request(&frame.message),
+            Event::Peer(_, frame) => self.gate_of_frame(frame),
+            _ => None,
+        }
+    }
+
+    fn gate_of_request(&mut self, request: &Request) -> Option<Token> {
+        // The end of a wait must not overtake its request.
+        if request.wait_ms().is_some() {
+            return None;
+        }
+        let key = request.spec().keyed()?.key;
+        let commands = match request {
+            Request::Operation(operation) => match &operation.action {
+                Action::Commands(commands) => &commands.commands[..],
+                Action::Renew(_) | Action::Watch(_) => &[],
+            },
+            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => &[],
+        };
+        let members = commands.iter().flat_map(|command| {
+            let data_type = command.type_of_names();
+            command.names().filter_map(move |name| Some(Subkey::member(data_type?, name).key(key)))
+        });
+        self.gate_of_key(key, members)
+    }
+
+    fn gate_of_frame(&mut self, frame: &Frame<Payload>) -> Option<Token> {
+        let page = match &frame.message {
+            Payload::Request(request) => return self.gate_of_request(request),
+            Payload::WriteBatch(batch) => {
+                return self
+                    .gate_of_key(&batch.key, batch.deltas.iter().map(|(key, _)| key.clone()));
+            }
+            Payload::Peer(message) => page_start(message),
+            Payload::Response(_)
+            | Payload::Relay(_)
+            | Payload::Relayed(_)
+            | Payload::Publish(_)
+            | Payload::Wait(_) => None,
+        };
+        let Some(after) = page else {
+            return self.gate_of_key(frame.message.spec().key?, std::iter::empty());
+        };
+        let token = frame.slot.first_token();
+        if !self.gate.holds_frames(token) && self.may_hold() {
+            let tickets = self.store.warm_slot(frame.slot, after.map(position).as_ref());
+            return self.close_gate(token, tickets);
+        }
+        self.gate.holds_frames(token).then_some(token)
+    }
+
+    /// Beyond this limit the shard waits for the disk itself, which slows down the senders.
+    fn may_hold(&self) -> bool {
+        self.gate.reads() < self.config.loads_max
+    }
+
+    /// `subkeys` are those that the frame names. They matter only if the key is large.
+    fn gate_of_key(&mut self, key: &Key, subkeys: impl Iterator<Item = Key>) -> Option<Token> {
+        let token = Token::of(key);
+        if self.gate.holds_frames(token) {
+            return Some(token);
+        }
+        let mut tickets = Vec::new();
+        let is_loaded = self.store.load_at_once(token, key.as_bytes());
+        if !is_loaded && self.may_hold() {
+            tickets = self.store.warm_key(token);
+        }
+        if self.store.is_partly_cached(token, key.as_bytes()) && self.may_hold() {
+            for subkey in subkeys.take(self.config.members_per_step) {
+                tickets.extend(self.store.warm_subkey(token, subkey.as_bytes()));
+            }
+        }
+        if !is_loaded && tickets.is_empty() {
+            self.store.load(token, key.as_bytes());
+        }
+        self.close_gate(token, tickets)
+    }
+
+    fn close_gate(&mut self, token: Token, tickets: Vec<ReadTicket>) -> Option<Token> {
+        tickets.iter().for_each(|ticket| self.gate.close_for(token, *ticket));
+        (!tickets.is_empty()).then_some(token)
+    }
+}

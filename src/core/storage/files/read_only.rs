@@ -1,0 +1,98 @@
+//! A log that is only read. To the store it looks like a full disk, on which a log can be opened.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use super::index_files::IndexFiles;
+use crate::storage::{Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle};
+
+/// The files of a log that must not be changed.
+pub trait ReadOnlyLog {
+    /// The names of all files, in any order.
+    fn names(&mut self) -> io::Result<Vec<FileName>>;
+    /// A file's length in bytes.
+    fn size(&mut self, name: &str) -> io::Result<u64>;
+    /// Fills `bytes`.
+    fn read_into(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
+    /// Where the index may put what does not fit into memory.
+    fn place_for_index(&self) -> Arc<dyn IndexFiles>;
+}
+
+/// A handle that refuses every change, as a full disk does.
+#[derive(Debug)]
+pub struct ReadOnlyHandle;
+
+impl ReadOnlyHandle {
+    fn refused() -> io::Error {
+        io::Error::new(ErrorKind::StorageFull, "this log is only read")
+    }
+}
+
+impl SyncHandle for ReadOnlyHandle {
+    fn sync(&self) -> io::Result<()> {
+        Err(Self::refused())
+    }
+
+    fn covers(&self, _: &Self) -> bool {
+        false
+    }
+}
+
+impl MakeHandle for ReadOnlyHandle {
+    fn make(&self) -> io::Result<()> {
+        Err(Self::refused())
+    }
+}
+
+impl<L: ReadOnlyLog> Disk for L {
+    type Sync = ReadOnlyHandle;
+    type Make = ReadOnlyHandle;
+
+    fn list(&mut self) -> io::Result<Vec<FileName>> {
+        self.names()
+    }
+
+    fn len(&mut self, name: &str) -> io::Result<u64> {
+        self.size(name)
+    }
+
+    fn make_handle(&mut self, _: &str, _: u64, _: u64) -> ReadOnlyHandle {
+        ReadOnlyHandle
+    }
+
+    fn room_handle(&mut self, _: u64) -> ReadOnlyHandle {
+        ReadOnlyHandle
+    }
+
+    fn read_ahead_handle(&mut self, _: Vec<FileName>, _: Arc<dyn Examine>) -> ReadOnlyHandle {
+        ReadOnlyHandle
+    }
+
+    fn trim_handle(&mut self, _: Vec<(FileName, Vec<u8>)>, _: Vec<FileName>) -> ReadOnlyHandle {
+        ReadOnlyHandle
+    }
+
+    fn extract_handle(&mut self, _: &str, _: &str, _: Arc<dyn Extract>) -> ReadOnlyHandle {
+        ReadOnlyHandle
+    }
+
+    fn write(&mut self, _: &str, _: u64, _: &[u8]) -> io::Result<()> {
+        Err(ReadOnlyHandle::refused())
+    }
+
+    fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
+        self.read_now(name, offset, len).map(DiskRead::Now)
+    }
+
+    fn fill(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.read_into(name, offset, bytes)
+    }
+
+    fn sync_handle(&mut self, _: &str) -> io::Result<ReadOnlyHandle> {
+        Err(ReadOnlyHandle::refused())
+    }
+
+    fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
+        Some(self.place_for_index())
+    }
+}

@@ -1,0 +1,127 @@
+//! A cut: the state of the index at one moment, as far as the runs do not have it yet.
+//!
+//! Each changed entry has the *stamp* of the cut that will save it. A cut copies the slots one by
+//! one between requests. A slot that is about to change is copied first, so the result is that of
+//! one moment. Another thread then writes the changed entries as a run.
+//!
+//! Invariant: a change stays in memory until a run has it. So a cut can be lost at any time, and the
+//! next one then has its entries too. Not here: the copying (`saving`), and when cuts are taken and
+//! written (`store`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::entry::IndexEntry;
+use crate::fields::Reader;
+use crate::ring::Slot;
+use crate::storage::files::index_files::IndexFiles;
+use crate::storage::runs::run::{Run, RunPlan};
+
+/// The changes that no run has yet.
+#[derive(Debug)]
+pub(in crate::storage) struct Unsaved {
+    /// The number of the next cut.
+    pub(super) next: u64,
+    /// The number of the last cut that is in the runs.
+    pub(super) saved: u64,
+    /// How many entries have changed since the last cut began, and their memory.
+    pub(in crate::storage) entries: u64,
+    pub(in crate::storage) bytes: u64,
+    /// The memory of the entries in the cuts that are not in the runs.
+    pub(in crate::storage) bytes_in_cuts: u64,
+    /// The slots with notes of removals, and those in which some of the notes can be dropped.
+    pub(super) with_removals: BTreeSet<Slot>,
+    pub(super) outdated: Vec<Slot>,
+}
+
+impl Unsaved {
+    /// Nothing has changed since the cut with this number.
+    pub(super) fn after(saved: u64) -> Self {
+        Unsaved {
+            next: saved + 1,
+            saved,
+            entries: 0,
+            bytes: 0,
+            bytes_in_cuts: 0,
+            with_removals: BTreeSet::new(),
+            outdated: Vec::new(),
+        }
+    }
+
+    /// Whether any cut has begun.
+    pub(in crate::storage) fn has_cuts(&self) -> bool {
+        self.next > 1
+    }
+
+    /// The stamp of an entry that changes now.
+    #[inline]
+    pub(super) fn stamp(&self) -> u16 {
+        self.next as u16
+    }
+
+    /// The stamp of an entry that comes from a run.
+    pub(super) fn saved_stamp(&self) -> u16 {
+        self.saved as u16
+    }
+
+    /// Whether the change with this stamp is in no run. After 65,536 cuts a stamp comes round, and
+    /// its entry is merely saved again.
+    #[inline]
+    pub(super) fn has(&self, stamp: u16) -> bool {
+        u64::from(stamp.wrapping_sub(self.saved_stamp()).wrapping_sub(1)) < self.next - self.saved
+    }
+
+    /// Counts the change of an entry that then takes this much memory.
+    #[inline]
+    pub(super) fn count(&mut self, before: Option<&IndexEntry>, bytes: u64) {
+        if before.is_none_or(|it| it.stamp() != self.stamp()) {
+            self.entries += 1;
+            self.bytes += bytes;
+        }
+    }
+}
+
+/// The copy of one slot.
+#[derive(Debug, Default)]
+pub(super) struct SlotCopy {
+    /// Its part of the manifest.
+    pub(super) state: Vec<u8>,
+    /// For each changed entry the key and the value of its row, as two runs of bytes. An empty value
+    /// is a tombstone.
+    pub(super) rows: Vec<u8>,
+}
+
+/// The state of the index at one moment.
+#[derive(Debug)]
+pub(in crate::storage) struct Cut {
+    pub(in crate::storage) number: u64,
+    /// The part of the manifest that belongs to no slot; `None` if the cut gets no manifest.
+    pub(super) state: Option<Vec<u8>>,
+    /// The slots that have yet to be copied.
+    pub(super) waiting: BTreeSet<Slot>,
+    pub(super) slots: BTreeMap<Slot, SlotCopy>,
+    pub(in crate::storage) rows: u64,
+}
+
+impl Cut {
+    /// Writes the changed entries as a run, if there are any. Blocks.
+    pub(in crate::storage) fn write_run(
+        &self,
+        files: &dyn IndexFiles,
+        plan: RunPlan,
+    ) -> io::Result<Option<Run>> {
+        if self.rows == 0 {
+            return Ok(None);
+        }
+        let run = Run::create(files, plan, &mut |writer| {
+            for slot in self.slots.values() {
+                let mut reader = Reader::new(&slot.rows);
+                while let (Ok(key), Ok(value)) = (reader.run(), reader.run()) {
+                    writer.add(key, Some(value).filter(|it| !it.is_empty()))?;
+                }
+            }
+            Ok(())
+        });
+        run.map(Some)
+    }
+}

@@ -1,0 +1,308 @@
+//! Keeps the index on the disk up to date, and its cache within its size.
+//!
+//! 1. When enough has changed, a cut begins at the end of a batch, and is copied in short steps.
+//! 2. When that batch is durable, another thread writes the cut's run, and then the manifest.
+//! 3. The entries of the cut can now be evicted, and a start replays the log only from there on.
+//!
+//! Meanwhile a second thread may merge runs. Its inputs are removed after the next manifest.
+//!
+//! Invariant: one cut and one merge are in flight at most. No request depends on either: while they
+//! fail, the changes stay in memory. Not here: what a cut contains (`index::cut`).
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::Store;
+use super::compact::Compaction;
+use super::index_jobs::{Flush, IndexJob, IndexJobResult, Surroundings, Work};
+use crate::rules::{Rule, holds};
+use crate::storage::index::manifest::LogPlace;
+use crate::storage::recovery::index_files::without_runs;
+use crate::storage::recovery::rebuild::rebuild;
+use crate::storage::runs::merge::first_to_merge;
+use crate::storage::{Counters, Disk, IndexStats, StoreError, VictimSegments};
+
+/// A cut begins when this many entries have changed, or the cache's size divided by the divisor.
+const CHANGED_ENTRIES_MAX: u64 = 1 << 20;
+const CHANGED_DIVISOR: u64 = 4;
+/// A clean stop takes a cut if the next start would otherwise replay at least this many bytes.
+const STOP_REPLAY_BYTES: u64 = 1 << 20;
+/// Writes have to wait when the changes that no run has take twice the cache's size, but at least
+/// this many bytes.
+const BACKLOG_BYTES_MIN: u64 = 32 << 20;
+/// How many entries one step copies at most, and how many it looks at in order to evict some.
+const COPIED_PER_STEP: usize = 8_192;
+const VISITED_PER_STEP: usize = 32_768;
+
+/// How far the current cut has got.
+#[derive(Debug, Default)]
+enum Stage {
+    #[default]
+    Idle,
+    Copying(Box<Surroundings>),
+    /// It waits for the log's fsync, or for another attempt.
+    Copied(Arc<Flush>),
+    Writing,
+}
+
+/// The state of the cuts and merges.
+#[derive(Debug, Default)]
+pub(super) struct Cuts {
+    stage: Stage,
+    /// The segment from which a start would replay the log, or 0 without a manifest.
+    manifest_segment: u32,
+    /// The bytes that were replayed at the start, until a cut begins.
+    replayed_bytes: u64,
+    /// The bytes that this process had staged when the last cut began.
+    staged_bytes: u64,
+    /// Whether the last attempt to write a cut has failed.
+    is_failing: bool,
+    /// Whether a merge was looked for since the runs last changed.
+    has_sought_merge: bool,
+    is_merging: bool,
+    cancel: Arc<AtomicBool>,
+}
+
+impl Cuts {
+    pub(super) fn after(manifest_segment: u32, replayed_bytes: u64) -> Self {
+        Cuts { manifest_segment, replayed_bytes, ..Cuts::default() }
+    }
+}
+
+impl<D: Disk> Store<D> {
+    /// Whether the index has files, so that its memory is only a cache.
+    #[inline]
+    pub fn has_index_on_disk(&self) -> bool {
+        self.index.stored.is_some()
+    }
+
+    /// Lets an index that was opened in memory have files from now on. Blocks for a moment.
+    pub fn move_index_to_disk(&mut self) -> Result<(), StoreError> {
+        if let Some(files) = self.disk.index_files().filter(|_| !self.has_index_on_disk()) {
+            let mut stored = without_runs(files, self.index.options)?;
+            stored.remove_obsolete();
+            stored.rebuild = Some(rebuild);
+            self.index.stored = Some(stored);
+        }
+        Ok(())
+    }
+
+    /// What the index has done since it was opened.
+    pub fn index_stats(&self) -> IndexStats {
+        let stored = self.index.stored.as_ref();
+        let stats =
+            stored.map(|it| IndexStats { runs: it.runs().len() as u64, ..*it.stats.borrow() });
+        stats.unwrap_or_default()
+    }
+
+    /// Whether the changes that no run has take too much memory, so that no more keys should come.
+    #[inline]
+    pub fn is_index_behind(&self) -> bool {
+        let most = self.index.options.memory.saturating_mul(2).max(BACKLOG_BYTES_MIN);
+        self.index.unsaved.bytes + self.index.unsaved.bytes_in_cuts >= most
+    }
+
+    /// Whether the last attempt to write a cut has failed.
+    pub fn is_index_failing(&self) -> bool {
+        self.cuts.is_failing
+    }
+
+    /// The bytes of the log since the last cut began.
+    fn bytes_since_cut(&self) -> u64 {
+        self.cuts.replayed_bytes + self.staging.added - self.cuts.staged_bytes
+    }
+
+    /// Whether a start would need one of these segments, so that removing them spoils the manifest.
+    pub(super) fn manifest_needs(&self, victims: &VictimSegments) -> bool {
+        self.index.unsaved.has_cuts()
+            && victims.0.last().is_some_and(|last| *last >= self.cuts.manifest_segment)
+    }
+
+    /// Whether the removal of these segments waits for a cut. On a full disk it does not, because a
+    /// cut may find no room before, and a rebuild only costs time.
+    pub(super) fn must_cut_before(&self, victims: &VictimSegments) -> bool {
+        self.manifest_needs(victims)
+            && self.written.1 > 0
+            && !self.cuts.is_failing
+            && !self.lacks_space()
+    }
+
+    /// Notes that segments are gone.
+    pub(super) fn note_removed(&mut self, victims: &VictimSegments) {
+        if let Some(stored) = self.index.stored.as_ref().filter(|_| self.manifest_needs(victims)) {
+            stored.needs_manifest.set(true);
+        }
+    }
+
+    fn is_cut_due(&self) -> bool {
+        let Some(stored) = &self.index.stored else { return false };
+        let unsaved = &self.index.unsaved;
+        let holds_up_removal = match &self.compaction {
+            Compaction::Moved { victims, .. } => self.must_cut_before(victims),
+            Compaction::Idle | Compaction::Reading(..) | Compaction::Moving(..) => false,
+        };
+        unsaved.entries >= CHANGED_ENTRIES_MAX
+            || unsaved.bytes > self.index.options.memory / CHANGED_DIVISOR
+            || self.bytes_since_cut() >= self.index.options.replay_bytes
+            || stored.needs_manifest.get()
+            || holds_up_removal
+    }
+
+    /// Whether the index is exactly the result of the log as it is written. A start recognises the
+    /// log by the last batch, so that must be in the segment from which it would replay.
+    fn can_begin_cut(&self) -> bool {
+        matches!(self.cuts.stage, Stage::Idle)
+            && !self.unwritten()
+            && !self.needs_tail_repair()
+            && self.poisoned.is_none()
+            && self.written.1 > 0
+    }
+
+    /// Whether [`Store::tend_index`] has work to do now.
+    #[inline]
+    pub fn must_tend_index(&self) -> bool {
+        self.has_index_on_disk()
+            && (matches!(self.cuts.stage, Stage::Copying(_))
+                || self.index.must_evict()
+                || self.index.has_outdated_removals()
+                || self.can_begin_cut() && self.is_cut_due())
+    }
+
+    /// Takes a short step of a cut, and evicts entries. Call it after each [`Store::flush`], and
+    /// while [`Store::must_tend_index`]. `counters` is as for [`Store::compact`].
+    pub fn tend_index(&mut self, counters: impl FnOnce() -> Counters) {
+        if self.can_begin_cut() && self.is_cut_due() {
+            self.begin_cut(counters());
+        }
+        self.continue_cut(COPIED_PER_STEP);
+        self.index.drop_outdated_removals(COPIED_PER_STEP);
+        self.index.evict(VISITED_PER_STEP);
+    }
+
+    fn begin_cut(&mut self, counters: Counters) {
+        let stored = self.index.stored.as_ref().expect("only an index with runs takes cuts");
+        let segment = self.written.0;
+        let ends =
+            self.segments.before(segment).iter().filter_map(|it| Some((it.number, it.end()?)));
+        let before = self.segments.span(segment).before;
+        let place = LogPlace { end: self.end(), segment, before, ends: ends.collect(), counters };
+        // A later merge may drop the rows of a slot that is reset after this cut.
+        let runs = stored.runs().iter().map(|run| run.name).collect();
+        let obsolete = stored.obsolete.take();
+        stored.needs_manifest.set(false);
+        self.disk.close(&obsolete);
+        self.index.begin_cut(true);
+        self.cuts.stage = Stage::Copying(Box::new(Surroundings { place, runs, obsolete }));
+        self.cuts.replayed_bytes = 0;
+        self.cuts.staged_bytes = self.staging.added;
+    }
+
+    fn continue_cut(&mut self, entries: usize) {
+        let Some(cut) = self.index.continue_cut(entries) else { return };
+        let (Stage::Copying(surroundings), Some(stored)) =
+            (std::mem::take(&mut self.cuts.stage), &self.index.stored)
+        else {
+            unreachable!("the cut has been begun here")
+        };
+        let plan = stored.plan(cut.number, surroundings.place.end.link, cut.rows);
+        self.cuts.stage = Stage::Copied(Arc::new(Flush { cut, plan, surroundings: *surroundings }));
+    }
+
+    /// Whether a cut cannot be written before the next fsync of the log.
+    pub(super) fn cut_waits_for_sync(&self) -> bool {
+        matches!(&self.cuts.stage, Stage::Copied(flush) if flush.surroundings.place.end.batch > self.synced)
+    }
+
+    /// The next job for the index, if one is needed. After a job has failed, the caller should let
+    /// some time pass before it asks again.
+    pub fn index_job(&mut self) -> Option<IndexJob> {
+        let files = Arc::clone(&self.index.stored.as_ref()?.files);
+        Some(IndexJob { files, work: self.flush_work().or_else(|| self.merge_work())? })
+    }
+
+    fn flush_work(&mut self) -> Option<Work> {
+        let Stage::Copied(flush) = &self.cuts.stage else { return None };
+        if self.cut_waits_for_sync() && holds(Rule::ManifestSynced) {
+            return None;
+        }
+        let flush = Arc::clone(flush);
+        self.cuts.stage = Stage::Writing;
+        Some(Work::Flush(flush))
+    }
+
+    fn merge_work(&mut self) -> Option<Work> {
+        if std::mem::replace(&mut self.cuts.has_sought_merge, true) {
+            return None;
+        }
+        let stored = self.index.stored.as_ref()?;
+        let merge = stored.merge_from(first_to_merge(&stored.runs(), self.index.counts.entries)?);
+        self.cuts.is_merging = true;
+        let spare = self.segments.kept_free(self.segment_bytes);
+        Some(Work::Merge { merge, spare, cancel: Arc::clone(&self.cuts.cancel) })
+    }
+
+    /// Handles the outcome of a job for the index.
+    pub fn on_index_job(&mut self, IndexJobResult { work, run }: IndexJobResult) {
+        let stored = self.index.stored.as_mut().expect("only an index with runs has jobs");
+        match (work, run) {
+            (Work::Flush(flush), Ok(run)) => {
+                stored.covered = flush.surroundings.place.end.batch;
+                self.index.on_cut_written(flush.cut.number, run);
+                self.cuts.stage = Stage::Idle;
+                self.cuts.manifest_segment = flush.surroundings.place.segment;
+                self.cuts.is_failing = false;
+                self.cuts.has_sought_merge = self.cuts.is_merging;
+                self.must_check_space = true;
+            }
+            (Work::Flush(flush), Err(_)) => {
+                self.cuts.stage = Stage::Copied(flush);
+                self.cuts.is_failing = true;
+            }
+            (Work::Merge { merge, .. }, merged) => {
+                self.cuts.is_merging = false;
+                match merged {
+                    Ok(run) => {
+                        stored.replace(&merge.inputs, run.expect("a merge writes a run"));
+                        self.cuts.has_sought_merge = false;
+                    }
+                    Err(error) => {
+                        // The file may have got its name in spite of the error.
+                        stored.obsolete.get_mut().push(merge.plan.file_name());
+                        let is_current =
+                            stored.runs().iter().any(|it| Arc::ptr_eq(it, &merge.inputs[0]));
+                        if error.kind() == ErrorKind::InvalidData && is_current {
+                            stored.rebuild_after(&error);
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes every merge end at once, also one in flight.
+    pub fn cancel_merges(&self) {
+        self.cuts.cancel.store(true, Ordering::Relaxed);
+    }
+
+    /// Takes a last cut, so that the next start has little to replay. No job may be in flight, and
+    /// all that is staged must be durable. Blocks.
+    pub fn save_index(&mut self, counters: impl FnOnce() -> Counters) -> Result<(), StoreError> {
+        self.finish_cut()?;
+        let is_worth_it = self.bytes_since_cut() >= STOP_REPLAY_BYTES || self.is_cut_due();
+        if self.has_index_on_disk() && self.can_begin_cut() && is_worth_it {
+            self.begin_cut(counters());
+        }
+        self.finish_cut()
+    }
+
+    fn finish_cut(&mut self) -> Result<(), StoreError> {
+        self.continue_cut(usize::MAX);
+        let Some(work) = self.flush_work() else { return Ok(()) };
+        let stored = self.index.stored.as_ref().expect("only an index with runs takes cuts");
+        let done = IndexJob { files: Arc::clone(&stored.files), work }.run();
+        let error = done.error().map(|it| std::io::Error::new(it.kind(), it.to_string()));
+        self.on_index_job(done);
+        error.map_or(Ok(()), |error| Err(error.into()))
+    }
+}

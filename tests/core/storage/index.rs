@@ -1,0 +1,259 @@
+//! The index on the disk: its memory is a cache, a start replays little, and whatever happens to its
+//! files costs no key.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ringdove::causality::{Actor, Dot, DotSet, Entry, Value};
+use ringdove::key::Key;
+use ringdove::ring::Token;
+use ringdove::storage::{
+    Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store,
+};
+
+use crate::{make_ahead, settle};
+
+const CACHE_BYTES: u64 = 40_000;
+const INDEX: IndexOptions =
+    IndexOptions { is_on_disk: true, memory: CACHE_BYTES, ..IndexOptions::IN_MEMORY };
+
+/// A store, and the dot of each key that it must have.
+struct Indexed {
+    disk: MemoryDisk,
+    store: Store<MemoryDisk>,
+    model: BTreeMap<Key, Dot>,
+    counter: u64,
+}
+
+fn open(disk: &MemoryDisk, index: IndexOptions) -> Store<MemoryDisk> {
+    let options = Options { index, ..Options::with_segments(64 << 10) };
+    Store::open(disk.clone(), options).expect("it opens").0
+}
+
+fn key(number: u32) -> Key {
+    Key::new("default", format!("key {number}").as_bytes()).expect("a key")
+}
+
+fn index_files(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
+    let is_of_index = |name: &str| name == "index.note" || name.ends_with(".run");
+    disk.contents().into_iter().filter(|(name, _)| is_of_index(name)).collect()
+}
+
+fn overwrite(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
+    disk.create(name, &mut |out| out.write_all(bytes)).expect("there is room");
+}
+
+impl Indexed {
+    fn new(index: IndexOptions) -> Self {
+        let disk = MemoryDisk::new(0);
+        Indexed { store: open(&disk, index), disk, model: BTreeMap::new(), counter: 0 }
+    }
+
+    /// The same keys on a copy of the disk, after `change` has been made to it.
+    fn reopened(&self, change: impl FnOnce(&MemoryDisk)) -> Self {
+        let disk = self.disk.copy(1);
+        change(&disk);
+        let model = self.model.clone();
+        Indexed { store: open(&disk, INDEX), disk, model, counter: self.counter }
+    }
+
+    fn stage(&mut self, key: Key, exists: bool) {
+        self.counter += 1;
+        let dot = Dot::new(Actor::new(1, 1), self.counter);
+        let values = Vec::from_iter(exists.then(|| (dot, Body::New(Value::default()))));
+        let entry = Entry::from_parts(values, DotSet::EMPTY);
+        self.store.stage_entry(Token::of(&key).slot(), &key, &[dot], &[], entry);
+        match exists {
+            true => self.model.insert(key, dot),
+            false => self.model.remove(&key),
+        };
+    }
+
+    /// Writes or deletes keys, and lets the index and compaction keep up.
+    fn write(&mut self, numbers: Range<u32>, exists: bool) {
+        for number in numbers {
+            self.stage(key(number), exists);
+            if number % 50 == 0 {
+                self.tend();
+            }
+        }
+        self.tend();
+    }
+
+    /// Does all background work. Returns whether every job of the index has succeeded.
+    fn tend(&mut self) -> bool {
+        for _ in 0..1_000 {
+            settle(&mut self.store);
+            self.store.tend_index(Counters::default);
+            if let Some(job) = self.store.index_job() {
+                let done = job.run();
+                let has_failed = done.error().is_some();
+                self.store.on_index_job(done);
+                if has_failed {
+                    return false;
+                }
+            } else if !self.store.must_tend_index() {
+                return true;
+            }
+        }
+        panic!("the index never comes to rest")
+    }
+
+    fn compact(&mut self) {
+        for _ in 0..10_000 {
+            if self.store.compacts() {
+                self.store.compact(Counters::default).expect("all values can be read");
+            }
+            if self.store.emptied().is_some() {
+                self.store.release();
+            }
+            self.tend();
+            make_ahead(&mut self.store);
+            if !self.store.compacts() && !self.store.is_compacting() {
+                return;
+            }
+        }
+        panic!("compaction never ends")
+    }
+
+    #[track_caller]
+    fn check(&self) {
+        let walked = self.store.occupied().flat_map(|slot| self.store.walk(slot, None));
+        let walked = walked.map(|((_, key), entry)| (key, entry.values()[0].0));
+        assert!(BTreeMap::from_iter(walked) == self.model, "a walk differs from the model");
+        assert_eq!(self.store.key_count(), self.model.len() as u64);
+        for key in (0..1_000).step_by(7).map(key) {
+            let entry = self.store.entry(Token::of(&key).slot(), &key);
+            assert_eq!(entry.map(|it| it.values()[0].0), self.model.get(&key).copied());
+        }
+    }
+}
+
+/// A store with several runs, which overwrite and delete each other's rows.
+fn with_runs() -> Indexed {
+    let mut it = Indexed::new(INDEX);
+    it.write(0..900, true);
+    it.write(100..400, true);
+    it.write(300..600, false);
+    assert!(it.store.index_stats().runs > 1);
+    it
+}
+
+#[test]
+fn many_more_keys_than_the_cache_holds_stay_readable_in_its_memory() {
+    let mut it = Indexed::new(INDEX);
+    for first in (0..10_000).step_by(1_000) {
+        it.write(first..first + 1_000, true);
+        assert!(it.store.memory() <= CACHE_BYTES, "{} bytes", it.store.memory());
+    }
+    it.write(0..7_000, false);
+    let used = it.disk.used();
+    it.compact();
+    assert!(it.disk.used() < used);
+    it.check();
+    assert!(it.store.index_stats().runs <= 16);
+
+    let reopened = it.reopened(|_| ());
+    reopened.check();
+    assert_eq!(reopened.store.index_stats().rebuilds, 0);
+    let rebuilt = it.reopened(|disk| overwrite(disk, "index.note", b""));
+    assert!(rebuilt.store.memory() <= CACHE_BYTES, "a rebuild keeps to the cache, too");
+    rebuilt.check();
+}
+
+#[test]
+fn a_start_replays_a_bounded_part_of_the_log_and_nothing_after_a_clean_stop() {
+    // Without a limit on memory, all that is replayed stays cached and can be counted.
+    let index = IndexOptions { memory: u64::MAX, replay_bytes: 4 << 20, ..INDEX };
+    let mut it = Indexed::new(index);
+    it.write(0..130_000, true);
+    let after_crash = open(&it.disk.copy(0), index).memory();
+    assert!(after_crash > 0 && after_crash < it.store.memory() / 2, "{after_crash} bytes");
+    it.store.save_index(Counters::default).expect("there is room");
+    let after_stop = open(&it.disk.copy(0), index);
+    assert_eq!((after_stop.memory(), after_stop.key_count()), (0, 130_000));
+}
+
+#[test]
+fn a_damaged_or_missing_file_of_the_index_is_rebuilt() {
+    let it = with_runs();
+    let in_use = it.reopened(|_| ()).disk;
+    for (name, bytes) in index_files(&in_use) {
+        let bits = bytes.len() as u64 * 8;
+        let mut damaged = vec![
+            it.reopened(|disk| overwrite(disk, &name, &bytes[..bytes.len() / 2])),
+            it.reopened(|disk| overwrite(disk, &name, &vec![0; bytes.len()])),
+        ];
+        let flipped = (0..bits).step_by(bits as usize / 12);
+        damaged.extend(flipped.map(|bit| it.reopened(|disk| disk.flip(&name, bit))));
+        for one in damaged {
+            one.check();
+            assert_eq!(one.store.index_stats().rebuilds, 1, "{name}");
+        }
+        it.reopened(|disk| disk.remove(&name).expect("it exists")).check();
+    }
+}
+
+#[test]
+fn a_run_that_is_damaged_while_the_store_is_open_is_rebuilt_without_the_later_changes() {
+    let mut it = with_runs().reopened(|_| ());
+    (0..20).for_each(|number| it.stage(key(number), false));
+    let runs = index_files(&it.disk).into_iter().filter(|(name, _)| name.ends_with(".run"));
+    runs.for_each(|(name, bytes)| overwrite(&it.disk, &name, &vec![0; bytes.len()]));
+    it.check();
+    assert_eq!(it.store.index_stats().rebuilds, 1);
+    it.write(2_000..2_200, true);
+    let reopened = it.reopened(|_| ());
+    reopened.check();
+    assert_eq!(reopened.store.index_stats().rebuilds, 0);
+}
+
+#[test]
+fn the_index_of_another_time_or_another_copy_of_the_log_is_not_believed() {
+    let earlier = with_runs();
+    // Both copies get the same numbers of batches, with other keys.
+    let [own, other] = [1_000, 2_000].map(|first| {
+        let mut copy = earlier.reopened(|_| ());
+        copy.write(first..first + 300, true);
+        copy
+    });
+    let put_over = |from: &Indexed, disk: &MemoryDisk| {
+        index_files(&from.disk).iter().for_each(|(name, bytes)| overwrite(disk, name, bytes));
+    };
+    own.reopened(|disk| put_over(&earlier, disk)).check();
+    own.reopened(|disk| put_over(&other, disk)).check();
+    earlier.reopened(|disk| put_over(&own, disk)).check();
+}
+
+#[test]
+fn a_full_disk_or_a_failing_call_during_a_cut_or_a_merge_loses_nothing() {
+    let base = with_runs();
+    let prepared = || {
+        let mut it = base.reopened(|_| ());
+        (0..900).for_each(|number| it.stage(key(number), number % 3 > 0));
+        settle(&mut it.store);
+        it
+    };
+    let mut undisturbed = prepared();
+    let calls_before = undisturbed.disk.calls();
+    assert!(undisturbed.tend() && undisturbed.store.index_stats().merges > 0);
+    let check = |mut it: Indexed| {
+        it.disk.heal();
+        it.reopened(MemoryDisk::power_loss).check();
+        it.check();
+        assert!(it.tend() && !it.store.is_index_failing());
+        it.reopened(|_| ()).check();
+    };
+    let mut failures = 0;
+    for call in 1..=undisturbed.disk.calls() - calls_before {
+        let mut it = prepared();
+        it.disk.fail_call(call, Fault::Once);
+        failures += u32::from(!it.tend());
+        check(it);
+    }
+    assert!(failures > 2);
+    let mut it = prepared();
+    it.disk.set_capacity(it.disk.used());
+    assert!(!it.tend() && it.store.is_index_failing());
+    check(it);
+}
