@@ -469,3 +469,30 @@ fn an_unreadable_value_is_given_up_after_some_attempts() {
         }
     }
 }
+
+#[test]
+fn small_siblings_in_several_segments_do_not_keep_compaction_going() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    // Each record of this key takes half of a segment, and only adds one small sibling.
+    let key = Key::new("default", &[b'k'; 2_200]).expect("a key");
+    let slot = Token::of(&key).slot();
+    for member in 1..=6 {
+        let dot = Dot::new(Actor::new(member, 1), 1);
+        let before = store.entry(slot, &key).unwrap_or_default();
+        let kept = before.values().iter().map(|(dot, pointer)| (*dot, Body::Kept(*pointer)));
+        let values = kept.chain([(dot, Body::New(Value::default()))]).collect();
+        store.stage_entry(slot, &key, &[dot], &[], Entry::from_parts(values, DotSet::EMPTY));
+        settle(&mut store);
+        make_ahead(&mut store);
+    }
+    let before = state(&mut store);
+    let mut writer = Writer::new(0, 0);
+    for _ in 0..1_000 {
+        step(&mut store, &mut writer);
+        settle(&mut store);
+        make_ahead(&mut store);
+    }
+    assert!(!store.is_compacting());
+    assert_eq!(state(&mut store), before);
+}

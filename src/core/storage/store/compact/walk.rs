@@ -179,12 +179,15 @@ impl<D: Disk> Store<D> {
         deletes: &[Dot],
         victims: &VictimSegments,
     ) -> Result<u64, Stop> {
-        let old: Vec<(Dot, ValuePointer)> = entry
-            .values()
-            .iter()
-            .filter(|(_, pointer)| victims.has(pointer.segment))
-            .copied()
-            .collect();
+        // Each rewrite turns the key's last record into garbage. If that outweighs the siblings that
+        // stay behind, their segments become victims in turn, and the passes never end.
+        let head = entry.renewals().bytes() + key.as_bytes().len() as u64;
+        let active = self.written.0;
+        let moves = |pointer: &ValuePointer| {
+            victims.has(pointer.segment)
+                || pointer.segment < active && u64::from(pointer.len) < head
+        };
+        let old = Vec::from_iter(entry.values().iter().filter(|(_, it)| moves(it)).copied());
         let bytes =
             REWRITE_COST + old.iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();
         // Check for room first, because staging cannot be undone.
@@ -193,10 +196,10 @@ impl<D: Disk> Store<D> {
         }
         let mut values = Vec::with_capacity(entry.values().len());
         for (dot, pointer) in entry.values() {
-            let body = if victims.has(pointer.segment) {
+            let body = if moves(pointer) {
                 Body::Moved(self.read_stored(slot, key, *pointer, None)?)
             } else {
-                // Values outside the victims stay where they are, which limits write amplification.
+                // Other values stay where they are, which limits write amplification.
                 Body::Kept(*pointer)
             };
             values.push((*dot, body));
