@@ -8,7 +8,6 @@ mod full;
 mod golden;
 #[path = "../../../src/core/histories.rs"]
 mod histories;
-mod index;
 mod keys;
 mod oracle;
 mod renewals;

@@ -21,7 +21,8 @@ use ringdove::rules::Rule;
 use crate::{Options, Profile, Violation, register, run};
 
 /// Rules that random histories need too rarely. Each has a short script whose result differs
-/// without the rule (`shard::tests::every_rule_is_needed_by_its_script`).
+/// without the rule (`shard::tests::every_rule_is_needed_by_its_script`), or for the index a test
+/// that fails without it.
 pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
@@ -130,6 +131,10 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::NoProposalsListed, "an_actor_is_listed_when_its_decisions_are_committed"),
     (Rule::SerialNoGap, "a_serial_read_shows_no_turn_without_the_one_before"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
+    (Rule::ManifestLink, "the_index_of_another_time_or_another_log_is_not_believed"),
+    (Rule::ManifestSynced, "a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log"),
+    (Rule::RunTombstones, "a_removed_key_stays_removed_when_only_the_newer_runs_are_merged"),
+    (Rule::ResetHidesRows, "the_rows_of_a_slot_that_was_reset_stay_hidden"),
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
@@ -294,6 +299,10 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::KeptTtlFollows,
     Rule::OverwriteOnce,
     Rule::RouteInOrder,
+    Rule::ManifestLink,
+    Rule::ManifestSynced,
+    Rule::RunTombstones,
+    Rule::ResetHidesRows,
 ];
 
 /// Histories of the ring register are short, so its rules get this many times as many runs.
@@ -333,7 +342,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
     }
     let profile = match seed % 2 {
         _ if ACTOR_GC.contains(&rule) => Profile::Closings,
-        _ if MOVES.contains(&rule) || rule == Rule::ResetHidesRows => Profile::Ring,
+        _ if MOVES.contains(&rule) => Profile::Ring,
         _ if RENEWALS.contains(&rule) => Profile::Renewals,
         _ if TYPES.contains(&rule) || rule == Rule::OldDotsScanned => Profile::Types,
         _ if SERIAL.contains(&rule) => Profile::Serial,
@@ -503,7 +512,10 @@ mod tests {
     /// Every script named here is run with its rule broken, by the shard's own tests.
     #[test]
     fn scripted_rules_have_their_scripts() {
-        let guarded = include_str!("../../../src/core/shard/tests/mod.rs");
+        let guarded = concat!(
+            include_str!("../../../src/core/shard/tests/mod.rs"),
+            include_str!("../../../src/core/storage/index/tests.rs")
+        );
         for (rule, name) in SCRIPTED {
             let line = format!("(Rule::{rule:?}, \"{name}\")");
             assert!(guarded.contains(&line), "the shard's tests do not say {line}");

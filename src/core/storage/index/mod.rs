@@ -34,5 +34,7 @@ pub(super) mod space;
 pub(super) mod stored;
 pub(super) mod subkeys;
 pub(super) mod summary;
+#[cfg(test)]
+mod tests;
 pub(super) mod victims;
 pub(super) mod walk;

@@ -27,8 +27,10 @@ use crate::storage::runs::run::{Run, RunId, RunPlan};
 use crate::storage::runs::{damaged, token_of};
 use crate::storage::{Batch, FileName, StoreError};
 
-/// How many blocks are kept, because one request looks at the same few several times.
-const BLOCKS_KEPT: usize = 16;
+/// How many blocks are kept, because one request looks at the same few several times. A cache
+/// that is smaller than so many blocks keeps fewer.
+const BLOCKS_KEPT: u64 = 16;
+const BLOCK_MEMORY: u64 = 4 << 10;
 
 /// Makes one run of the whole log, in the place of the given runs, which are gone.
 pub(in crate::storage) type Rebuild = fn(&Stored) -> Result<Stored, StoreError>;
@@ -222,7 +224,7 @@ impl Stored {
             }
             None => return Err(ErrorKind::WouldBlock.into()),
         };
-        blocks.truncate(BLOCKS_KEPT - 1);
+        blocks.truncate((self.options.memory / BLOCK_MEMORY).min(BLOCKS_KEPT - 1) as usize);
         blocks.push_front((name, Arc::new(bytes)));
         Ok(Arc::clone(&blocks[0].1))
     }

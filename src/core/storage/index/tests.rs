@@ -4,14 +4,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ringdove::causality::{Actor, Dot, DotSet, Entry, Value};
-use ringdove::key::Key;
-use ringdove::ring::Token;
-use ringdove::storage::{
-    Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store,
-};
-
-use crate::{make_ahead, settle};
+use crate::causality::{Actor, Dot, DotSet, Entry, Value};
+use crate::key::Key;
+use crate::ring::Token;
+use crate::rules::{Rule, without};
+use crate::storage::{Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store};
 
 const CACHE_BYTES: u64 = 40_000;
 const INDEX: IndexOptions =
@@ -80,10 +77,18 @@ impl Indexed {
         self.tend();
     }
 
+    /// Appends and fsyncs all that is staged.
+    fn settle(&mut self) {
+        if let Some(job) = self.store.flush().expect("it can be appended") {
+            job.run().expect("it can be synced");
+            self.store.on_synced(job.upto);
+        }
+    }
+
     /// Does all background work. Returns whether every job of the index has succeeded.
     fn tend(&mut self) -> bool {
         for _ in 0..1_000 {
-            settle(&mut self.store);
+            self.settle();
             self.store.tend_index(Counters::default);
             if let Some(job) = self.store.index_job() {
                 let done = job.run();
@@ -108,7 +113,9 @@ impl Indexed {
                 self.store.release();
             }
             self.tend();
-            make_ahead(&mut self.store);
+            while let Some(job) = self.store.segment_job() {
+                self.store.on_segment(job.run());
+            }
             if !self.store.compacts() && !self.store.is_compacting() {
                 return;
             }
@@ -209,7 +216,7 @@ fn a_run_that_is_damaged_while_the_store_is_open_is_rebuilt_without_the_later_ch
 }
 
 #[test]
-fn the_index_of_another_time_or_another_copy_of_the_log_is_not_believed() {
+fn the_index_of_another_time_or_another_log_is_not_believed() {
     let earlier = with_runs();
     // Both copies get the same numbers of batches, with other keys.
     let [own, other] = [1_000, 2_000].map(|first| {
@@ -231,7 +238,7 @@ fn a_full_disk_or_a_failing_call_during_a_cut_or_a_merge_loses_nothing() {
     let prepared = || {
         let mut it = base.reopened(|_| ());
         (0..900).for_each(|number| it.stage(key(number), number % 3 > 0));
-        settle(&mut it.store);
+        it.settle();
         it
     };
     let mut undisturbed = prepared();
@@ -256,4 +263,74 @@ fn a_full_disk_or_a_failing_call_during_a_cut_or_a_merge_loses_nothing() {
     it.disk.set_capacity(it.disk.used());
     assert!(!it.tend() && it.store.is_index_failing());
     check(it);
+}
+
+#[test]
+fn a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log() {
+    let mut it = with_runs();
+    (1_000..1_300).for_each(|number| it.stage(key(number), true));
+    it.store.flush().expect("it can be appended");
+    while it.store.must_tend_index() {
+        it.store.tend_index(Counters::default);
+    }
+    if let Some(job) = it.store.index_job() {
+        it.store.on_index_job(job.run());
+    }
+    assert_eq!(open(&it.disk.durable_copy(0), INDEX).index_stats().rebuilds, 0);
+}
+
+#[test]
+fn a_removed_key_stays_removed_when_only_the_newer_runs_are_merged() {
+    let mut it = Indexed::new(INDEX);
+    it.write(0..5_000, true);
+    it.write(0..100, false);
+    let merges = it.store.index_stats().merges;
+    it.write(5_000..6_000, true);
+    assert!(it.store.index_stats().merges > merges);
+    it.check();
+}
+
+#[test]
+fn the_rows_of_a_slot_that_was_reset_stay_hidden() {
+    let mut it = with_runs();
+    let slot = Token::of(&key(0)).slot();
+    it.store.stage_slot_reset(slot);
+    it.model.retain(|key, _| Token::of(key).slot() != slot);
+    // The runs are asked about a slot only when it has evicted something again.
+    let neighbour = (10_000..).map(key).find(|it| Token::of(it).slot() == slot);
+    it.stage(neighbour.expect("every slot has keys"), true);
+    it.write(2_000..2_200, true);
+    it.reopened(|_| ()).check();
+    it.write(3_000..6_000, true);
+    it.check();
+}
+
+type Guarded = ((Rule, &'static str), fn());
+
+/// The rules that random histories hardly ever need, each with the test that does.
+const GUARDED: [Guarded; 4] = [
+    (
+        (Rule::ManifestLink, "the_index_of_another_time_or_another_log_is_not_believed"),
+        the_index_of_another_time_or_another_log_is_not_believed,
+    ),
+    (
+        (Rule::ManifestSynced, "a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log"),
+        a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log,
+    ),
+    (
+        (Rule::RunTombstones, "a_removed_key_stays_removed_when_only_the_newer_runs_are_merged"),
+        a_removed_key_stays_removed_when_only_the_newer_runs_are_merged,
+    ),
+    (
+        (Rule::ResetHidesRows, "the_rows_of_a_slot_that_was_reset_stay_hidden"),
+        the_rows_of_a_slot_that_was_reset_stay_hidden,
+    ),
+];
+
+#[test]
+fn every_rule_is_needed_by_its_test() {
+    for ((rule, name), test) in GUARDED {
+        let ended = std::panic::catch_unwind(|| without(rule, test));
+        assert!(ended.is_err(), "{name} passes without {rule:?}");
+    }
 }
