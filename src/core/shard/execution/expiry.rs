@@ -95,7 +95,7 @@ impl<D: Disk> Execution<'_, D> {
     pub(in crate::shard) fn has_expired(&mut self) -> Result<bool, Stop> {
         let has_only_ttl_record =
             self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
-        Ok(has_only_ttl_record && !self.unused_ttl_records()?.is_empty()
+        Ok(has_only_ttl_record && !self.unused_ttl_records(false)?.is_empty()
             || !self.renewals_of_kept_values()?.is_empty()
             || !self.expired_plain_values().is_empty()
             || self.ttl_records_if_due()?.is_some())
@@ -194,11 +194,13 @@ impl<D: Disk> Execution<'_, D> {
     /// The renewals that pass the TTL records on to the values which were written with `KEEPTTL`,
     /// but had not seen them.
     fn renewals_of_kept_values(&mut self) -> Result<Vec<Renewal>, Stop> {
-        if !self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live()) {
-            return Ok(Vec::new());
-        }
+        let beside_record = self.collection().filter(|it| it.has_ttl_record());
+        let Some(has_members) = beside_record.map(|it| it.is_live()) else { return Ok(Vec::new()) };
         let plain = self.entry(self.key);
-        if plain.values().is_empty() || !holds(Rule::KeptTtlFollows) {
+        // Such a value may arrive before the deletes of the members that it has replaced. Every
+        // counter with a base looks like that, so it is read only if it would expire otherwise.
+        let can_wait = has_members && self.expired_plain_values().is_empty();
+        if plain.values().is_empty() || can_wait || !holds(Rule::KeptTtlFollows) {
             return Ok(Vec::new());
         }
         let (_, records) = self.stored_ttl_records()?;
@@ -302,8 +304,8 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// The TTL records that have nothing left to do: running ones without members, and ended ones
-    /// that need not wait for late writes.
-    fn unused_ttl_records(&mut self) -> Result<Vec<Dot>, Stop> {
+    /// that need not wait for late writes. `has_emptied` says that the request has removed members.
+    fn unused_ttl_records(&mut self, has_emptied: bool) -> Result<Vec<Dot>, Stop> {
         let has_members = self.collection().is_some_and(|it| it.is_live());
         let (_, records) = self.stored_ttl_records()?;
         let is_running = |value: &Value| !TtlRecord::of_value(value).has_ended(self.now_ms);
@@ -313,7 +315,14 @@ impl<D: Disk> Execution<'_, D> {
         let makes_room = !has_members && self.core.is_short_of_room();
         let is_unused = |(dot, value): &&(Dot, Value)| {
             let may_go = match is_running(value) {
-                true => !has_members,
+                // A value with `KEEPTTL` may arrive after the deletes of the members that it replaces.
+                true => {
+                    !has_members
+                        && (has_emptied
+                            || makes_room
+                            || self.is_settled(*dot)
+                            || !holds(Rule::KeptTtlFollows))
+                }
                 false => {
                     is_superseded
                         || makes_room
@@ -332,7 +341,7 @@ impl<D: Disk> Execution<'_, D> {
         if !self.collection().is_some_and(|it| it.has_ttl_record() && (ended || !it.is_live())) {
             return Ok(());
         }
-        let unused = self.unused_ttl_records()?;
+        let unused = self.unused_ttl_records(!ended)?;
         let key = Subkey::ttl_record().key(self.key);
         self.delete_values(&key, &self.entry(&key), &unused)
     }

@@ -180,6 +180,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::KeptTtlFollows, "a_kept_ttl_follows_although_the_key_has_expired_meanwhile"),
     (Rule::KeptTtlFollows, "a_kept_ttl_that_has_ended_gets_the_longer_one"),
     (Rule::KeptTtlFollows, "a_kept_ttl_follows_although_the_key_seemed_expired"),
+    (Rule::KeptTtlFollows, "a_kept_ttl_follows_although_its_write_arrives_in_parts"),
     (Rule::KeptTtlFollows, "a_list_has_a_key_whose_kept_ttl_seems_to_have_ended"),
     (Rule::OneCoordinator, "commands_go_to_the_preferred_replica"),
     (Rule::KeyQueue, "writes_wait_for_an_open_decision"),
