@@ -1,5 +1,7 @@
 //! `keys`, `export`, `import` and the deletes of many keys.
 
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 
 use ringdove::causality::{Actor, Dot, Value as Written};
@@ -123,6 +125,36 @@ fn an_export_keeps_all_values_and_an_import_doubles_none() {
 
 /// The list counts a value that only one replica has. A quorum read misses it, so the export must
 /// ask one more replica.
+#[test]
+fn an_export_has_the_keys_that_change_their_type_meanwhile() {
+    const KEYS: usize = 40;
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let mut replies = BufReader::new(TcpStream::connect(&peer.addr).expect("it listens"));
+    let mut write_all = |commands: &str| {
+        let lines = String::from_iter((0..KEYS).map(|it| commands.replace('#', &it.to_string())));
+        write!(replies.get_mut(), "{lines}PING\r\n").expect("it is connected");
+        replies.by_ref().lines().map_while(Result::ok).find(|it| it == "+PONG").expect("a reply");
+    };
+    peer.run(&["status", "--wait", "1m"]).with(0);
+    write_all("SET k# v\r\n");
+    let addr = &peer.addr;
+    std::thread::scope(|scope| {
+        let exports = scope.spawn(|| {
+            for _ in 0..5 {
+                assert_eq!(
+                    json_keys(&run(&["export", "--endpoint", addr]).with(0).out).len(),
+                    KEYS
+                );
+            }
+        });
+        while !exports.is_finished() {
+            write_all("MULTI\r\nDEL k#\r\nHSET k# a 1\r\nEXEC\r\n");
+            write_all("SET k# v\r\n");
+        }
+    });
+}
+
 #[test]
 fn an_export_has_each_listed_value_that_a_replica_has() {
     let port = Port::open();

@@ -23,6 +23,9 @@ use crate::storage::TypedValue;
 use crate::types::{Content, DataType};
 use crate::wire::{Consistency, Level, Source};
 
+/// How often a key is read whose collection keeps vanishing.
+const ATTEMPTS_MAX: u32 = 20;
+
 impl Worker {
     /// Reads everything that a key holds.
     pub(super) async fn export(
@@ -32,14 +35,32 @@ impl Worker {
         listed: &Entry,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
+        for _ in 0..ATTEMPTS_MAX {
+            if let Some(outcome) = self.try_export(key, chosen, listed, done).await {
+                return outcome;
+            }
+        }
+        LineOutcome::Failed("it kept changing its type while it was read".to_owned())
+    }
+
+    /// Returns `None` if the key's collection has vanished between two reads. A string may have
+    /// replaced it.
+    async fn try_export(
+        &self,
+        key: &Key,
+        chosen: Consistency,
+        listed: &Entry,
+        done: &Sender<WorkerEvent>,
+    ) -> Option<LineOutcome> {
         let mut plain = match self.read_listed(key, chosen, listed.siblings, done).await {
             LineOutcome::Read(read) => Some(read.1),
             LineOutcome::Collection(_) => None,
-            failed => return failed,
+            failed => return Some(failed),
         };
+        let is_collection = plain.is_none();
         // Without a replica there is no node that could run a command.
         let has_replica = plain.as_ref().is_none_or(|got| got.source == Source::Owners);
-        let has_collection = plain.is_none() || listed.types.has_collection();
+        let has_collection = is_collection || listed.types.has_collection();
         let mut typed = Vec::from_iter(plain.take_if(|got| is_counter(got)).map(|mut got| {
             let (_, sum) = got.values.remove(0);
             let members = vec![(Default::default(), Content::Bytes(sum.bytes))];
@@ -48,16 +69,17 @@ impl Worker {
         let read = |_| read_collections(&self.client, key, reading(chosen));
         if has_replica && has_collection {
             match self.retried(key, done, read).await {
+                Ok((collections, _)) if is_collection && collections.is_empty() => return None,
                 Ok((collections, is_short)) => {
                     // A short plain read has been counted already.
                     self.shortfalls.add(is_short && !collections.is_empty());
                     typed.extend(collections);
                 }
-                Err(failed) => return failed,
+                Err(failed) => return Some(failed),
             }
         }
         let plain = plain.filter(|got| !got.is_missing());
-        LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed }))
+        Some(LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed })))
     }
 
     /// Reads a key until it has as many values as were listed, or all reachable replicas have
