@@ -78,6 +78,19 @@ fn a_cluster_keeps_more_keys_than_its_caches_over_kills_stops_and_a_join() {
 }
 
 #[test]
+fn more_values_expire_than_a_small_cache_has_room_to_list() {
+    let mut cluster = Cluster::start(&[1]);
+    cluster.nodes[0].take().unwrap().stop();
+    start_with_small_cache(&mut cluster, 0);
+    cluster.wait_until_whole();
+    for_each_key(&mut Redis::to(cluster.addrs[0]), "SET # v PX 3000", |_| None);
+    eventually("all are removed without a read", || match metric(&cluster, 0, "ringdove_keys") {
+        0 => Ok(()),
+        left => Err(format!("{left} keys are left")),
+    });
+}
+
+#[test]
 fn the_index_gets_files_only_at_the_protocol_switch() {
     let mut cluster = Cluster::start_unswitched(&[1]);
     let shard = cluster.config(0).data.join("shard-0");

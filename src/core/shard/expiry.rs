@@ -143,6 +143,11 @@ impl Removals {
         }
         let now = core.now;
         let wait = |(at, ..): Expiry| Duration::from_millis(at.saturating_sub(now.wall_ms));
+        // A scan that was interrupted must reach its end, where the next one is planned. Values that
+        // are listed late come before the last one that it has looked at.
+        if self.last.is_some() && self.rescan_at.is_none() {
+            return Some(self.next);
+        }
         let next = core.store.expiring(self.last).next();
         let next = next.map(|next| now.elapsed + wait(next).min(MAX_SLEEP));
         next.into_iter().chain(self.rescan_at).min().map(|due| due.max(self.next))
