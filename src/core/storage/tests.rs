@@ -228,7 +228,7 @@ fn segments_that_a_compaction_removes_during_a_check_are_no_damage() {
             }
             assert!(snapshot.path(1).exists());
             assert_eq!(Store::open(&mut *snapshot, SMALL).is_ok(), are_open);
-            verify::read(snapshot, &[], Batch(0))
+            verify::read(snapshot, &Default::default(), Batch(0))
         });
         let (checked, _) = checked.expect("the rest can be read");
         assert_eq!((checked.damage.as_slice(), checked.end.batch), (&[][..], Batch(199)));

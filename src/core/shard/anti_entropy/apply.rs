@@ -137,6 +137,12 @@ pub(super) fn apply_page<D: Disk>(core: &mut Core<D>, slot: Slot, page: &AntiEnt
         // The clock now covers most of what the earlier pages left in residual contexts.
         core.strip_residuals_of(slot);
     }
+    // The keys with a residual context stay in memory, so pages must not bring them faster than they
+    // are stripped.
+    let mut left = 2 * page.entries.len();
+    while left > 0 && core.entry_counts.has_strip_backlog() {
+        left -= core.strip_waiting(left);
+    }
 }
 
 /// The local keys in a page's range that the page does not list.

@@ -104,12 +104,7 @@ impl<D: Disk> Coordinator<'_, D> {
         if self.state.sweeper.next_chore <= now {
             self.state.sweeper.next_chore = now + STEP_PAUSE;
             self.core.orders.free(4 * most);
-            for (slot, key) in self.core.entry_counts.take_unstripped(most) {
-                // A full disk must keep its reserve. The rounds of anti-entropy strip the rest.
-                if self.core.disk_has_room() {
-                    self.core.strip_residual(slot, &key);
-                }
-            }
+            self.core.strip_waiting(most);
         }
         if self.state.sweeper.next_pass(self.core).is_some_and(|due| due <= now) {
             let cursor = match self.state.sweeper.cursor.take().unwrap_or(Cursor::Expired(None)) {

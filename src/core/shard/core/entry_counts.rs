@@ -18,6 +18,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 /// The most residues of one slot that a round looks at. A large collection can have a million.
 const SLOT_RESIDUES_MAX: usize = 2048;
+const UNSTRIPPED_SLOTS_MAX: usize = 16;
 
 /// The keys with siblings and the keys with a residue, by slot.
 #[derive(Debug, Default)]
@@ -154,6 +155,11 @@ impl EntryCounts {
     /// Whether some residues wait to be stripped in steps.
     pub(in crate::shard) fn has_unstripped(&self) -> bool {
         !self.unstripped.is_empty()
+    }
+
+    /// Whether more slots wait to be stripped than anti-entropy copies at a time.
+    pub(in crate::shard) fn has_strip_backlog(&self) -> bool {
+        self.unstripped.len() > UNSTRIPPED_SLOTS_MAX
     }
 
     /// The next keys to strip, at most `limit`.

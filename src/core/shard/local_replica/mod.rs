@@ -219,6 +219,18 @@ impl<D: Disk> Core<D> {
         }
     }
 
+    /// Strips the next residual contexts that wait for it, at most `limit`. Returns how many.
+    pub(in crate::shard) fn strip_waiting(&mut self, limit: usize) -> usize {
+        let keys = self.entry_counts.take_unstripped(limit);
+        for (slot, key) in &keys {
+            // A full disk must keep its reserve. The rounds of anti-entropy strip the rest.
+            if self.disk_has_room() {
+                self.strip_residual(*slot, key);
+            }
+        }
+        keys.len()
+    }
+
     /// Keeps as many of these values as one request may read and send, and at least the first.
     pub(in crate::shard) fn limit_to_one_request(
         &self,

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use super::live_values::LiveValues;
 use super::manifest::FileChecksum;
 use super::scan::{Damage, Scan};
 use super::snapshot::{Snapshot, with_snapshot};
@@ -42,8 +43,8 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
     with_snapshot(dir, |snapshot| {
         let refused = match Store::open(&mut *snapshot, Options::for_tool()) {
             Ok((mut store, _)) => {
-                let pointers = pointers(&store);
-                let (mut checked, broken) = read(store.disk_mut(), &pointers, least)?;
+                let live = LiveValues::of(entries(&store).flat_map(|(_, pointers)| pointers))?;
+                let (mut checked, broken) = read(store.disk_mut(), &live, least)?;
                 checked.keys = store.key_count();
                 checked.recovering = store.recovering();
                 name_keys(&store, broken, &mut checked.damage);
@@ -53,7 +54,7 @@ pub fn check_log(dir: &Path, least: Batch) -> Result<CheckedLog, StoreError> {
             Err(why) => return Err(why),
         };
         // There is no index, so the live values are unknown, but the batches can still be scanned.
-        let (mut checked, _) = read(snapshot, &[], least)?;
+        let (mut checked, _) = read(snapshot, &LiveValues::default(), least)?;
         match refused {
             // The scan's report is more complete than recovery's, which stops at the first damage.
             _ if !checked.damage.is_empty() => {}
@@ -81,18 +82,10 @@ fn entries<'s>(
     Box::new(keys.chain(hints))
 }
 
-/// The pointers to all live values, in ascending order.
-fn pointers(store: &Store<&mut Snapshot>) -> Vec<ValuePointer> {
-    let mut pointers: Vec<ValuePointer> =
-        entries(store).flat_map(|(_, pointers)| pointers).collect();
-    pointers.sort_unstable();
-    pointers
-}
-
-/// Scans the log and verifies the values at these pointers. Also returns the corrupt ones.
+/// Scans the log and verifies these values. Also returns the corrupt ones.
 pub(in crate::storage) fn read(
     snapshot: &Snapshot,
-    pointers: &[ValuePointer],
+    live: &LiveValues,
     least: Batch,
 ) -> Result<(CheckedLog, Vec<ValuePointer>), StoreError> {
     let (mut scan, mut sums, mut broken) =
@@ -125,9 +118,7 @@ pub(in crate::storage) fn read(
         };
         sums.insert(file_name(segment), FileChecksum::of(&bytes));
         scan.segment(segment, &bytes, || snapshot.has_keys(segment))?;
-        let from = pointers.partition_point(|pointer| pointer.segment < segment);
-        let here = pointers[from..].iter().take_while(|pointer| pointer.segment == segment);
-        broken.extend(here.filter(|pointer| {
+        broken.extend(live.in_segment(segment)?.into_iter().filter(|pointer| {
             let stored =
                 bytes.get(pointer.offset as usize..(pointer.offset + pointer.len) as usize);
             stored.is_none_or(|stored| decode_value(stored).is_err())
