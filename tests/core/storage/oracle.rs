@@ -94,6 +94,8 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
     state.refused.extend(actors_to_retire().filter(|actor| store.refuses(*actor)));
     let slots: Vec<Slot> = store.slots().collect();
     let (mut keys, mut expiring) = (0, 0);
+    // The keys of these tests are not in the slots of their tokens, so they cannot be looked up.
+    let deadlines = BTreeMap::from_iter(store.expiring(None).map(|(at, _, dot)| (dot, at)));
     for slot in slots {
         state.clocks.insert(slot.number(), store.clock(slot).clone());
         assert_eq!(store.clock_fingerprint(slot), store.clock(slot).fingerprint());
@@ -110,10 +112,9 @@ pub fn readable<D: TestDisk>(store: &mut Store<D>) -> (State, BTreeSet<Dot>) {
             let residual = entry.residual().clone();
             let held = (intact(store, entry.values()), residual);
             for (dot, value) in &held.0 {
-                assert_eq!(store.expires(token, &key, *dot), value.meta.expires_at());
+                assert_eq!(deadlines.get(dot).copied(), value.meta.expires_at());
             }
-            expiring +=
-                entry.dots().filter(|dot| store.expires(token, &key, *dot).is_some()).count();
+            expiring += entry.dots().filter(|dot| deadlines.contains_key(dot)).count();
             state.entries.insert((slot.number(), token, key.as_bytes().to_vec()), held);
         }
     }

@@ -36,7 +36,7 @@ impl<D: Disk> Store<D> {
         assert!(deletes.iter().all(|dot| dots.contains(dot)), "a delete is a new dot");
         let token = Token::of(key);
         self.index.load(token, key.as_bytes());
-        let expiries = self.expiries_of(token, key, &entry);
+        let expiries = self.expiries_of(slot, (token, key), &entry);
         let named = EntryDots { added: dots, deletes, expiries: &expiries };
         let pointers = self.staging.add(&self.segments, |writer| {
             writer.entry(slot, (token, key), named, &entry);
@@ -53,11 +53,18 @@ impl<D: Disk> Store<D> {
 
     /// The expiry of each value in an entry that has a TTL. The index need not remember the
     /// original deadline of a renewed value, because a live value never loses its last renewal.
-    fn expiries_of(&self, token: Token, key: &Key, entry: &Entry<Body>) -> Vec<(Dot, u64)> {
+    fn expiries_of(
+        &self,
+        slot: Slot,
+        (token, key): (Token, &Key),
+        entry: &Entry<Body>,
+    ) -> Vec<(Dot, u64)> {
         let at = |(dot, body): &(Dot, Body)| {
             let at = match body {
                 Body::New(value) => value.meta.expires_at(),
-                Body::Kept(_) | Body::Moved(_) => self.expires(token, key, *dot),
+                Body::Kept(_) | Body::Moved(_) => {
+                    self.index.get(slot, token, key).and_then(|held| held.deadline(*dot))
+                }
             };
             entry.renewals().deadline(*dot, at).map(|at| (*dot, at))
         };
