@@ -4,6 +4,7 @@
 //! is left out or listed twice.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -11,24 +12,48 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
+use super::typed::is_unsupported;
 use super::words::list;
-use crate::cli::connection::Client;
+use crate::cli::args::{BoundArgs, KeyEncoding};
+use crate::cli::connection::{Client, key_bytes};
 use crate::rt;
-use crate::wire::{KeyPage, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
+use crate::wire::{KeyBounds, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
 
 /// The most keys in a page.
 pub(super) const PAGE_KEYS: u32 = 2_000;
 /// The number of attempts at a page, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
-/// The length of a progress bar.
-const STEPS: u64 = 1_000;
+
+/// The keys that a command wants.
+#[derive(Debug, Clone)]
+pub(super) struct KeyRange {
+    /// `None` for all buckets.
+    pub(super) bucket: Option<String>,
+    pub(super) prefix: Vec<u8>,
+    pub(super) bounds: KeyBounds,
+}
+
+/// The bounds that a command line names.
+pub(super) fn bounds_of(args: &BoundArgs, encoding: KeyEncoding) -> Result<KeyBounds, CliError> {
+    let bytes = |key: &Option<OsString>| match key {
+        // An unset variable of a script must not open the range.
+        Some(key) if key.is_empty() => Err(CliError::usage(
+            "a bound of the range is empty",
+            "name a key, or leave out --start or --end",
+        )),
+        Some(key) => key_bytes(encoding, key.as_encoded_bytes()),
+        None => Ok(Vec::new()),
+    };
+    Ok(KeyBounds::new(bytes(&args.start)?, bytes(&args.end)?))
+}
 
 /// A list of keys that is being read.
 pub(super) struct KeyPages {
     client: Client,
-    bucket: Option<String>,
-    prefix: Vec<u8>,
+    range: KeyRange,
+    /// Whether the nodes list in byte order, and not in token order.
+    is_sorted: bool,
     /// The cursor of the next page; `None` at the end.
     next: Option<String>,
     /// The members that did not answer, so that keys may be missing.
@@ -36,14 +61,9 @@ pub(super) struct KeyPages {
 }
 
 impl KeyPages {
-    /// Lists the keys that begin with `prefix`, starting at the cursor `from`. Without a bucket, it
-    /// lists the keys of all buckets.
-    pub(super) fn new(
-        client: &Client,
-        bucket: Option<String>,
-        prefix: Vec<u8>,
-        from: String,
-    ) -> Result<Self, CliError> {
+    /// Lists a range from a cursor on, in the order that the cursor belongs to. Without a cursor that
+    /// is byte order, unless the cluster has not completed its upgrade.
+    pub(super) fn new(client: &Client, range: KeyRange, from: String) -> Result<Self, CliError> {
         if client.node().is_some_and(|node| node.protocol < PROTOCOL_KEYS) {
             return Err(CliError::new(
                 Exit::Error,
@@ -52,26 +72,50 @@ impl KeyPages {
                 "name a newer node with --endpoint, or upgrade this one",
             ));
         }
-        let (client, next, missing) = (client.clone(), Some(from), BTreeSet::new());
-        Ok(KeyPages { client, bucket, prefix, next, missing })
+        let is_sorted = from.parse::<u64>().is_err();
+        Ok(KeyPages {
+            client: client.clone(),
+            range,
+            is_sorted,
+            next: Some(from),
+            missing: BTreeSet::new(),
+        })
+    }
+
+    /// The same list in token order. It must not have begun.
+    pub(super) fn unsorted(self) -> Self {
+        KeyPages { is_sorted: false, ..self }
+    }
+
+    /// Whether the keys come in byte order. That is certain only after the first page.
+    pub(super) fn is_sorted(&self) -> bool {
+        self.is_sorted
     }
 
     /// The next page, of at most `limit` keys; `None` at the end. A page may be empty although more
     /// keys follow.
     pub(super) async fn next(&mut self, limit: u32) -> Result<Option<Vec<TypedKey>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
-        let (bucket, prefix) = (self.bucket.clone(), self.prefix.clone());
-        let page = self.ask(KeyQuery { bucket, prefix, after, limit }).await?;
+        let KeyRange { bucket, prefix, .. } = self.range.clone();
+        let mut page = self.ask(KeyQuery { bucket, prefix, after, limit }).await?;
         self.next = (!page.next.is_empty()).then_some(page.next);
         self.missing.extend(page.missing);
+        // In token order, nodes know nothing of the bounds.
+        page.keys.retain(|line| self.range.bounds.has(&line.info.key));
         Ok(Some(page.keys))
     }
 
-    async fn ask(&self, query: KeyQuery) -> Result<TypedKeyPage, CliError> {
+    async fn ask(&mut self, query: KeyQuery) -> Result<TypedKeyPage, CliError> {
         let mut pause = FIRST_BACKOFF;
         for attempt in 1.. {
-            match self.client.unchecked_key_page(&query).await {
+            let bounds = self.is_sorted.then_some(&self.range.bounds);
+            match self.client.unchecked_key_page(&query, bounds).await {
                 Ok(page) => return Ok(page),
+                Err(error)
+                    if self.is_sorted && query.after.is_empty() && is_unsupported(&error) =>
+                {
+                    self.is_sorted = false;
+                }
                 Err(error) if error.retryable() && attempt < ATTEMPTS_MAX => rt::sleep(pause).await,
                 Err(error) => return Err(error.into()),
             }
@@ -83,12 +127,6 @@ impl KeyPages {
     /// The cursor of the next page; `None` at the end of the list.
     pub(super) fn cursor(&self) -> Option<&str> {
         self.next.as_deref()
-    }
-
-    /// How much of the ring has been listed, as a position of the [`progress`] bar.
-    pub(super) fn done(&self) -> u64 {
-        let token = self.next.as_deref().map(KeyPage::first_token);
-        token.map_or(STEPS, |token| token.map_or(0, |token| token.0 / (u64::MAX / STEPS)))
     }
 
     /// Fails if the list may lack keys, because some members did not answer.
@@ -106,14 +144,13 @@ impl KeyPages {
     }
 }
 
-/// A progress bar on a terminal, otherwise a hidden one.
+/// A count of the listed keys on a terminal, otherwise a hidden one.
 pub(super) fn progress(output: &Output) -> ProgressBar {
     if !output.progress {
         return ProgressBar::hidden();
     }
-    let style = ProgressStyle::with_template("{bar:32} {percent:>3} %  {elapsed}, {eta} to go");
-    let style = style.expect("the template is well-formed");
-    ProgressBar::new(STEPS).with_style(style.progress_chars("█▌░"))
+    let style = ProgressStyle::with_template("{human_pos} keys listed in {elapsed}");
+    ProgressBar::no_length().with_style(style.expect("the template is well-formed"))
 }
 
 /// The error for a temporary file of keys that cannot be written or read.

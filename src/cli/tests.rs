@@ -225,7 +225,7 @@ fn golden_status() {
         ]),
         ..Status::default()
     };
-    golden("status-healthy.txt", &status_text(&status, None, WIDTH, Paint::Plain));
+    golden("status-healthy.txt", &status_text(&status, Default::default(), WIDTH, Paint::Plain));
     let json: serde_json::Value = serde_json::from_str(&json_line(&status)).expect("JSON");
     for field in
         "cluster_id health epoch members partitions moves hints_pending conflicts".split(' ')
@@ -233,9 +233,12 @@ fn golden_status() {
         assert!(json.get(field).is_some(), "{field}");
     }
     let full = Status { node_log: LogStats { free: 0, ..status.node_log }, ..status.clone() };
-    assert!(status_text(&full, None, WIDTH, Paint::Plain).contains(" · 0 bytes free"));
+    assert!(
+        status_text(&full, Default::default(), WIDTH, Paint::Plain).contains(" · 0 bytes free")
+    );
     let moves = (1..=500).map(|member| format!("n{member} is copying 2 partitions")).collect();
-    let moving = status_text(&Status { moves, ..status.clone() }, None, WIDTH, Paint::Plain);
+    let moving =
+        status_text(&Status { moves, ..status.clone() }, Default::default(), WIDTH, Paint::Plain);
     assert!(moving.lines().count() <= 12 && moving.contains("497 more"), "{moving}");
     let books = serde_json::json!({"created": 9, "delivered": 7, "superseded": 2, "pending": 0});
     assert_eq!(json["node_hints"], books);
@@ -250,7 +253,7 @@ fn golden_status() {
         "Tolerates no more failures at quorum. Start the members that are down.",
         "c (127.0.0.1:7403) is down. Start c. If it is gone for good: `ringdove apply leave c`.",
     ]);
-    golden("status-degraded.txt", &status_text(&status, None, WIDTH, Paint::Plain));
+    golden("status-degraded.txt", &status_text(&status, Default::default(), WIDTH, Paint::Plain));
     status.health = "unavailable".to_owned();
     (status.members_up, status.partitions_degraded, status.partitions_unavailable) = (2, 24, 56);
     status.missing = ["c", "d", "e"].map(str::to_owned).to_vec();
@@ -259,14 +262,17 @@ fn golden_status() {
         "Unavailable: 56 of 80 partitions have no quorum of replicas. Reads of their keys work only at level `one` \
          or with --available. Start the members that are down.",
     ]);
-    golden("status-unavailable.txt", &status_text(&status, None, WIDTH, Paint::Plain));
+    golden(
+        "status-unavailable.txt",
+        &status_text(&status, Default::default(), WIDTH, Paint::Plain),
+    );
     status.cluster_id.clear();
     status.sentences = says(&[
         "Unavailable: this node is in no cluster yet: waiting for 127.0.0.1:7402 (no answer yet). It \
          serves no requests.",
     ]);
     (status.conflicts, status.missing) = (0, Vec::new());
-    golden("status-founding.txt", &status_text(&status, None, WIDTH, Paint::Plain));
+    golden("status-founding.txt", &status_text(&status, Default::default(), WIDTH, Paint::Plain));
 }
 
 fn says(sentences: &[&str]) -> Vec<String> {

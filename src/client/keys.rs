@@ -13,7 +13,8 @@ use thiserror::Error;
 use super::{Client, InvalidRequest, RequestError};
 use crate::key::{Key, KeyError};
 use crate::wire::{
-    Answer, ClusterAnswer, ClusterRequest, KeyQuery, Request, Response, TypedKey, TypedKeyPage,
+    Answer, ClusterAnswer, ClusterRequest, KeyBounds, KeyCacheInfo, KeyQuery, Request, Response,
+    TypedKey, TypedKeyPage,
 };
 
 const DEFAULT_PAGE_SIZE: u32 = 1_000;
@@ -33,14 +34,13 @@ impl<E: From<RequestError>> Client<E> {
     /// # }
     /// ```
     ///
-    /// Keys come in the order of the ring, not sorted, and each comes once. A list is not a
-    /// snapshot: a key that is written or deleted meanwhile may or may not be on it. Nodes scan
-    /// their keys for it, so a prefix shortens the answer but not the scan.
+    /// Keys come in byte order, each once, and nodes visit only those of the range. A list is not a
+    /// snapshot: a key that is written or deleted meanwhile may or may not be on it.
     pub fn keys(&self, bucket: impl Into<String>) -> KeysRequest {
         self.list(Some(bucket.into()))
     }
 
-    /// Builds a list of the keys in all buckets. It needs a token for all buckets.
+    /// Builds a list of the keys in all buckets. It is sorted by bucket first, and needs a token for all buckets.
     pub fn all_keys(&self) -> KeysRequest {
         self.list(None)
     }
@@ -48,20 +48,36 @@ impl<E: From<RequestError>> Client<E> {
     fn list(&self, bucket: Option<String>) -> KeysRequest {
         let query =
             KeyQuery { bucket, prefix: Vec::new(), after: String::new(), limit: DEFAULT_PAGE_SIZE };
-        KeysRequest { client: self.with_error_type(), query }
+        KeysRequest {
+            client: self.with_error_type(),
+            query,
+            bounds: KeyBounds::default(),
+            is_sorted: true,
+        }
+    }
+
+    /// The key cache of the node that answers. `None` if its release has none.
+    pub async fn key_cache(&self) -> Result<Option<KeyCacheInfo>, E> {
+        match self.execute(Request::Cluster(ClusterRequest::KeyCache)).await {
+            Ok(Response::ClusterAnswer(ClusterAnswer::KeyCache(cache))) => Ok(Some(cache)),
+            Ok(other) => Err(unexpected(&other).into()),
+            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
 impl Client<RequestError> {
     /// Fetches a page as the node sends it, which may lack the keys of its `missing` members.
+    /// With bounds it is in byte order.
     pub(crate) async fn unchecked_key_page(
         &self,
         query: &KeyQuery,
+        bounds: Option<&KeyBounds>,
     ) -> Result<TypedKeyPage, RequestError> {
-        let typed = Request::Cluster(ClusterRequest::Keys(query.clone()));
-        let response = match self.execute(typed).await {
+        let response = match self.execute(query.clone().into_request(bounds.cloned())).await {
             // A node of an earlier release lists keys without their types.
-            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
+            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) if bounds.is_none() => {
                 self.execute(Request::Question(query.clone().into())).await
             }
             response => response,
@@ -69,12 +85,13 @@ impl Client<RequestError> {
         match response? {
             Response::ClusterAnswer(ClusterAnswer::Keys(page)) => Ok(page),
             Response::Answer(Answer::Keys(page)) => Ok(TypedKeyPage::of_plain(page)),
-            other => Err(RequestError::Protocol(format!(
-                "the node answered a request for keys with {}",
-                other.kind()
-            ))),
+            other => Err(unexpected(&other)),
         }
     }
+}
+
+fn unexpected(response: &Response) -> RequestError {
+    RequestError::Protocol(format!("the node answered a request for keys with {}", response.kind()))
 }
 
 /// The options of a list of keys, from [`Client::keys`] or [`Client::all_keys`].
@@ -83,12 +100,41 @@ impl Client<RequestError> {
 pub struct KeysRequest {
     client: Client<RequestError>,
     query: KeyQuery,
+    bounds: KeyBounds,
+    is_sorted: bool,
 }
 
 impl KeysRequest {
     /// Lists only keys that begin with this.
     pub fn prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
         self.query.prefix = prefix.into();
+        self
+    }
+
+    /// Lists only this key and later ones.
+    pub fn start(mut self, key: impl Into<Vec<u8>>) -> Self {
+        self.bounds = KeyBounds::new(key, self.bounds.end);
+        self
+    }
+
+    /// Lists only the keys before this one. An empty key sets no bound.
+    ///
+    /// ```no_run
+    /// # use ringdove::client::{Client, ListError, RequestError};
+    /// # async fn example(client: Client<RequestError>) -> Result<(), ListError> {
+    /// let march = client.keys("orders").start("2026-03").end("2026-04").page().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn end(mut self, key: impl Into<Vec<u8>>) -> Self {
+        self.bounds = KeyBounds::new(self.bounds.start, key);
+        self
+    }
+
+    /// Lists the keys in token order. That is faster for a whole bucket, and works in a cluster that
+    /// has not completed its upgrade. But nodes then scan the whole bucket even for a small range.
+    pub fn unsorted(mut self) -> Self {
+        self.is_sorted = false;
         self
     }
 
@@ -126,9 +172,11 @@ impl KeysRequest {
             // A node would answer with an empty list, which hides the mistake.
             Key::new(bucket, b"k").map_err(ListError::InvalidBucket)?;
         }
+        let bounds = self.is_sorted.then_some(&self.bounds);
         let TypedKeyPage { keys, next, missing } =
-            self.client.unchecked_key_page(&self.query).await?;
-        let keys = keys.into_iter().map(ListedKey::of).collect::<Result<_, _>>()?;
+            self.client.unchecked_key_page(&self.query, bounds).await?;
+        let keys = keys.into_iter().filter(|line| self.bounds.has(&line.info.key));
+        let keys = keys.map(ListedKey::of).collect::<Result<_, _>>()?;
         let page = ListedPage { keys, next: (!next.is_empty()).then_some(next) };
         if missing.is_empty() {
             Ok(page)

@@ -114,11 +114,33 @@ impl Key {
         is_subkey(&self.0)
     }
 
+    /// The key's *name*: its bucket, a zero byte, and the key. Names sort by bucket and then by key.
+    pub(crate) fn to_name(&self) -> Vec<u8> {
+        name_of(self.bucket(), self.key())
+    }
+
+    /// The key with this name, if there is one.
+    pub(crate) fn of_name(name: &[u8]) -> Option<Key> {
+        let (bucket, key) = split_name(name);
+        check(bucket, key).is_ok().then(|| Key::of_parts(bucket, key))
+    }
+
     /// The key that a subkey belongs to, or else this key.
     pub(crate) fn parent(&self) -> Key {
         let (bucket, key) = self.parts();
         if self.is_subkey() { Key::of_parts(bucket, key) } else { self.clone() }
     }
+}
+
+/// The name of a key in a bucket. See [`Key::to_name`].
+pub(crate) fn name_of(bucket: impl AsRef<[u8]>, key: &[u8]) -> Vec<u8> {
+    [bucket.as_ref(), &[0], key].concat()
+}
+
+/// Splits a name into its bucket and its key.
+pub(crate) fn split_name(name: &[u8]) -> (&[u8], &[u8]) {
+    let end = name.iter().position(|byte| *byte == 0);
+    end.map_or((name, &[]), |end| (&name[..end], &name[end + 1..]))
 }
 
 /// Whether the bytes of a stored key are those of a subkey.

@@ -262,6 +262,14 @@ pub enum Rule {
     ListAsksAgain,
     /// A list names the TTL records of a collection, so a replica that missed one cannot hide it.
     ListNamesTtl,
+    /// A sorted page ends where the first member has stopped listing names.
+    NamesEndTogether,
+    /// A key keeps its name row while it has a plain entry or a subkey.
+    NameOfAnyEntry,
+    /// The reset of slot 0 does not hide the name rows, which have its first token.
+    NamesHaveNoSlot,
+    /// The keys that an index has when it gets its files get name rows.
+    OldKeysNamed,
     /// The context of a read does not cover a value that was hidden without being deleted.
     HiddenIsUnseen,
     /// A local request counts only the members in its coordinator's zone.
@@ -405,7 +413,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 175] = [
+    pub const ALL: [Rule; 179] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -515,6 +523,10 @@ impl Rule {
         Rule::ListHidden,
         Rule::ListAsksAgain,
         Rule::ListNamesTtl,
+        Rule::NamesEndTogether,
+        Rule::NameOfAnyEntry,
+        Rule::NamesHaveNoSlot,
+        Rule::OldKeysNamed,
         Rule::HiddenIsUnseen,
         Rule::OwnZoneCounts,
         Rule::RelayCountsOnce,

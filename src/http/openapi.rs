@@ -67,8 +67,8 @@ mod tests {
         let document = parsed();
         assert_eq!(document["components"]["schemas"]["Cursor"]["pattern"], up_to(u64::MAX));
         let list = &document["paths"]["/v1/kv/{bucket}"]["get"]["parameters"];
-        assert_eq!(list[1]["schema"]["$ref"], "#/components/schemas/Cursor");
-        assert_eq!(list[2]["schema"]["minimum"], 0, "limit=0 is answered");
+        assert_eq!(list[4]["schema"]["$ref"], "#/components/schemas/KeyCursor");
+        assert_eq!(list[5]["schema"]["minimum"], 0, "limit=0 is answered");
     }
 
     /// Panics unless an answer has the fields of its schema, and no others.

@@ -20,8 +20,8 @@ use crate::key::Key;
 use crate::render::{self, json_line, words};
 use crate::types::DataType;
 use crate::wire::{
-    Action, Command, Commands, Get, GetReply, KeyQuery, KeyState, Level, Operation, Read,
-    SiblingList, Source, TypedKeyPage,
+    Action, Command, Commands, Get, GetReply, KeyBounds, KeyQuery, KeyState, Level, Operation,
+    Read, SiblingList, Source, TypedKeyPage,
 };
 
 /// The media type of a value.
@@ -193,6 +193,14 @@ pub(crate) fn siblings(list: &SiblingList) -> FullResponse {
         set(response.headers_mut(), "ringdove-missing", list.missing.join(","));
     }
     response
+}
+
+/// Takes the bounds of a list, if it is to be sorted.
+pub(crate) fn key_bounds(query: &mut Query) -> Result<Option<KeyBounds>, Problem> {
+    let start = query.take("start").unwrap_or_default();
+    let end = query.take("end").unwrap_or_default();
+    let is_sorted = query.switch("sorted")? || !start.is_empty() || !end.is_empty();
+    Ok(is_sorted.then(|| KeyBounds::new(start, end)))
 }
 
 /// Builds the question that lists a bucket's keys.

@@ -49,7 +49,7 @@ pub(crate) use rebalancing::{RemainingWork, aborted_copies_text, bars, changed_t
 pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};
 pub(crate) use ring::{partitions_text, ring_text};
 pub(crate) use siblings::{siblings_json, siblings_text};
-pub(crate) use status::status_text;
+pub(crate) use status::{StatusDetails, status_json, status_text};
 #[cfg(feature = "http")]
 pub(crate) use values::get_json;
 pub(crate) use values::{

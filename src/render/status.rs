@@ -1,18 +1,39 @@
-//! `status` as text: the health, the most serious problems, then the figures.
+//! `status` as JSON, and as text: the health, the most serious problems, then the figures.
+
+use serde::Serialize;
 
 use super::columns::columns;
 use super::paint::Paint;
-use super::placement::{copies_held, copies_text};
+use super::placement::{copies_held, copies_text, json_with_placement};
 use super::words::{count, list, size, wrapped};
-use crate::wire::{LogStats, PlacementInfo, Status};
+use crate::wire::{KeyCacheInfo, LogStats, PlacementInfo, Status};
 
 /// The most entries of a rebalancing that are shown. There may be two for each member.
 const MOVES_SHOWN: usize = 4;
 
+/// What is shown with a status. Nodes of earlier releases tell neither.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct StatusDetails<'a> {
+    pub(crate) placement: Option<&'a PlacementInfo>,
+    pub(crate) key_cache: Option<KeyCacheInfo>,
+}
+
+/// The status as JSON.
+pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String {
+    #[derive(Serialize)]
+    struct WithCache<'a> {
+        #[serde(flatten)]
+        status: &'a Status,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key_cache: Option<KeyCacheInfo>,
+    }
+    json_with_placement(&WithCache { status, key_cache: details.key_cache }, details.placement)
+}
+
 /// The state of the cluster in sentences, and a small table of figures.
 pub(crate) fn status_text(
     status: &Status,
-    placement: Option<&PlacementInfo>,
+    StatusDetails { placement, key_cache }: StatusDetails<'_>,
     width: usize,
     paint: Paint,
 ) -> String {
@@ -36,6 +57,9 @@ pub(crate) fn status_text(
         }
         if status.node_log.written > 0 {
             say("written", write_amplification(status.node_log));
+        }
+        if let Some(text) = key_cache.and_then(cache) {
+            say("cache", text);
         }
     }
     say("asked", asked(status));
@@ -68,6 +92,13 @@ fn cluster(status: &Status, placement: Option<&PlacementInfo>) -> String {
     let members = count(status.members.into(), "member", "members");
     let copies = copies_held(status.copies, status.members.into(), placement);
     format!("{} · {members}, {up} · {copies}", status.cluster_id)
+}
+
+fn cache(cache: KeyCacheInfo) -> Option<String> {
+    // Rounded down, so that 100 % means that nothing was missed.
+    let percent = (cache.hit_rate()? * 1_000.0).floor() / 10.0;
+    let lookups = count(cache.hits.saturating_add(cache.misses), "lookup", "lookups");
+    Some(format!("{} of keys on this node · hit rate {percent} % in {lookups}", size(cache.bytes)))
 }
 
 fn ring(status: &Status) -> String {

@@ -67,6 +67,48 @@ fn keys_are_listed_in_order_and_in_parts() {
     assert_eq!(json_keys(&read.out), json_keys(&json));
 }
 
+#[test]
+fn a_range_of_keys_is_listed_exported_and_deleted() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let table: String = (0..50).map(|n| format!("k{n:02}\t{n}\n")).collect();
+    peer.fed(&["put", "--lines", "-"], table.as_bytes()).with(0);
+    peer.run(&["put", "k11", "x", "-b", "carts"]).with(0);
+    let run = |line: &str| peer.run(&Vec::from_iter(line.split(' ')));
+    assert_eq!(run("keys --start k085 --end k12").with(0).out, "k09\nk10\nk11\n");
+    assert_eq!(run("keys k1 --start k0 --after k17").with(0).out, "k18\nk19\n");
+    assert_eq!(run("keys --key-base64 --start azQ5").with(0).out, "k49\n");
+    assert_eq!(run("keys --unsorted --start k49").with(0).out, "k49\n");
+    assert_eq!(
+        json_keys(&run("export --start k10 --end k13").with(0).out),
+        ["k11", "k10", "k11", "k12"]
+    );
+
+    let first = run("keys --all-buckets --limit 2").with(0);
+    let (_, cursor) = first.err.trim().rsplit_once("--from ").expect("there are more");
+    let next = run(&format!("keys --all-buckets --limit 1 --from {cursor}")).with(0);
+    assert_eq!(json_keys(&(first.out.clone() + &next.out)), ["k11", "k00", "k01"]);
+    assert_eq!(json_keys(&run(&format!("export k0 --from {cursor}")).with(0).out).len(), 9);
+    run("keys --from 1").with(2);
+    run(&format!("keys --unsorted --from {cursor}")).with(2);
+    assert_eq!(run("export --from 1").with(0).out.lines().count(), 51, "a cursor of the ring");
+
+    let asked = run("delete --prefix k --start k02 --end k48").with(2);
+    assert!(
+        asked.err.contains("46 keys in bucket default with the prefix k from k02 before k48"),
+        "{}",
+        asked.err
+    );
+    run("delete --prefix k --end= --yes").with(2);
+    run("delete k00 --start k").with(2);
+    run("delete --prefix= --start k02 --end k48 --yes").with(0);
+    assert_eq!(run("keys").with(0).out, "k00\nk01\nk48\nk49\n");
+
+    let cache = run("status -o json").with(0).json()["key_cache"].clone();
+    assert!(cache["hits"].as_u64() >= Some(50) && cache["misses"] == 0, "{cache}");
+    assert!(run("status").with(0).out.contains("hit rate 100 %"));
+}
+
 /// The values of a key, sorted.
 fn values(peer: &Peer, key: &str) -> Vec<String> {
     let got = peer.run(&["get", key, "-o", "json"]);

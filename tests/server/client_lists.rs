@@ -17,14 +17,12 @@ fn items(request: KeysRequest) -> Vec<Result<ListedKey, ListError>> {
     std::iter::from_fn(|| rt::block_on(stream.next())).collect()
 }
 
-/// The sorted names of all keys of a list. A slow member may cost a page its quorum, so it retries.
+/// The names of all keys of a list. A slow member may cost a page its quorum, so it retries.
 fn names(request: KeysRequest) -> Vec<String> {
     let keys: Vec<ListedKey> = eventually("the list is complete", || {
         items(request.clone()).into_iter().collect::<Result<_, _>>().map_err(|it| it.to_string())
     });
-    let mut names: Vec<String> = keys.iter().map(name).collect();
-    names.sort();
-    names
+    keys.iter().map(name).collect()
 }
 
 #[test]
@@ -42,6 +40,11 @@ fn a_list_has_each_key_of_its_bucket_and_prefix_once() {
     assert_eq!(names(client.keys("default").prefix("k1")), expected[10..20]);
     assert_eq!(names(client.all_keys().prefix("k10")), ["default/k10", "other/k10"]);
     assert_eq!(names(client.keys("empty")), [""; 0]);
+    let range = client.keys("default").start("k085").end("k12");
+    assert_eq!(names(range.clone()), expected[9..12]);
+    let mut unsorted = names(range.unsorted());
+    unsorted.sort();
+    assert_eq!(unsorted, expected[9..12]);
 
     // Each page comes from another node.
     let mut paged = Vec::new();
@@ -54,7 +57,6 @@ fn a_list_has_each_key_of_its_bucket_and_prefix_once() {
         let Some(next) = page.next else { break };
         cursor = next;
     }
-    paged.sort();
     assert_eq!(paged, expected);
 }
 

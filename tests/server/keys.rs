@@ -5,6 +5,8 @@ use ringdove::client::Client;
 use ringdove::rt;
 use ringdove::wire::{Answer, KeyPage, Level, Question};
 
+use super::http::Http;
+use super::redis::{Redis, Reply};
 use super::{Cluster, eventually, key, put};
 
 /// All keys that begin with `prefix`, the pages from each client in turn.
@@ -61,4 +63,60 @@ fn any_node_continues_a_list_and_a_key_of_one_replica_is_on_it() {
     assert_eq!(list(&[&b, &c], "k00", 3).len(), 9);
     cluster.nodes[2].take().unwrap().kill();
     assert_eq!(list(&[&a, &b], "", 50).len(), 200, "two of three replicas are a quorum");
+}
+
+#[test]
+fn http_and_redis_list_a_range_in_byte_order() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    let client = cluster.client(0);
+    (0..150).for_each(|number| put(&client, &format!("k{number:03}"), "v", Level::All));
+    let mut redis = Redis::to(cluster.addrs[1]);
+    eventually("a hash is written", || match redis.ask("HSET k0125 a b") {
+        Reply::Error(why) => Err(why),
+        _ => Ok(()),
+    });
+    let listed = |query: &str| {
+        let mut keys = Vec::new();
+        let mut after = String::new();
+        for addr in cluster.addrs.iter().cycle().take(100) {
+            let page = eventually("a complete page", || {
+                let line = format!("GET /v1/kv/default?limit=2&{query}&after={after}");
+                let text = Http::to(*addr).ask(&line, &[], b"").text();
+                let page: serde_json::Value = serde_json::from_str(&text).unwrap();
+                if page["missing"] == serde_json::json!([]) { Ok(page) } else { Err(text) }
+            });
+            keys.extend(
+                page["keys"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|it| it["key"].as_str().unwrap().to_owned()),
+            );
+            after = page["next"].as_str().unwrap().to_owned();
+            if after.is_empty() {
+                break;
+            }
+        }
+        keys.join(" ")
+    };
+    assert_eq!(listed("start=k011&end=k014"), "k011 k012 k0125 k013");
+    assert_eq!(listed("sorted&prefix=k012"), "k012 k0125");
+    assert_eq!(listed("prefix=k14&start=k147"), "k147 k148 k149");
+    for mixed in ["sorted&after=77", "after=kZGVmYXVsdABr"] {
+        let refused =
+            Http::to(cluster.addrs[0]).ask(&format!("GET /v1/kv/default?{mixed}"), &[], b"");
+        assert!(refused.text().contains("invalid cursor"), "{mixed}");
+    }
+
+    let mut ask = |line: &str| {
+        eventually("every member answers", || match redis.ask(line) {
+            Reply::Error(why) => Err(why),
+            reply => Ok(reply),
+        })
+    };
+    let keys = Reply::Array(["k012", "k0125"].map(Reply::bulk).into());
+    assert_eq!(ask("KEYS k012*"), keys);
+    assert_eq!(ask("SCAN 0 MATCH k012*"), Reply::Array(vec![Reply::bulk("0"), keys]));
+    // More matches than fit into a page are scanned in token order.
+    assert_ne!(ask("SCAN 0 MATCH k*").items()[0], Reply::bulk("0"));
 }

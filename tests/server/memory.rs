@@ -68,7 +68,15 @@ fn a_cluster_keeps_more_keys_than_its_caches_over_kills_stops_and_a_join() {
     let number = |number: usize| Some(Reply::bulk(&number.to_string()));
     for_each_key(&mut redis, "GET string:#", number);
     for_each_key(&mut redis, "HGET hash:# b", number);
-    assert_eq!(redis.ask("KEYS *").items().len(), 2 * KEYS);
+    // The join may still be going on, and on a loaded machine a list can time out.
+    for (pattern, count) in [("*", 2 * KEYS), ("hash:*", KEYS), ("string:19?", 10)] {
+        let listed =
+            eventually("every member answers", || match redis.ask(&format!("KEYS {pattern}")) {
+                Reply::Error(why) => Err(why),
+                keys => Ok(keys),
+            });
+        assert_eq!(listed.items().len(), count, "{pattern}");
+    }
     assert!(metric(&cluster, 0, "ringdove_key_cache_misses_total") > 0);
     assert_eq!(metric(&cluster, 0, "ringdove_index_rebuilds_total"), 0);
     eventually("the cache keeps to its size", || {

@@ -354,6 +354,7 @@ Examples:
   ringdove delete job/7 --if-value done     exits with 9 if it has another value
   ringdove delete --lines old.txt           many: one key a line
   ringdove delete --prefix session/         counts the keys, and asks before it deletes them
+  ringdove delete --prefix log/ --end log/2026
 
 Without --context, delete removes the values on the replicas that it reaches. If all writes use
 --strict at quorum, that is every value that was acknowledged before it. A write on the other side
@@ -406,6 +407,12 @@ pub(crate) struct DeleteArgs {
         conflicts_with_all = ["wait", "retry", "key_base64", serial::CONDITION]
     )]
     pub prefix: Option<OsString>,
+    /// With --prefix: only this key and later ones, in byte order
+    #[arg(long, value_name = "KEY", requires = "prefix", conflicts_with_all = ["key", "lines"])]
+    pub start: Option<OsString>,
+    /// With --prefix: only keys before this one
+    #[arg(long, value_name = "KEY", requires = "prefix", conflicts_with_all = ["key", "lines"])]
+    pub end: Option<OsString>,
     /// With --prefix: do not ask
     #[arg(long)]
     pub yes: bool,

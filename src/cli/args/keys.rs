@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::data::{BucketArgs, KeyEncoding, OptionArgs, ReadArgs, WriteArgs};
+use crate::wire::KeyBounds;
 
 const KEYS_EXAMPLES: &str = "\
 Examples:
@@ -13,11 +14,12 @@ Examples:
   ringdove keys user/ -b carts               those of another bucket that begin with user/
   ringdove keys --limit 100                  the first 100
   ringdove keys --limit 100 --after user/7   the next 100
+  ringdove keys --start 2026-03 --end 2026-04
   ringdove keys --all-buckets                lines of JSON, which name the bucket
   ringdove keys session/ -o json | ringdove get --lines -
 
-Keys are sorted byte by byte. The command reads all of them first, and needs little memory for that.
-With --unsorted it prints them at once, in the order of the ring, which every node can continue.
+Keys are sorted byte by byte, and nodes visit only those of the range. With --unsorted they come in
+the order of the ring, which is faster for a whole bucket.
 
 In JSON, `data_types` says what a key holds, unless it has only plain values.
 
@@ -43,23 +45,41 @@ pub(crate) struct KeysArgs {
     #[arg(long, value_name = "KEY", conflicts_with = "unsorted")]
     pub after: Option<OsString>,
     #[command(flatten)]
+    pub bounds: BoundArgs,
+    #[command(flatten)]
     pub encoding: KeyEncoding,
-    /// Print keys as they come, and do not sort them
+    /// List keys in the order of the ring
     #[arg(long)]
     pub unsorted: bool,
-    /// With --unsorted: continue a list at the cursor that it named
+    /// Continue a list at the cursor that it named
     #[arg(long, value_name = "CURSOR", value_parser = cursor)]
-    pub from: Option<u64>,
+    pub from: Option<String>,
 }
 
-fn cursor(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| "not a cursor that this command printed".to_owned())
+/// The bounds of a range of keys.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BoundArgs {
+    /// Only this key and later ones, in byte order
+    #[arg(long, value_name = "KEY")]
+    pub start: Option<OsString>,
+    /// Only keys before this one
+    #[arg(long, value_name = "KEY")]
+    pub end: Option<OsString>,
+}
+
+fn cursor(text: &str) -> Result<String, String> {
+    let is_sorted = !text.is_empty() && KeyBounds::first_name(text).is_some();
+    let is_cursor = is_sorted || text.parse::<u64>().is_ok();
+    is_cursor
+        .then(|| text.to_owned())
+        .ok_or_else(|| "not a cursor that this command printed".to_owned())
 }
 
 const EXPORT_EXAMPLES: &str = "\
 Examples:
   ringdove export > all.jsonl                  every key of every bucket
   ringdove export user/ -b carts > carts.jsonl
+  ringdove export -b orders --start 2026-03 --end 2026-04
   ringdove import all.jsonl                    writes them to this cluster, or to another one
 
 Each line is a key as `get -o json` prints it, with all conflicting values. Keys that are written
@@ -98,7 +118,9 @@ pub(crate) struct ExportArgs {
     pub options: OptionArgs,
     /// Continue an export at the cursor that it named
     #[arg(long, value_name = "CURSOR", value_parser = cursor)]
-    pub from: Option<u64>,
+    pub from: Option<String>,
+    #[command(flatten)]
+    pub bounds: BoundArgs,
     #[command(flatten)]
     pub pace: PaceArgs,
 }

@@ -44,7 +44,7 @@ pub(crate) use data::{
     MergeKind, OptionArgs, PutArgs, ReadArgs, ResolveArgs, SiblingsArgs, SiblingsCommand,
     WriteArgs,
 };
-pub(crate) use keys::{ExportArgs, ImportArgs, KeysArgs};
+pub(crate) use keys::{BoundArgs, ExportArgs, ImportArgs, KeysArgs};
 #[cfg(target_os = "linux")]
 pub(crate) use lease::RunArgs;
 pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
@@ -328,6 +328,7 @@ mod tests {
         "edit",
         "edited",
         "expires",
+        "end",
         "first",
         "floor",
         "format",
@@ -370,6 +371,7 @@ mod tests {
         "skip",
         "skip_existing",
         "skip_header",
+        "start",
         "ttl",
         "unsorted",
         "value",

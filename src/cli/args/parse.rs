@@ -51,14 +51,13 @@ const SYNONYMS: [(&str, &str); 21] = [
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
 /// the first of those others. Clap's own `requires` works neither for flags with an environment
 /// variable nor beside a KEY, which excludes the other flag.
-const DEPENDENT_FLAGS: [(&str, &[&str]); 7] = [
+const DEPENDENT_FLAGS: [(&str, &[&str]); 6] = [
     ("format", &["lines"]),
     ("skip_header", &["lines"]),
     ("from_line", &["lines"]),
     ("in_flight", &["lines", "prefix"]),
     ("wait_time", &["wait"]),
-    ("from", &["unsorted"]),
-    ("key_base64", &["after"]),
+    ("key_base64", &["after", "start", "end"]),
 ];
 /// Flags that have no effect together with another argument. Clap's own `conflicts_with` would also
 /// count their environment variables.
@@ -423,7 +422,7 @@ mod tests {
             (&["delete", "k", "--in-flight", "2"], "works only with --lines or --prefix"),
             (&["delete", "--prefix", "k", "--format", "csv"], "--format works only with --lines"),
             (&["put", "k", "v", "--wait-time", "5s"], "--wait-time works only with --wait"),
-            (&["keys", "--after", "k", "--from", "5"], "--from works only with --unsorted"),
+            (&["keys", "--key-base64"], "--key-base64 works only with --after or --start or --end"),
             (
                 &["keys", "--all-buckets", "-b", "carts"],
                 "--bucket has no effect with --all-buckets",

@@ -1,7 +1,7 @@
 //! `export`: prints every key with all its values and contexts, as one line of JSON per key.
 //!
 //! ```text
-//! pages of keys ─▶ pipe ─▶ concurrent reads ─▶ lines, in the order of the ring
+//! pages of keys ─▶ pipe ─▶ concurrent reads ─▶ lines, in the order of the keys
 //! ```
 //!
 //! Invariant: siblings stay separate values. An export that stops early names the cursor from which
@@ -10,11 +10,11 @@
 use std::io::{BufWriter, PipeWriter, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::cli::args::{Common, ExportArgs};
+use crate::cli::args::{Common, ExportArgs, KeyEncoding};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::key_pages::{KeyPages, PAGE_KEYS};
+use crate::cli::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of};
 use crate::cli::output::Output;
 use crate::cli::{bulk, render};
 use crate::key::Key;
@@ -33,10 +33,10 @@ pub(crate) async fn export(
     if let Some(bucket) = &bucket {
         Key::new(bucket, b"k")?;
     }
+    let bounds = bounds_of(&args.bounds, KeyEncoding { key_base64: false })?;
     let client = connect(common).await?;
-    let prefix = args.prefix.as_encoded_bytes().to_vec();
-    let from = args.from.map_or_else(String::new, |from| from.to_string());
-    let pages = KeyPages::new(&client, bucket, prefix, from)?;
+    let range = KeyRange { bucket, prefix: args.prefix.as_encoded_bytes().to_vec(), bounds };
+    let pages = KeyPages::new(&client, range, args.from.clone().unwrap_or_default())?;
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was exported");
     let (keys, pipe) = std::io::pipe().map_err(no_pipe)?;
     let cursors = PageCursors::default();

@@ -9,13 +9,17 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::rt;
-use crate::wire::{PlacementInfo, Status};
+use crate::wire::{KeyCacheInfo, PlacementInfo, Status};
 
 /// The interval at which endpoints are asked while `status` waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// All that `status` shows.
-type Report = (Status, Option<PlacementInfo>);
+struct Report {
+    status: Status,
+    placement: Option<PlacementInfo>,
+    key_cache: Option<KeyCacheInfo>,
+}
 
 /// Shows the health of the cluster.
 pub(crate) async fn status(
@@ -23,15 +27,14 @@ pub(crate) async fn status(
     args: &StatusArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let (status, placement) = match args.wait {
+    let Report { status, placement, key_cache } = match args.wait {
         Some(wait) => wait_for_health(common, Instant::now() + wait).await?,
         None => ask_status(common).await?,
     };
+    let details = render::StatusDetails { placement: placement.as_ref(), key_cache };
     output.advise(&match output.format {
-        Format::Table => {
-            render::status_text(&status, placement.as_ref(), output.width, output.paint)
-        }
-        Format::Json => render::json_with_placement(&status, placement.as_ref()),
+        Format::Table => render::status_text(&status, details, output.width, output.paint),
+        Format::Json => render::status_json(&status, details),
     });
     let degraded = (args.check || args.wait.is_some()) && status.health != "healthy";
     Ok(if degraded { Exit::Degraded } else { Exit::Ok })
@@ -46,14 +49,15 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliE
     loop {
         let endpoint = next.into_iter().cloned().collect();
         let mut answer = ask_status(&Common { endpoint, ..common.clone() }).await;
-        if let (Ok((status, _)), Some((other, cluster)), Some(asked)) = (&mut answer, &first, next)
+        if let (Ok(Report { status, .. }), Some((other, cluster)), Some(asked)) =
+            (&mut answer, &first, next)
             && !status.cluster_id.is_empty()
             && status.cluster_id != *cluster
         {
             mark_split_clusters(status, other, asked);
         }
         match &answer {
-            Ok((status, _))
+            Ok(Report { status, .. })
                 if status.health == "healthy"
                     && (!is_catching_up(status) || Instant::now() >= until) =>
             {
@@ -67,7 +71,9 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliE
             }
             Ok(_) | Err(_) if Instant::now() >= until => return answer,
             // One of two clusters may still join the other, so start again at the first endpoint.
-            Ok((status, _)) if first.as_ref().is_some_and(|(_, id)| *id != status.cluster_id) => {
+            Ok(Report { status, .. })
+                if first.as_ref().is_some_and(|(_, id)| *id != status.cluster_id) =>
+            {
                 left = common.endpoint.iter();
                 (first, next) = (None, left.next());
             }
@@ -93,7 +99,11 @@ fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
 
 async fn ask_status(common: &Common) -> Result<Report, CliError> {
     let client = connect(common).await?;
-    Ok((client.status().await?, client.placement().await?))
+    Ok(Report {
+        status: client.status().await?,
+        placement: client.placement().await?,
+        key_cache: client.key_cache().await?,
+    })
 }
 
 #[cfg(test)]

@@ -30,6 +30,8 @@ pub enum Feature {
     Serial,
     /// The commands for a key go to its preferred replica, each as one request.
     Coordinator,
+    /// The index is on the disk, and lists ranges of keys in byte order.
+    SortedKeys,
 }
 
 impl Feature {
@@ -42,6 +44,7 @@ impl Feature {
         Feature::Types,
         Feature::Serial,
         Feature::Coordinator,
+        Feature::SortedKeys,
     ];
 
     /// The protocol of the newest feature.
@@ -56,7 +59,7 @@ impl Feature {
             | Feature::Relay
             | Feature::Types
             | Feature::Serial => 7,
-            Feature::Coordinator => 8,
+            Feature::Coordinator | Feature::SortedKeys => 8,
         }
     }
 
@@ -75,6 +78,9 @@ impl Feature {
             }
             Feature::Coordinator => {
                 "Concurrent commands for one key may end as in a network partition: two INCRs may return one number."
+            }
+            Feature::SortedKeys => {
+                "All keys must fit into memory, and a list by prefix scans the whole bucket."
             }
         }
     }

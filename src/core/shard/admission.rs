@@ -19,7 +19,7 @@ use crate::key::VALUE_BYTES_MAX;
 use crate::ring::Token;
 use crate::storage::Disk;
 use crate::wire::{
-    self, Action, Basis, ClusterRequest, Decline, FailureReason, Header, KeyFilter, Keyed, Kind,
+    self, Action, Basis, ClusterRequest, Decline, FailureReason, Header, KeyQuery, Keyed, Kind,
     PeerMessage, Put, Question, Request, Requirement, SideEffect, Write,
 };
 
@@ -299,6 +299,12 @@ impl<D: Disk> Shard<D> {
                 };
                 self.feeds.on_query(core, origin, &query);
             }
+            Request::Cluster(ClusterRequest::SortedKeys { query, bounds }) => {
+                let ReplyTo::Client(origin) = reply_to else {
+                    return core.refuse(reply_to, head.token, FailureReason::NotForShards);
+                };
+                self.lists.on_question(core, &self.hints, origin, query, Some(bounds));
+            }
             Request::Cluster(_) => core.refuse(reply_to, head.token, FailureReason::NotForShards),
         }
     }
@@ -312,8 +318,8 @@ impl<D: Disk> Shard<D> {
         };
         match question {
             Question::Keys { bucket, prefix, after, limit } => {
-                let filter = KeyFilter { bucket, prefix };
-                self.lists.on_question(core, &self.hints, origin, filter, (&after, limit));
+                let query = KeyQuery { bucket, prefix, after, limit };
+                self.lists.on_question(core, &self.hints, origin, query, None);
             }
             Question::Explain { .. }
             | Question::Siblings { .. }

@@ -2,22 +2,35 @@
 //! cache, the frame waits at the gate while other threads read them.
 //!
 //! Invariant: a frame that waits has had no effect, and later ones for its token wait behind it. It
-//! is then handled from its beginning, as if it had just arrived.
+//! is then handled from its beginning, as if it had just arrived. The wait counts against a
+//! request's timeout.
 
 use super::anti_entropy::position;
 use super::core::Core;
 use super::event::Event;
+use super::in_flight::gate::{Held, HeldRequest};
+use super::keys::warm_list;
+use super::replies::ReplyTo;
 use crate::key::Key;
 use crate::ring::Token;
 use crate::storage::{Disk, ReadTicket};
 use crate::types::Subkey;
-use crate::wire::{Action, Frame, Payload, PeerMessage, Request};
+use crate::wire::{Action, FailureReason, Frame, List, Payload, PeerMessage, Request};
 
-/// If a message is about a page of anti-entropy, the key after which that begins.
-fn page_start(message: &PeerMessage) -> Option<Option<&Key>> {
+/// The rows that a member's message needs.
+enum Rows<'a> {
+    /// Those of its key, if it has one.
+    Key,
+    /// Those of a page of anti-entropy, which begins after this key.
+    Page(Option<&'a Key>),
+    List(&'a List),
+}
+
+fn rows_of(message: &PeerMessage) -> Rows<'_> {
     match message {
-        PeerMessage::Ask(ask) => Some(ask.after.as_ref()),
-        PeerMessage::Page(page) => Some(page.after.as_ref()),
+        PeerMessage::Ask(ask) => Rows::Page(ask.after.as_ref()),
+        PeerMessage::Page(page) => Rows::Page(page.after.as_ref()),
+        PeerMessage::List(list) => Rows::List(list),
         PeerMessage::Store(_)
         | PeerMessage::KeepHint(_)
         | PeerMessage::Stored
@@ -36,8 +49,25 @@ fn page_start(message: &PeerMessage) -> Option<Option<&Key>> {
         | PeerMessage::Inspected(_)
         | PeerMessage::Count(_)
         | PeerMessage::Counted(_)
-        | PeerMessage::List(_)
-        | PeerMessage::Listed(_) => None,
+        | PeerMessage::Listed(_) => Rows::Key,
+    }
+}
+
+/// The request in an event, and where its reply goes.
+fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
+    match event {
+        Event::Client(origin, frame) => Some((ReplyTo::Client(*origin), &mut frame.message)),
+        Event::Peer(from, frame) => match &mut frame.message {
+            Payload::Request(request) => Some((ReplyTo::Member(*from, frame.request), request)),
+            Payload::WriteBatch(_)
+            | Payload::Peer(_)
+            | Payload::Response(_)
+            | Payload::Relay(_)
+            | Payload::Relayed(_)
+            | Payload::Publish(_)
+            | Payload::Wait(_) => None,
+        },
+        _ => None,
     }
 }
 
@@ -47,6 +77,36 @@ impl<D: Disk> Core<D> {
     pub(super) fn passes_gate(&mut self, token: Token, key: &[u8]) -> bool {
         !self.store.has_index_on_disk()
             || !self.gate.holds_frames(token) && self.store.load_at_once(token, key)
+    }
+
+    /// Holds back a frame at the closed gate of a token.
+    pub(super) fn hold_frame(&mut self, token: Token, event: Event) {
+        let mut event = Box::new(event);
+        let spec = request_in(&mut event).map(|(_, request)| request.spec());
+        let terms = spec.and_then(|it| Some((it.keyed()?.timeout_ms, it.bytes as u64)));
+        let Some((timeout_ms, bytes)) = terms else {
+            return self.gate.hold(token, Held::Frame(event));
+        };
+        let id = self.ids.draw();
+        let deadline = self.now.elapsed + self.config.timeout(timeout_ms);
+        self.gate.requests.insert(id, deadline, bytes, HeldRequest { event, deadline });
+        self.gate.hold(token, Held::Request(id));
+    }
+
+    /// Lets a request that has waited go on with the rest of its timeout, or refuses it if none is
+    /// left. It may have been refused already.
+    pub(super) fn release_request(&mut self, id: u64) {
+        let Some(HeldRequest { mut event, deadline }) = self.gate.requests.take(id) else { return };
+        self.gate.requests.remove(id);
+        let (reply_to, request) = request_in(&mut event).expect("it is a request");
+        let token = Token::of(request.spec().keyed().expect("it has a key").key);
+        match deadline.saturating_sub(self.now.elapsed).as_millis() as u32 {
+            0 => self.refuse(reply_to, token, FailureReason::Overloaded),
+            left_ms => {
+                *request.hop_mut().expect("it has a key").timeout_ms = left_ms;
+                self.gate.released.push_back(event);
+            }
+        }
     }
 
     /// Takes the next frame that has waited, and loads its key.
@@ -96,21 +156,23 @@ impl<D: Disk> Core<D> {
     }
 
     fn gate_of_frame(&mut self, frame: &Frame<Payload>) -> Option<Token> {
-        let page = match &frame.message {
+        let rows = match &frame.message {
             Payload::Request(request) => return self.gate_of_request(request),
             Payload::WriteBatch(batch) => {
                 return self
                     .gate_of_key(&batch.key, batch.deltas.iter().map(|(key, _)| key.clone()));
             }
-            Payload::Peer(message) => page_start(message),
+            Payload::Peer(message) => rows_of(message),
             Payload::Response(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::Publish(_)
-            | Payload::Wait(_) => None,
+            | Payload::Wait(_) => Rows::Key,
         };
-        let Some(after) = page else {
-            return self.gate_of_key(frame.message.spec().key?, std::iter::empty());
+        let after = match rows {
+            Rows::Key => return self.gate_of_key(frame.message.spec().key?, std::iter::empty()),
+            Rows::List(list) => return warm_list(self, frame.request, list),
+            Rows::Page(after) => after,
         };
         let token = frame.slot.first_token();
         if !self.gate.holds_frames(token) && self.may_hold() {
@@ -121,7 +183,7 @@ impl<D: Disk> Core<D> {
     }
 
     /// Beyond this limit the shard waits for the disk itself, which slows down the senders.
-    fn may_hold(&self) -> bool {
+    pub(super) fn may_hold(&self) -> bool {
         self.gate.reads() < self.config.loads_max
     }
 
@@ -147,7 +209,8 @@ impl<D: Disk> Core<D> {
         self.close_gate(token, tickets)
     }
 
-    fn close_gate(&mut self, token: Token, tickets: Vec<ReadTicket>) -> Option<Token> {
+    /// Closes the gate of a token until these reads have finished. Returns the token if there are any.
+    pub(super) fn close_gate(&mut self, token: Token, tickets: Vec<ReadTicket>) -> Option<Token> {
         tickets.iter().for_each(|ticket| self.gate.close_for(token, *ticket));
         (!tickets.is_empty()).then_some(token)
     }

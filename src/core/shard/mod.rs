@@ -123,7 +123,7 @@ pub use config::ShardConfig;
 pub use event::{Effect, Event, FeedPart, Gathered, Now, Origin};
 pub use fast_path::Sender;
 pub use feed::merge_changes;
-pub use keys::merge_pages;
+pub use keys::{merge_pages, merge_sorted_pages};
 pub use metrics::Metrics;
 pub use send_buffer::{SendBuffer, To};
 
@@ -344,6 +344,16 @@ impl<D: Disk> Shard<D> {
     /// The memory that the keys take, and the memory that they may take, in bytes.
     pub fn key_memory(&self) -> (u64, u64) {
         (self.core.store.memory(), self.core.config.key_memory_max)
+    }
+
+    /// The size and the counts of the key cache.
+    pub fn key_cache(&self) -> crate::wire::KeyCacheInfo {
+        let stats = self.core.store.index_stats();
+        crate::wire::KeyCacheInfo {
+            bytes: self.core.store.memory(),
+            hits: stats.hits,
+            misses: stats.misses,
+        }
     }
 
     /// The feed's journal for the next process, if one is kept. No event may follow.

@@ -39,6 +39,7 @@ macro_rules! each_list {
             $shard.forwards.waiting.$method($($argument),*),
             $shard.gathers.waiting.$method($($argument),*),
             $shard.lists.waiting.$method($($argument),*),
+            $shard.core.gate.requests.$method($($argument),*),
             $shard.hints.deliveries.$method($($argument),*),
             $shard.anti_entropy.exchanges.$method($($argument),*),
             $shard.scrub.repairs.$method($($argument),*),
@@ -59,7 +60,7 @@ impl<D: Disk> Shard<D> {
         }
         self.core.now = now;
         if let Some(token) = self.core.gate_of(&event) {
-            return self.core.gate.hold(token, Held::Frame(Box::new(event)));
+            return self.core.hold_frame(token, event);
         }
         match event {
             Event::View(view) => self.on_view(view),
@@ -100,6 +101,8 @@ impl<D: Disk> Shard<D> {
     fn resume(&mut self, held: Held) {
         match held {
             Held::Group(id) => self.coordinator().on_gate_open(id),
+            Held::List(id) => self.lists.on_gate_open(&mut self.core, &self.hints, id),
+            Held::Request(id) => self.core.release_request(id),
             Held::Frame(event) => self.core.gate.released.push_back(event),
         }
         self.run_ready();
@@ -432,6 +435,8 @@ impl<D: Disk> Shard<D> {
             self.coordinator().on_held_timer(id, held);
         } else if let Some(queued) = self.commands.queued_writes.take(id) {
             self.coordinator().on_queued_write_timer(id, queued);
+        } else if core.gate.requests.has(id) {
+            core.release_request(id);
         } else {
             scheduling_fault("a request with a timer is in none of the waiting lists");
             each_list!(self.remove(id));

@@ -3,10 +3,13 @@
 //! They travel as MessagePack with named fields, in frames of the kind
 //! [`Kind::Cluster`](super::Kind::Cluster). Not here: how a change is decided (`control`).
 
+use std::iter::Sum;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ChangePage, ChangePlan, ChangeQuery, ChangeSet, KeyQuery, PlacementInfo, TypedKeyPage,
+    ChangePage, ChangePlan, ChangeQuery, ChangeSet, KeyBounds, KeyQuery, PlacementInfo,
+    TypedKeyPage,
 };
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
@@ -33,6 +36,16 @@ pub enum ClusterRequest {
     Keys(KeyQuery),
     /// Asks which keys have changed since a cursor. The response is a [`ClusterAnswer::Changes`].
     Changes(ChangeQuery),
+    /// Lists a range of keys in byte order. The response is a [`ClusterAnswer::Keys`]. Since
+    /// protocol 8.
+    SortedKeys {
+        /// The page. Its cursor is that of a sorted list.
+        query: KeyQuery,
+        /// The range in each bucket.
+        bounds: KeyBounds,
+    },
+    /// Shows the node's key cache. The response is a [`ClusterAnswer::KeyCache`]. Since protocol 8.
+    KeyCache,
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -46,6 +59,38 @@ pub enum ClusterAnswer {
     Keys(TypedKeyPage),
     /// The answer to [`ClusterRequest::Changes`].
     Changes(ChangePage),
+    /// The answer to [`ClusterRequest::KeyCache`].
+    KeyCache(KeyCacheInfo),
+}
+
+/// The key cache of one node, with its counts since the node started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyCacheInfo {
+    /// The memory in use, in bytes.
+    pub bytes: u64,
+    /// The key lookups that the cache has answered.
+    pub hits: u64,
+    /// The key lookups that have read the index files.
+    pub misses: u64,
+}
+
+impl Sum for KeyCacheInfo {
+    fn sum<I: Iterator<Item = Self>>(shards: I) -> Self {
+        shards.fold(KeyCacheInfo::default(), |sum, one| KeyCacheInfo {
+            bytes: sum.bytes + one.bytes,
+            hits: sum.hits + one.hits,
+            misses: sum.misses + one.misses,
+        })
+    }
+}
+
+impl KeyCacheInfo {
+    /// The share of the lookups that the cache has answered, from 0 to 1; `None` before the first.
+    pub fn hit_rate(&self) -> Option<f64> {
+        let lookups = self.hits as f64 + self.misses as f64;
+        (lookups > 0.0).then(|| self.hits as f64 / lookups)
+    }
 }
 
 /// The bucket policies in the ring of the node that answers.

@@ -1,7 +1,7 @@
 //! Lists of keys: pages for clients, and the parts that members send each other.
 //!
 //! Keys are listed in the order of the ring: by token, then by bucket and key. That order is the
-//! same at every node, so any node can continue a listing.
+//! same at every node, so any node can continue a listing. `key_range` has lists in byte order.
 //!
 //! Invariant: all keys of one token are on one page, so a token is enough as a cursor. Finding
 //! three keys that share a token takes about 2^43 hashes, so this makes no page long.
@@ -9,6 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::question::serde_bytes_vec;
+use super::{ListedNames, Selection};
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -111,6 +112,9 @@ pub struct List {
     /// earlier release, the member uses its own clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began_ms: Option<u64>,
+    /// For a step of a sorted page, what is wanted in place of all keys of the tokens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<Selection>,
 }
 
 /// The keys of one replica, and its clocks: enough to tell which keys a read of several replicas
@@ -123,6 +127,8 @@ pub struct Listed {
     /// The slots of which the member is a replica or has hints, in ascending order. Empty slots are
     /// left out, and so are those that a sparse list does not need.
     pub slots: Vec<ListedSlot>,
+    /// The names, if they were asked for. The slots are then only those that do not count.
+    pub names: Option<ListedNames>,
 }
 
 /// The listed part of one slot at one replica.

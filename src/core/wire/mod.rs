@@ -34,6 +34,7 @@ pub mod gossip;
 mod handshake;
 mod heartbeat;
 mod journal;
+mod key_range;
 mod keys;
 mod kind;
 mod lease;
@@ -67,7 +68,7 @@ mod write;
 pub(crate) use batch::RECORD_BYTES;
 pub use batch::WriteBatch;
 pub use change_set::ChangeSet;
-pub use cluster::{ClusterAnswer, ClusterRequest, PolicyList};
+pub use cluster::{ClusterAnswer, ClusterRequest, KeyCacheInfo, PolicyList};
 pub use codec::{Content, decode, encode, encode_for, split};
 pub(crate) use commands::MEMBER_OVERHEAD;
 pub use commands::{
@@ -87,6 +88,8 @@ pub use frame::{
 pub use handshake::*;
 pub use heartbeat::HEARTBEAT_ID;
 pub use journal::{Gap, JournalPage, JournalPosition, JournalStart, ReadJournal, WaitMessage};
+pub(crate) use key_range::Place;
+pub use key_range::{KeyBounds, ListedNames, NameRange, Selection};
 pub use keys::*;
 pub use kind::{ExchangeRole, FLAG_DIGEST, FLAG_FORWARDED, FLAG_OVERWRITES, Kind, Way};
 pub use lease::{LeaseCommand, LeaseInfo, StoredLease};

@@ -209,6 +209,12 @@ impl Request {
             Request::Cluster(ClusterRequest::Keys(_)) => {
                 Some(protocol(Feature::Types.protocol(), "list keys with their types"))
             }
+            Request::Cluster(ClusterRequest::SortedKeys { .. }) => {
+                Some(switch(Feature::SortedKeys, "list keys in byte order"))
+            }
+            Request::Cluster(ClusterRequest::KeyCache) => {
+                Some(protocol(Feature::SortedKeys.protocol(), "show its key cache"))
+            }
             Request::Cluster(ClusterRequest::Changes(_)) => {
                 Some(switch(Feature::Serial, "report the changes of keys"))
             }
@@ -355,10 +361,10 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
         ClusterRequest::Policies | ClusterRequest::Plan(ChangeSet { copies: Some(_), .. }) => {
             (RequiredRole::Read, Scope::AllBuckets, SideEffect::None)
         }
-        ClusterRequest::Plan(_) | ClusterRequest::Placement => {
+        ClusterRequest::Plan(_) | ClusterRequest::Placement | ClusterRequest::KeyCache => {
             (RequiredRole::Read, Scope::Cluster, SideEffect::None)
         }
-        ClusterRequest::Keys(query) => {
+        ClusterRequest::Keys(query) | ClusterRequest::SortedKeys { query, .. } => {
             let scope = query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);
             (RequiredRole::Read, scope, SideEffect::None)
         }

@@ -163,7 +163,9 @@ pub(in crate::server) fn audit(
             ClusterRequest::Policies
             | ClusterRequest::Plan(_)
             | ClusterRequest::Placement
+            | ClusterRequest::KeyCache
             | ClusterRequest::Keys(_)
+            | ClusterRequest::SortedKeys { .. }
             | ClusterRequest::Changes(_),
         ) => return,
     };

@@ -474,7 +474,13 @@ impl ControlLoop {
                 let answer = ClusterAnswer::Placement(self.control.placement());
                 self.reply(origin, Response::ClusterAnswer(answer));
             }
-            ClusterRequest::Keys(_) | ClusterRequest::Changes(_) => {
+            ClusterRequest::KeyCache => {
+                let cache = self.context.drivers.iter().map(|it| it.stats().key_cache).sum();
+                self.reply(origin, Response::ClusterAnswer(ClusterAnswer::KeyCache(cache)));
+            }
+            ClusterRequest::Keys(_)
+            | ClusterRequest::SortedKeys { .. }
+            | ClusterRequest::Changes(_) => {
                 log::error!("a request for the shards has reached the control machine");
                 self.reply(origin, self.no_ring());
             }

@@ -196,6 +196,7 @@ impl<D: Disk> Driver<D> {
             log,
             frames: self.shard.request_frames(),
             keys_full: self.shard.refuses_new_keys(),
+            key_cache: self.shard.key_cache(),
         });
     }
 

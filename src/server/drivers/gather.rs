@@ -11,7 +11,7 @@ use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
 use crate::shard::event::{Event, Gathered, Origin};
 use crate::storage::{Disk, free_bytes};
-use crate::wire::{FailureReason, LogStats, Question, Request, Response};
+use crate::wire::{FailureReason, LogStats, Request, Response};
 
 /// The deadline of a question. Shards answer sooner even when other members do not, so only a stuck
 /// node reaches it.
@@ -19,12 +19,12 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<D: Disk> Driver<D> {
     /// Asks all shards of this node, and afterwards the control machine if the answer needs it.
-    pub(in crate::server) fn gather(&mut self, reply_to: Origin, question: Question, parts: Parts) {
+    pub(in crate::server) fn gather(&mut self, reply_to: Origin, request: Request, parts: Parts) {
         let (due, missing) = (self.now.elapsed + GATHER_TIMEOUT, usize::from(self.shards));
-        let id = self.gathers.begin(reply_to, due, missing, parts, &question);
+        let id = self.gathers.begin(reply_to, due, missing, parts);
         let origin =
             Origin { driver: self.context.number, connection: GATHER_CONNECTION, request: id };
-        let frame = frame_of(id, Request::Question(question));
+        let frame = frame_of(id, request);
         let others = (0..).zip(self.context.drivers.iter());
         let others = others.filter(|(number, _)| *number != self.context.number);
         let busy = others.filter(|(_, driver)| !driver.request(origin, frame.clone())).count();

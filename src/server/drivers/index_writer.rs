@@ -42,7 +42,7 @@ impl IndexWriter {
     /// Lets the index have files once the cluster has switched protocols. Until then the directory
     /// must stay readable for the previous release.
     pub(super) fn on_view<D: Disk>(&self, store: &mut Store<D>, view: &View) {
-        if view.ring.has(Feature::Coordinator)
+        if view.ring.has(Feature::SortedKeys)
             && let Err(error) = store.move_index_to_disk()
         {
             log::error!("shard {}: the index stays in memory for now: {error}", self.shard);

@@ -15,7 +15,7 @@ use crate::http::route::Health;
 use crate::http::{FullResponse, respond, text};
 use crate::key::Key;
 use crate::render::paint::Paint;
-use crate::render::status_text;
+use crate::render::{StatusDetails, status_text};
 use crate::rt;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::queues::inbox::Completion;
@@ -181,7 +181,8 @@ async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse
 /// The page of `GET /`: this node's name, the cluster's status, and the other paths.
 pub(super) async fn front(context: &RequestContext) -> Result<FullResponse, Problem> {
     let (status, placement) = (status(context).await?, placement(context).await?);
-    let status = status_text(&status, placement.as_ref(), WIDTH, Paint::Plain);
+    let details = StatusDetails { placement: placement.as_ref(), key_cache: None };
+    let status = status_text(&status, details, WIDTH, Paint::Plain);
     let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());
     let node = if *name == addr.to_string() { name.clone() } else { format!("{name} ({addr})") };
     Ok(text(format!("ringdove {version}, node {node}\n\n{status}{PATHS}")))

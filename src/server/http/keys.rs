@@ -15,26 +15,27 @@ use serde::Serialize;
 use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
 use crate::http::reads;
-use crate::wire::{ClusterAnswer, ClusterRequest, KeyQuery, Request, Response, TypedKeyPage};
+use crate::wire::{ClusterAnswer, KeyBounds, KeyQuery, Request, Response, TypedKeyPage};
 
 /// After this time the keys found so far are returned.
 const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
 /// How many keys are asked for at a time while buckets are counted.
 const COUNTED_KEYS_PER_PAGE: u32 = 5_000;
 
-/// The keys that a client asks for, from as many pages as it takes.
+/// The keys that a client asks for, from as many pages as it takes. With bounds they are sorted.
 pub(super) async fn list(
     context: &RequestContext,
     asked: KeyQuery,
+    bounds: Option<KeyBounds>,
 ) -> Result<TypedKeyPage, Problem> {
     let began = Instant::now();
-    let mut list = page(context, asked.clone()).await?;
+    let mut list = page(context, asked.clone().into_request(bounds.clone())).await?;
     while began.elapsed() < LIST_TIME_BUDGET
         && let Some(rest) = reads::next_page(&asked, &list)
     {
         // The keys so far are a valid page, too. If the problem lasts, the client sees it when it
         // asks for the next page.
-        let Ok(more) = page(context, rest).await else { break };
+        let Ok(more) = page(context, rest.into_request(bounds.clone())).await else { break };
         list.append(more);
     }
     Ok(list)
@@ -57,8 +58,10 @@ pub(super) async fn buckets(
     after: String,
 ) -> Result<BucketCounts, Problem> {
     let began = Instant::now();
-    let asked =
-        |after| KeyQuery { bucket: None, prefix: Vec::new(), after, limit: COUNTED_KEYS_PER_PAGE };
+    let asked = |after| {
+        KeyQuery { bucket: None, prefix: Vec::new(), after, limit: COUNTED_KEYS_PER_PAGE }
+            .into_request(None)
+    };
     let mut counts = BucketCounts::default();
     let mut keys = page(context, asked(after)).await?;
     loop {
@@ -76,8 +79,8 @@ pub(super) async fn buckets(
     }
 }
 
-async fn page(context: &RequestContext, asked: KeyQuery) -> Result<TypedKeyPage, Problem> {
-    match ask(context, Request::Cluster(ClusterRequest::Keys(asked))).await {
+async fn page(context: &RequestContext, request: Request) -> Result<TypedKeyPage, Problem> {
+    match ask(context, request).await {
         Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => Ok(page),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),

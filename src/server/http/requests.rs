@@ -27,7 +27,7 @@ use crate::http::{
     renewals, ring_changes,
 };
 use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::render::{self, Volume};
+use crate::render::{self, StatusDetails, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::state::context::NodeContext;
 use crate::server::state::http_state::Reservation;
@@ -213,7 +213,9 @@ async fn handle_route(
             Ok(json(openapi::document()))
         }
         Route::Bucket(bucket) => {
-            let list = keys::list(context, reads::keys(bucket, query)?).await?;
+            let mut query = query;
+            let bounds = reads::key_bounds(&mut query)?;
+            let list = keys::list(context, reads::keys(bucket, query)?, bounds).await?;
             Ok(json(render::key_page_json(&list)))
         }
     }
@@ -346,7 +348,10 @@ async fn cluster(
     let body: Bytes = match question(context, asked).await? {
         Answer::Siblings(list) => return Ok(reads::siblings(&list)),
         Answer::Status(status) => {
-            render::json_with_placement(&status, placement(context).await?.as_ref()).into()
+            let placement = placement(context).await?;
+            let key_cache = Some(context.drivers.iter().map(|it| it.stats().key_cache).sum());
+            render::status_json(&status, StatusDetails { placement: placement.as_ref(), key_cache })
+                .into()
         }
         Answer::Members(members) => {
             render::members_json(&members, placement(context).await?.as_ref()).into()

@@ -34,7 +34,7 @@ use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
 use crate::shard::event::{FeedPart, Gathered, Origin};
 use crate::storage::{Batch, ReadTicket, SegmentJobResult};
-use crate::wire::{Frame, HintStats, LogStats, Publish, Question, Request, Response};
+use crate::wire::{Frame, HintStats, KeyCacheInfo, LogStats, Publish, Request, Response};
 
 /// The most requests from other drivers that may be queued for this one.
 const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
@@ -46,7 +46,7 @@ pub(in crate::server) enum Completion {
     Reply(Origin, Box<Frame<Response>>),
     /// A question from the local client that goes to all shards.
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP front asks one"))]
-    Gather(Origin, Box<(Question, Parts)>),
+    Gather(Origin, Box<(Request, Parts)>),
     /// All batches up to this one are durable.
     Synced(Batch),
     /// An fsync failed.
@@ -175,6 +175,7 @@ pub(in crate::server) struct ShardStats {
     pub(in crate::server) frames: u64,
     /// Whether the shard has no memory for new keys.
     pub(in crate::server) keys_full: bool,
+    pub(in crate::server) key_cache: KeyCacheInfo,
 }
 
 #[derive(Debug)]
@@ -364,7 +365,7 @@ mod tests {
         let (_poll, waker) = crate::server::drivers::driver::poll().expect("a poll");
         let (mailbox, mut inbox) = inbox(waker, Arc::default());
         let origin = Origin { driver: 0, connection: 0, request: 0 };
-        let question = Request::Question(Question::Status);
+        let question = Request::Question(crate::wire::Question::Status);
         mailbox.complete(Completion::Synced(Batch(1)));
         assert!(matches!(inbox.next(), Some(InboxItem::Completion(Completion::Synced(_)))));
         // The driver is still reading when a view is published and a client is admitted.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::ring::{MemberNumber, Ring};
 use crate::shard::event::{Gathered, Origin};
-use crate::shard::merge_pages;
+use crate::shard::{merge_pages, merge_sorted_pages};
 use crate::wire::{
     Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
     Response, SiblingInfo, SiblingList, Status, TypedKeyPage,
@@ -65,11 +65,13 @@ impl Gathers {
         deadline: Duration,
         missing: usize,
         parts: Parts,
-        question: &Question,
     ) -> u64 {
         self.last += 1;
-        let of_shards = matches!(parts, Parts::Siblings { .. } | Parts::Keys { .. });
-        let control_question = (!of_shards).then(|| question.clone());
+        let control_question = match parts {
+            Parts::Status { .. } => Some(Question::Status),
+            Parts::Doctor { .. } => Some(Question::Doctor),
+            Parts::Siblings { .. } | Parts::Keys { .. } => None,
+        };
         self.open
             .insert(self.last, Gather { reply_to, deadline, missing, parts, control_question });
         self.last
@@ -131,13 +133,24 @@ impl Gather {
     }
 }
 
+/// The kind of page that a client has asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::server) enum PageForm {
+    /// In token order, without the types of the keys.
+    Plain,
+    /// In token order.
+    Typed,
+    /// In byte order.
+    Sorted,
+}
+
 /// The parts of an answer that have arrived.
 #[derive(Debug)]
 pub(in crate::server) enum Parts {
     /// Keys with siblings.
     Siblings { limit: u32, list: SiblingList, lines: BTreeSet<SiblingInfo> },
-    /// Pages of keys, and whether the client has asked for their types.
-    Keys { limit: u32, is_typed: bool, pages: Vec<TypedKeyPage> },
+    /// Pages of keys.
+    Keys { limit: u32, form: PageForm, pages: Vec<TypedKeyPage> },
     /// The status from the control machine, and the sums over the shards.
     Status { status: Option<Box<Status>>, sum: Gathered },
     /// Problems that the control thread finds, and members that are catching up.
@@ -151,8 +164,8 @@ impl Parts {
     }
 
     /// No pages of keys yet.
-    pub(in crate::server) fn keys(limit: u32, is_typed: bool) -> Self {
-        Parts::Keys { limit, is_typed, pages: Vec::new() }
+    pub(in crate::server) fn keys(limit: u32, form: PageForm) -> Self {
+        Parts::Keys { limit, form, pages: Vec::new() }
     }
 
     /// An empty status.
@@ -233,9 +246,10 @@ impl Parts {
                 list.missing.dedup();
                 Answer::Siblings(list)
             }
-            Parts::Keys { limit, is_typed, pages } => {
-                let page = merge_pages(pages, limit);
-                if is_typed {
+            Parts::Keys { limit, form, pages } => {
+                let merge = if form == PageForm::Sorted { merge_sorted_pages } else { merge_pages };
+                let page = merge(pages, limit);
+                if form != PageForm::Plain {
                     return Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page)));
                 }
                 Answer::Keys(page.into())

@@ -3,7 +3,7 @@
 //! Invariant: no field that a client could get wrong is trusted. The slot and the ring token are
 //! computed from the key, and only a node may mark a request as forwarded.
 
-use super::gathers::Parts;
+use super::gathers::{PageForm, Parts};
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
 use crate::wire::{
@@ -18,7 +18,7 @@ pub(in crate::server) enum Destination {
     /// waits for a change, and must be ended when its client has gone.
     Wait(Frame<Request>),
     /// To all shards of this node. Their parts are merged into the answer.
-    Shards(Question, Parts),
+    Shards(Request, Parts),
     /// To the control machine.
     Control(ControlRequest),
 }
@@ -57,22 +57,27 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
         }
         Request::Question(question) => question,
         Request::Cluster(ClusterRequest::Keys(query)) => {
-            let parts = Parts::keys(query.limit, true);
-            return Ok(Destination::Shards(query.into(), parts));
+            let parts = Parts::keys(query.limit, PageForm::Typed);
+            return Ok(Destination::Shards(Request::Question(query.into()), parts));
+        }
+        Request::Cluster(ClusterRequest::SortedKeys { ref query, .. }) => {
+            let parts = Parts::keys(query.limit, PageForm::Sorted);
+            return Ok(Destination::Shards(request, parts));
         }
         Request::Cluster(ClusterRequest::Changes(_)) => return Ok(to_key(Token(0), request)),
         Request::Cluster(request) => {
             return Ok(Destination::Control(ControlRequest::Cluster(request)));
         }
     };
+    let to_shards = |question, parts| Destination::Shards(Request::Question(question), parts);
     Ok(match question {
         Question::Explain { ref bucket, ref key } => {
             to_key(Token::of(&Key::new(bucket, key)?), Request::Question(question))
         }
-        Question::Siblings { limit, .. } => Destination::Shards(question, Parts::siblings(limit)),
-        Question::Keys { limit, .. } => Destination::Shards(question, Parts::keys(limit, false)),
-        Question::Status => Destination::Shards(question, Parts::status()),
-        Question::Doctor => Destination::Shards(question, Parts::doctor()),
+        Question::Siblings { limit, .. } => to_shards(question, Parts::siblings(limit)),
+        Question::Keys { limit, .. } => to_shards(question, Parts::keys(limit, PageForm::Plain)),
+        Question::Status => to_shards(question, Parts::status()),
+        Question::Doctor => to_shards(question, Parts::doctor()),
         Question::Members
         | Question::Ring
         | Question::Plan { .. }

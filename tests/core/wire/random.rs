@@ -10,7 +10,7 @@ use ringdove::causality::{
 };
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, MemberNumber, SLOTS, Slot, Token};
-use ringdove::wire::{self, *};
+use ringdove::wire::{self, KeyBounds, ListedNames, NameRange, Selection, *};
 
 use super::{Spoken, read};
 
@@ -353,8 +353,16 @@ fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
     );
     let wanted_keys = (option::of("[a-z]{1,9}"), vec(any::<u8>(), 0..9))
         .prop_map(|(bucket, prefix)| KeyFilter { bucket, prefix });
-    let list = (any::<[u16; 2]>(), any::<[u64; 2]>(), wanted_keys, any::<[u32; 2]>()).prop_map(
-        |([class, classes], [from, through], wanted, [limit, bytes])| List {
+    let name = || vec(any::<u8>(), 1..9);
+    let selection = option::of(prop_oneof![
+        vec(key(), 0..4).prop_map(Selection::Keys),
+        (name(), name(), name()).prop_map(|(from, start, end)| Selection::Names(NameRange {
+            from,
+            bounds: KeyBounds::new(start, end)
+        })),
+    ]);
+    let list = (any::<[u16; 2]>(), any::<[u64; 2]>(), wanted_keys, any::<[u32; 2]>(), selection)
+        .prop_map(|([class, classes], [from, through], wanted, [limit, bytes], selection)| List {
             class,
             classes,
             from: Token(from),
@@ -364,8 +372,8 @@ fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
             bytes,
             is_sparse: limit % 2 == 0,
             began_ms: (limit % 3 == 0).then_some(limit.into()),
-        },
-    );
+            selection,
+        });
     let listed_slot =
         (slot(), any::<bool>(), set(), vec(dot(), 0..3), vec((key(), entry(Just(()))), 0..4))
             .prop_map(|(slot, counts, clock, expired, keys)| ListedSlot {
@@ -375,8 +383,10 @@ fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
                 expired,
                 keys,
             });
-    let listed = (any::<u64>(), vec(listed_slot, 0..4))
-        .prop_map(|(through, slots)| Listed { through: Token(through), slots });
+    let names =
+        (vec(key(), 0..4), option::of(name())).prop_map(|(keys, next)| ListedNames { keys, next });
+    let listed = (any::<u64>(), vec(listed_slot, 0..4), option::of(names))
+        .prop_map(|(through, slots, names)| Listed { through: Token(through), slots, names });
     prop_oneof![
         list.prop_map(PeerMessage::List),
         listed.prop_map(PeerMessage::Listed),

@@ -135,6 +135,8 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ManifestSynced, "a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log"),
     (Rule::RunTombstones, "a_removed_key_stays_removed_when_only_the_newer_runs_are_merged"),
     (Rule::ResetHidesRows, "the_rows_of_a_slot_that_was_reset_stay_hidden"),
+    (Rule::NamesHaveNoSlot, "the_names_outlast_a_reset_of_the_first_slot"),
+    (Rule::OldKeysNamed, "keys_from_before_the_files_get_their_names"),
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
@@ -268,6 +270,10 @@ pub(crate) const INDEX: &[Rule] = &[
     Rule::RunTombstones,
     Rule::ResetHidesRows,
     Rule::OldDotsScanned,
+    Rule::NamesEndTogether,
+    Rule::NameOfAnyEntry,
+    Rule::NamesHaveNoSlot,
+    Rule::OldKeysNamed,
 ];
 
 /// The rules of watches and of the feed.
@@ -303,6 +309,7 @@ const RARELY_NEEDED: &[Rule] = &[
     Rule::ManifestSynced,
     Rule::RunTombstones,
     Rule::ResetHidesRows,
+    Rule::NamesHaveNoSlot,
 ];
 
 /// Histories of the ring register are short, so its rules get this many times as many runs.
@@ -344,9 +351,13 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if ACTOR_GC.contains(&rule) => Profile::Closings,
         _ if MOVES.contains(&rule) => Profile::Ring,
         _ if RENEWALS.contains(&rule) => Profile::Renewals,
-        _ if TYPES.contains(&rule) || rule == Rule::OldDotsScanned => Profile::Types,
+        _ if TYPES.contains(&rule)
+            || matches!(rule, Rule::OldDotsScanned | Rule::NameOfAnyEntry) =>
+        {
+            Profile::Types
+        }
         _ if SERIAL.contains(&rule) => Profile::Serial,
-        _ if ALL_FEATURES.contains(&rule) => Profile::All,
+        _ if ALL_FEATURES.contains(&rule) || rule == Rule::NamesEndTogether => Profile::All,
         _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if ZONES.contains(&rule) => Profile::Zones,

@@ -7,19 +7,20 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufRead, BufWriter, IsTerminal, Seek, Write};
 
-use crate::cli::args::{Common, DeleteArgs, Format};
+use crate::cli::args::{BoundArgs, Common, DeleteArgs, Format, KeyEncoding};
 use crate::cli::bulk::{self, LineSource};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::key_pages::{KeyPages, PAGE_KEYS, no_space, progress};
+use crate::cli::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress};
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::words::count;
 use crate::key::Key;
 use crate::shell;
+use crate::wire::KeyBounds;
 
-/// Deletes all keys of a bucket that begin with `prefix`.
+/// Deletes all keys of a bucket that begin with `prefix`, within the bounds that the arguments name.
 pub(crate) async fn delete_prefix(
     common: &Common,
     args: &DeleteArgs,
@@ -28,7 +29,9 @@ pub(crate) async fn delete_prefix(
 ) -> Result<Exit, CliError> {
     let bucket = args.bucket.name();
     Key::new(bucket, b"k")?;
-    if prefix.is_empty() {
+    let bounds = BoundArgs { start: args.start.clone(), end: args.end.clone() };
+    let bounds = bounds_of(&bounds, KeyEncoding { key_base64: false })?;
+    if prefix.is_empty() && bounds == KeyBounds::default() {
         // The lines name their bucket, but RINGDOVE_BUCKET would replace it.
         let bucket = shell::option("-b", bucket);
         return Err(CliError::usage(
@@ -39,16 +42,26 @@ pub(crate) async fn delete_prefix(
         ));
     }
     let client = connect(common).await?;
-    let (bytes, from) = (prefix.as_encoded_bytes().to_vec(), String::new());
-    let mut pages = KeyPages::new(&client, Some(bucket.to_owned()), bytes, from)?;
+    let range = KeyRange {
+        bucket: Some(bucket.to_owned()),
+        prefix: prefix.as_encoded_bytes().to_vec(),
+        bounds,
+    };
+    let mut pages = KeyPages::new(&client, range.clone(), String::new())?;
     let (keys, found) = collect(&mut pages, output).await?;
     if found > 0 && !args.yes {
-        let found = format!(
-            "{} in bucket {bucket} with the prefix {}",
-            count(found, "key", "keys"),
-            shell::quote(prefix.as_encoded_bytes())
-        );
-        confirm(&found, output)?;
+        let parts = [
+            ("with the prefix", &range.prefix),
+            ("from", &range.bounds.start),
+            ("before", &range.bounds.end),
+        ];
+        let parts = parts.into_iter().filter(|(_, key)| !key.is_empty());
+        let parts =
+            Vec::from_iter(parts.map(|(words, key)| format!("{words} {}", shell::quote(key))));
+        confirm(
+            &format!("{} in bucket {bucket} {}", count(found, "key", "keys"), parts.join(" ")),
+            output,
+        )?;
     }
     let exit = bulk::delete(common, args, LineSource::Listed(Box::new(keys)), output).await?;
     pages.check("all keys that were found are deleted, as counted above")?;
@@ -60,7 +73,7 @@ async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), C
     let file = tempfile::tempfile().map_err(|error| no_space(&error))?;
     let (mut file, mut found, bar) = (BufWriter::new(file), 0, progress(output));
     while let Some(keys) = pages.next(PAGE_KEYS).await? {
-        bar.set_position(pages.done());
+        bar.inc(keys.len() as u64);
         for line in &keys {
             file.write_all(render::key_json(line).as_bytes()).map_err(|error| no_space(&error))?;
         }

@@ -1,24 +1,27 @@
 //! `keys`: lists the keys of a bucket, or of all buckets.
 //!
-//! Nodes list keys in the order of the ring, a page at a time. This command sorts them.
+//! Nodes list keys in byte order, a page at a time. Until a cluster has completed its upgrade they
+//! list in token order, and this command sorts them.
 //!
 //! Invariant: memory does not grow with the number of keys. If a list may lack keys, the command
 //! says so and ends with a distinct exit code.
 
 mod sorter;
 
+use indicatif::ProgressBar;
+
 use self::sorter::Sorter;
 use crate::cli::args::{Common, Format, KeysArgs};
 use crate::cli::connection::{connect, key_bytes};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::key_pages::{KeyPages, PAGE_KEYS, no_space, progress};
+use crate::cli::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress};
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::words::count;
 use crate::key::Key;
 use crate::shell;
-use crate::wire::TypedKey;
+use crate::wire::{KeyBounds, TypedKey};
 
 /// Prints the keys of a bucket, or of all buckets.
 pub(crate) async fn keys(
@@ -30,13 +33,30 @@ pub(crate) async fn keys(
     if let Some(bucket) = &bucket {
         Key::new(bucket, b"k")?;
     }
+    match args.from.as_ref().map(|cursor| cursor.parse::<u64>().is_ok()) {
+        Some(true) if !args.unsorted => {
+            return Err(CliError::usage(
+                "this cursor works only with --unsorted",
+                "add --unsorted",
+            ));
+        }
+        Some(false) if args.unsorted => {
+            return Err(CliError::usage("this cursor is of a sorted list", "leave out --unsorted"));
+        }
+        _ => {}
+    }
+    let mut bounds = bounds_of(&args.bounds, args.encoding)?;
+    if let Some(after) = &args.after {
+        let next = [key_bytes(args.encoding, after.as_encoded_bytes())?, vec![0]].concat();
+        bounds = KeyBounds::new(bounds.start.max(next), bounds.end);
+    }
     let client = connect(common).await?;
-    let prefix = args.prefix.as_encoded_bytes().to_vec();
-    let from = args.from.map_or_else(String::new, |from| from.to_string());
-    let mut pages = KeyPages::new(&client, bucket, prefix, from)?;
+    let range = KeyRange { bucket, prefix: args.prefix.as_encoded_bytes().to_vec(), bounds };
+    let mut pages = KeyPages::new(&client, range, args.from.clone().unwrap_or_default())?;
     // Lines without a bucket would not tell keys of two buckets apart.
     let mut printer = Printer { json: args.all_buckets || output.format == Format::Json, odd: 0 };
     if args.unsorted {
+        pages = pages.unsorted();
         unsorted(&mut pages, args.most, &mut printer, output).await?;
     } else {
         sorted(&mut pages, args, &mut printer, output).await?;
@@ -59,12 +79,7 @@ async fn unsorted(
     let mut left = most.unwrap_or(u64::MAX);
     while left > 0 && !output.is_closed() {
         let limit = left.min(PAGE_KEYS.into()) as u32;
-        let page = pages.next(limit).await.map_err(|mut error| {
-            if let Some(cursor) = pages.cursor() {
-                error.next.push_str(&format!("\nto continue the list, add --from {cursor}"));
-            }
-            error
-        })?;
+        let page = pages.next(limit).await.map_err(|error| with_cursor(error, pages))?;
         let Some(keys) = page else { return Ok(()) };
         left = left.saturating_sub(keys.len() as u64);
         keys.iter().for_each(|line| printer.print(line, output));
@@ -76,7 +91,7 @@ async fn unsorted(
     Ok(())
 }
 
-/// Prints keys sorted by bucket and key, once all pages have arrived.
+/// Prints keys sorted by bucket and key.
 async fn sorted(
     pages: &mut KeyPages,
     args: &KeysArgs,
@@ -84,36 +99,76 @@ async fn sorted(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let most = args.most.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
-    // One extra key shows whether the limit cut the list short.
+    let mut first = FirstKeys { left: most, last: None, has_ended: false, printer };
+    // One extra key shows whether the limit cuts the list short.
     let mut sorter = Sorter::new(most.saturating_add(1));
-    let after = args.after.as_ref().map(|after| key_bytes(args.encoding, after.as_encoded_bytes()));
-    let after = after.transpose()?;
-    let bar = progress(output);
-    while let Some(keys) = pages.next(PAGE_KEYS).await? {
-        bar.set_position(pages.done());
-        let wanted = |line: &TypedKey| after.as_ref().is_none_or(|after| line.info.key > *after);
-        for line in keys.into_iter().filter(wanted) {
-            sorter.add(line).map_err(|error| no_space(&error))?;
+    let mut bar = None;
+    while !first.has_ended {
+        let wanted = if pages.is_sorted() { first.left.saturating_add(1) } else { usize::MAX };
+        let page = pages.next(wanted.min(PAGE_KEYS as usize) as u32).await;
+        let is_resumable = pages.is_sorted() && first.last.is_some();
+        let page =
+            page.map_err(|error| if is_resumable { with_cursor(error, pages) } else { error });
+        let Some(keys) = page? else { break };
+        if pages.is_sorted() {
+            keys.into_iter().for_each(|line| first.print(line, args, output));
+            output.flush();
+        } else {
+            bar.get_or_insert_with(|| progress(output)).inc(keys.len() as u64);
+            keys.into_iter()
+                .try_for_each(|line| sorter.add(line))
+                .map_err(|error| no_space(&error))?;
         }
     }
-    bar.finish_and_clear();
-    let mut last = None;
-    for (at, line) in sorter.sorted().map_err(|error| no_space(&error))?.enumerate() {
-        let line = line.map_err(|error| no_space(&error))?;
-        if at == most {
-            let last = last.map_or_else(Vec::new, |line: TypedKey| line.info.key);
-            let (encoding, key) = render::key_argument(&last);
-            let flags = format!("{} {encoding}", shell::option("--after", key));
-            output.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
+    bar.inspect(ProgressBar::finish_and_clear);
+    for line in sorter.sorted().map_err(|error| no_space(&error))? {
+        if first.has_ended {
             break;
         }
-        if output.is_closed() {
-            break;
-        }
-        printer.print(&line, output);
-        last = Some(line);
+        first.print(line.map_err(|error| no_space(&error))?, args, output);
     }
     Ok(())
+}
+
+/// Adds to an error how the list can be continued.
+fn with_cursor(mut error: CliError, pages: &KeyPages) -> CliError {
+    if let Some(cursor) = pages.cursor().filter(|cursor| !cursor.is_empty()) {
+        error.next.push_str(&format!("\nto continue the list, add --from {cursor}"));
+    }
+    error
+}
+
+/// Prints the first keys of a sorted list, and then says how to get the next ones.
+struct FirstKeys<'a> {
+    left: usize,
+    last: Option<TypedKey>,
+    has_ended: bool,
+    printer: &'a mut Printer,
+}
+
+impl FirstKeys<'_> {
+    fn print(&mut self, line: TypedKey, args: &KeysArgs, output: &mut Output) {
+        self.has_ended |= output.is_closed();
+        if self.has_ended {
+            return;
+        }
+        let Some(TypedKey { info: last, .. }) = self.last.as_ref().filter(|_| self.left == 0)
+        else {
+            self.printer.print(&line, output);
+            self.left -= 1;
+            self.last = Some(line);
+            return;
+        };
+        let flags = if args.all_buckets {
+            // A key alone would not tell the bucket.
+            format!("--from {}", KeyBounds::cursor_at_key(&line.info))
+        } else {
+            let (encoding, key) = render::key_argument(&last.key);
+            format!("{} {encoding}", shell::option("--after", key))
+        };
+        output.note(&format!("there are more keys; to continue, use {}", flags.trim_end()));
+        self.has_ended = true;
+    }
 }
 
 /// Prints keys in a form that `--lines` of other commands can read.

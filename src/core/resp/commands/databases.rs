@@ -5,12 +5,12 @@ use bytes::Bytes;
 
 use super::connection::status;
 use super::key::delete_keys;
-use super::scan::{KEYS_PAGE, listed, page};
+use super::scan::{KEYS_PAGE, listed, listed_with_types, page, query};
 use crate::key::DEFAULT_BUCKET;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax};
-use crate::wire::{KeyPage, Question, Request};
+use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax, written};
+use crate::wire::{Basis, KeyPage, KeyTypes, Question, Request, TypedKey, TypedKeyPage};
 
 /// The number of databases. `CONFIG GET databases` tells it.
 const DATABASES: i64 = 256;
@@ -78,24 +78,50 @@ pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResult {
+    let query = query(settings, b"*", after, KEYS_PAGE);
+    let has_types = settings.reads_at_coordinator();
     Ok(Step::Ask(
-        page(settings, b"*", after, KEYS_PAGE),
+        if has_types { query.into_request(None) } else { Request::Question(query.into()) },
         Box::new(move |answer, settings| {
-            let KeyPage { keys, next, .. } =
-                listed(answer, settings).map_err(|error| match error {
+            let TypedKeyPage { keys, next, .. } =
+                listed_with_types(answer, settings).map_err(|error| match error {
                     Reply::Error(why) if has_deleted => {
                         Reply::Error(format!("UNKNOWN only some keys were deleted: {why}"))
                     }
                     other => other,
                 })?;
-            let names = Vec::from_iter(keys.into_iter().map(|line| Bytes::from(line.key)));
-            let has_deleted = has_deleted || !names.is_empty();
-            let deleted = delete_keys(settings, &names);
+            let has_deleted = has_deleted || !keys.is_empty();
+            let (plain, others) =
+                keys.into_iter().partition(|it| has_types && it.types == KeyTypes::PLAIN);
+            let deleted = delete_listed(settings, plain, others);
             and_then(deleted, settings, move |reply, settings| match reply {
                 Reply::Error(_) => Err(reply),
                 _ if next.is_empty() => Ok(Step::Done(Reply::OK)),
                 _ => flush_from(settings, next, has_deleted),
             })
+        }),
+    ))
+}
+
+/// Deletes listed keys. Nothing has to be counted, so a plain key is overwritten without a read.
+fn delete_listed(
+    settings: &mut Settings,
+    plain: Vec<TypedKey>,
+    others: Vec<TypedKey>,
+) -> StepResult {
+    let others = Vec::from_iter(others.into_iter().map(|line| Bytes::from(line.info.key)));
+    if plain.is_empty() {
+        return delete_keys(settings, &others);
+    }
+    let delete = |line: TypedKey| {
+        let key = settings.key(&line.info.key)?;
+        Ok(Request::Put(settings.put(key, None, Basis::Overwrite)))
+    };
+    Ok(Step::AskAll(
+        plain.into_iter().map(delete).collect::<Result<_, Reply>>()?,
+        Box::new(move |answers, settings| {
+            answers.into_iter().try_for_each(|answer| written(answer).map(drop))?;
+            delete_keys(settings, &others)
         }),
     ))
 }

@@ -1,4 +1,7 @@
-//! `SCAN` and `KEYS`, which list keys page by page in token order.
+//! `SCAN` and `KEYS`, which list keys page by page.
+//!
+//! A pattern that begins with a prefix is looked up in byte order, so that no other key is visited.
+//! The cursor of `SCAN` is a number, so that works only if all its matches fit into one page.
 
 use bytes::Bytes;
 
@@ -7,15 +10,19 @@ use crate::resp::glob::{self, Glob};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, number, refusal, syntax, type_of};
-use crate::ring::{Level, MemberNumber, Partition, Token};
+use crate::ring::{Feature, Level, MemberNumber, Partition, Token};
 use crate::types::DataType;
-use crate::wire::{Answer, KeyPage, Question, Request, Response};
+use crate::wire::{
+    Answer, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
+};
 
 /// The number of a token's low bits that a cursor leaves out. JavaScript clients keep a cursor as a
 /// floating-point number, which is exact only below 2^53.
 const LEFT_OUT: u32 = 11;
 /// The number of keys in a page unless `COUNT` says otherwise.
 const COUNT: u32 = 10;
+/// `SCAN` returns all keys with a prefix at once if they are no more than this, or than its `COUNT`.
+const AT_ONCE_KEYS: u32 = 100;
 /// The maximum number of keys that `KEYS` returns.
 const KEYS_MAX: usize = 100_000;
 /// The number of keys that `KEYS` requests at a time.
@@ -43,7 +50,16 @@ pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // Request one key more, because the keys at the next cursor are left to the next page.
     let scan = Scan { pattern, wanted, limit: count.saturating_add(1), cursor, found: Vec::new() };
     let after = if cursor == 0 { String::new() } else { (cursor << LEFT_OUT).to_string() };
-    scan.ask(settings, after)
+    if cursor != 0 || !is_sorted(settings, &scan.pattern) {
+        return scan.ask(settings, after);
+    }
+    Ok(Step::Ask(
+        sorted_page(settings, &scan.pattern, String::new(), count.max(AT_ONCE_KEYS)),
+        Box::new(move |answer, settings| match listed(answer, settings)? {
+            page if page.next.is_empty() => scan.on_page(settings, page),
+            _ => scan.ask(settings, after),
+        }),
+    ))
 }
 
 /// The state of one `SCAN` command.
@@ -114,6 +130,12 @@ pub fn keys(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 
 /// Requests the next page of `KEYS`, until there is none.
 fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply>) -> StepResult {
+    // The cluster may switch protocols between two pages, so the cursor tells the order of the rest.
+    let is_in_byte_order = match after.is_empty() {
+        true => is_sorted(settings, &pattern),
+        false => KeyPage::first_token(&after).is_none(),
+    };
+    let page = if is_in_byte_order { sorted_page } else { page };
     Ok(Step::Ask(
         page(settings, &pattern, after, KEYS_PAGE),
         Box::new(move |answer, settings| {
@@ -135,24 +157,45 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
     ))
 }
 
+pub(super) fn query(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> KeyQuery {
+    KeyQuery { bucket: Some(settings.bucket.clone()), prefix: glob::prefix(pattern), after, limit }
+}
+
 pub(super) fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {
-    let (bucket, prefix) = (Some(settings.bucket.clone()), glob::prefix(pattern));
-    Request::Question(Question::Keys { bucket, prefix, after, limit })
+    Request::Question(query(settings, pattern, after, limit).into())
+}
+
+/// Whether the matches of a pattern are listed in byte order. For all keys, token order is cheaper.
+fn is_sorted(settings: &Settings, pattern: &[u8]) -> bool {
+    settings.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::SortedKeys))
+        && !glob::prefix(pattern).is_empty()
+}
+
+fn sorted_page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {
+    query(settings, pattern, after, limit).into_request(Some(KeyBounds::default()))
 }
 
 pub(super) fn listed(answer: Response, settings: &Settings) -> Result<KeyPage, Reply> {
-    match answer {
-        Response::Answer(Answer::Keys(page))
-            if page.missing.is_empty() || can_do_without(&page.missing, settings) =>
-        {
-            Ok(page)
-        }
-        Response::Answer(Answer::Keys(page)) => Err(Reply::Error(format!(
-            "NOREPLICAS keys may be missing, because these members did not answer: {}",
-            page.missing.join(", ")
-        ))),
-        other => Err(refusal(other)),
+    listed_with_types(answer, settings).map(KeyPage::from)
+}
+
+/// The keys of a page, which all count as plain unless their types were asked for.
+pub(super) fn listed_with_types(
+    answer: Response,
+    settings: &Settings,
+) -> Result<TypedKeyPage, Reply> {
+    let page = match answer {
+        Response::Answer(Answer::Keys(page)) => TypedKeyPage::of_plain(page),
+        Response::ClusterAnswer(ClusterAnswer::Keys(page)) => page,
+        other => return Err(refusal(other)),
+    };
+    if page.missing.is_empty() || can_do_without(&page.missing, settings) {
+        return Ok(page);
     }
+    Err(Reply::Error(format!(
+        "NOREPLICAS keys may be missing, because these members did not answer: {}",
+        page.missing.join(", ")
+    )))
 }
 
 /// Whether the connection's reads are local or available, and need none of these members. A list

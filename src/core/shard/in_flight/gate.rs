@@ -7,7 +7,9 @@
 //! meantime cannot be undone by a stale load, and a read that misses all the same simply blocks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
+use super::waiting::Waiting;
 use crate::causality::Dot;
 use crate::ring::Token;
 use crate::shard::event::Event;
@@ -24,8 +26,20 @@ const WARMED_MAX: usize = 16_384;
 pub(in crate::shard) enum Held {
     /// The group of commands with this ID.
     Group(u64),
-    /// The event of a client's or a member's frame.
+    /// The shard's own part of the page of keys with this ID.
+    List(u64),
+    /// The request with this ID in [`Gate::requests`].
+    Request(u64),
+    /// The event of any other frame from a member.
     Frame(Box<Event>),
+}
+
+/// A client's or a member's request that waits for the disk.
+#[derive(Debug)]
+pub(in crate::shard) struct HeldRequest {
+    pub(in crate::shard) event: Box<Event>,
+    /// The end of its timeout.
+    pub(in crate::shard) deadline: Duration,
 }
 
 /// The reads for one token, and the work that waits for all of them.
@@ -49,6 +63,7 @@ pub(in crate::shard) struct Gate {
     queues: BTreeMap<Token, Queue>,
     tickets: BTreeMap<ReadTicket, Token>,
     warmed: BTreeMap<Token, Warmed>,
+    pub(in crate::shard) requests: Waiting<HeldRequest>,
     /// The frames that have waited, and that the driver has yet to hand in again.
     pub(in crate::shard) released: VecDeque<Box<Event>>,
     /// Whether the next frame is one of those, and so must not wait again.
@@ -82,7 +97,7 @@ impl Gate {
     /// Holds back work. The gate must be closed for its token.
     pub(in crate::shard) fn hold(&mut self, token: Token, work: Held) {
         let queue = self.queues.get_mut(&token).expect("the gate is closed");
-        queue.has_frames |= !matches!(work, Held::Group(_));
+        queue.has_frames |= matches!(work, Held::Request(_) | Held::Frame(_));
         queue.held.push(work);
     }
 

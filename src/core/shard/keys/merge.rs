@@ -1,8 +1,8 @@
 //! Merges the pages of a node's shards, each of which lists its own class of slots.
 
-use crate::key::Key;
+use crate::key::{Key, name_of};
 use crate::ring::Token;
-use crate::wire::{KeyPage, TypedKey, TypedKeyPage};
+use crate::wire::{KeyBounds, KeyPage, TypedKey, TypedKeyPage};
 
 /// The target size of one page's keys, in bytes. A page must fit into a frame.
 const PAGE_BYTES: usize = 4 << 20;
@@ -10,25 +10,52 @@ const PAGE_BYTES: usize = 4 << 20;
 /// Merges pages that begin at the same token. The result ends where the shortest of them does, or
 /// earlier if it would have more than `limit` keys or too many bytes.
 pub fn merge_pages(parts: Vec<TypedKeyPage>, limit: u32) -> TypedKeyPage {
+    let order = Order {
+        of_cursor: KeyPage::first_token,
+        of_line: token_of,
+        cursor_at: |token| token.0.to_string(),
+    };
+    merge(parts, limit, &order)
+}
+
+/// Like [`merge_pages`], for pages in byte order that begin at the same name.
+pub fn merge_sorted_pages(parts: Vec<TypedKeyPage>, limit: u32) -> TypedKeyPage {
+    let order = Order {
+        of_cursor: KeyBounds::first_name,
+        of_line: |line| name_of(&line.info.bucket, &line.info.key),
+        cursor_at: |name| KeyBounds::cursor_at(name),
+    };
+    merge(parts, limit, &order)
+}
+
+/// How keys and cursors map to positions of the type `P` in a list.
+struct Order<P> {
+    of_cursor: fn(&str) -> Option<P>,
+    of_line: fn(&TypedKey) -> P,
+    cursor_at: fn(&P) -> String,
+}
+
+fn merge<P: Ord + Clone>(parts: Vec<TypedKeyPage>, limit: u32, order: &Order<P>) -> TypedKeyPage {
     let ends = parts.iter().filter(|part| !part.next.is_empty());
-    let mut end = ends.filter_map(|part| KeyPage::first_token(&part.next)).min();
-    let (mut lines, mut missing) = (Vec::new(), Vec::new());
+    let mut end = ends.filter_map(|part| (order.of_cursor)(&part.next)).min();
+    let mut lines = Vec::new();
+    let mut missing = Vec::new();
     for part in parts {
-        lines.extend(part.keys.into_iter().map(|line| (token_of(&line), line)));
+        lines.extend(part.keys.into_iter().map(|line| ((order.of_line)(&line), line)));
         missing.extend(part.missing);
     }
     lines.sort_unstable();
     // Beyond the end, one shard's keys are missing. The next page lists that part again.
-    lines.retain(|(token, _)| end.is_none_or(|end| *token < end));
+    lines.retain(|(at, _)| end.as_ref().is_none_or(|end| at < end));
     if let Some(cut) = first_beyond(&lines, limit as usize) {
-        end = Some(lines[cut].0);
+        end = Some(lines[cut].0.clone());
         lines.truncate(cut);
     }
     missing.sort();
     missing.dedup();
     TypedKeyPage {
         keys: lines.into_iter().map(|(_, line)| line).collect(),
-        next: end.map_or_else(String::new, |end| end.0.to_string()),
+        next: end.as_ref().map_or_else(String::new, order.cursor_at),
         missing,
     }
 }
@@ -39,7 +66,7 @@ fn token_of(line: &TypedKey) -> Token {
 
 /// The index of the first key that does not fit on the page. The keys of one token are never split,
 /// because a cursor is a token.
-fn first_beyond(lines: &[(Token, TypedKey)], limit: usize) -> Option<usize> {
+fn first_beyond<P: Eq>(lines: &[(P, TypedKey)], limit: usize) -> Option<usize> {
     let (mut bytes, mut begun) = (0, 0);
     for (at, (token, line)) in lines.iter().enumerate() {
         if lines[begun].0 != *token {

@@ -13,42 +13,51 @@
 //! a small bucket costs little. If one has skipped a slot in which another lists a key, that key
 //! may have been deleted. The page is then asked for again, with all clocks.
 //!
+//! A page in byte order takes two such rounds (`sorted`): one for the names in its range (`names`),
+//! and one for their entries.
+//!
 //! Invariant: a page has every key that a quorum read is sure to find, or it names the members
 //! without which there is no quorum. All members are asked under one ring.
 
 mod join;
 mod merge;
+mod names;
 mod range;
 mod scan;
+mod sorted;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::sorted::SortedPage;
 use super::core::Core;
 use super::event::Origin;
-use super::gather::names;
+use super::gather;
 use super::hints::Hints;
+use super::in_flight::gate::Held;
 use super::in_flight::waiting::Waiting;
 use super::replica_sets::classes::{classes, leading_slot};
-use super::replica_sets::votes::readers;
+use super::replica_sets::votes::{is_reader, readers};
 use super::replies::{Head, ReplyTo};
 use crate::ring::{MemberNumber, Ring, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    ClusterAnswer, FailureReason, KeyFilter, KeyPage, List, Listed, PeerMessage, Response,
-    TypedKeyPage,
+    ClusterAnswer, FailureReason, KeyBounds, KeyFilter, KeyPage, KeyQuery, List, Listed, NameRange,
+    PeerMessage, Response, TypedKeyPage,
 };
 
-pub use merge::merge_pages;
-pub(super) use scan::on_list;
+pub use merge::{merge_pages, merge_sorted_pages};
+pub(super) use scan::{on_list, warm_list};
 
 /// The least number of bytes that a member may send, however many members are asked.
 const ANSWER_BYTES_MIN: usize = 16 << 10;
 /// After a quarter of the timeout, a page is answered without the late members if the others are a
 /// quorum.
 const STRAGGLER_WAIT_DIVISOR: u32 = 4;
+/// A page that the change of a ring has overtaken is asked for again with its limit divided by this.
+const RETRY_LIMIT_DIVISOR: u32 = 4;
 
 /// The page that a client asks for.
 #[derive(Debug, Clone)]
@@ -57,6 +66,8 @@ struct PageRequest {
     from: Token,
     limit: u32,
     is_sparse: bool,
+    /// The state of a page in byte order.
+    sorted: Option<SortedPage>,
 }
 
 /// What a member answered for a class of slots.
@@ -85,6 +96,8 @@ pub(super) struct PageDraft {
     parts: Vec<ReplicaList>,
     /// Whether a member has another ring than this node. Both will soon have the newer one.
     other_ring: bool,
+    /// What this shard has yet to list itself, while that waits for the disk.
+    own_list: Option<List>,
 }
 
 /// The pages whose answers are being collected.
@@ -94,22 +107,43 @@ pub(super) struct Lists {
 }
 
 impl Lists {
-    /// Begins the page of keys that a client asks for.
+    /// Begins the page of keys that a client asks for. With bounds it is in byte order.
     pub(super) fn on_question<D: Disk>(
         &mut self,
         core: &mut Core<D>,
         hints: &Hints,
         origin: Origin,
-        wanted: KeyFilter,
-        (after, limit): (&str, u32),
+        query: KeyQuery,
+        bounds: Option<KeyBounds>,
     ) {
-        let Some(from) = KeyPage::first_token(after) else {
+        let KeyQuery { bucket, prefix, after, limit } = query;
+        let wanted = KeyFilter { bucket, prefix };
+        let limit = limit.clamp(1, core.config.list_max);
+        let asked = match bounds {
+            None => KeyPage::first_token(&after).map(|from| PageRequest {
+                is_sparse: wanted.bucket.is_some(),
+                wanted,
+                from,
+                limit,
+                sorted: None,
+            }),
+            Some(KeyBounds { start, end }) => {
+                KeyBounds::first_name(&after).map(|from| PageRequest {
+                    wanted,
+                    from: Token(0),
+                    limit: sorted::share_of(limit, core.config.shards),
+                    is_sparse: false,
+                    sorted: Some(SortedPage::new(NameRange {
+                        from,
+                        bounds: KeyBounds::new(start, end),
+                    })),
+                })
+            }
+        };
+        let Some(asked) = asked else {
             return core.refuse(ReplyTo::Client(origin), Token(0), FailureReason::InvalidCursor);
         };
-        let limit = limit.clamp(1, core.config.list_max);
-        let deadline = core.now.elapsed + core.config.question_timeout;
-        let is_sparse = wanted.bucket.is_some();
-        self.begin(core, hints, origin, PageRequest { wanted, from, limit, is_sparse }, deadline);
+        self.begin(core, hints, origin, asked, core.now.elapsed + core.config.question_timeout);
     }
 
     /// Asks all replicas that are up, and the members that may keep hints.
@@ -118,64 +152,100 @@ impl Lists {
         core: &mut Core<D>,
         hints: &Hints,
         origin: Origin,
-        asked: PageRequest,
+        mut asked: PageRequest,
         deadline: Duration,
     ) {
         let Some(view) = core.view.clone() else { return };
-        let (id, own_shards) = (core.ids.draw(), core.config.shards);
-        let through = range::last_token(core, &view, &asked);
+        let id = core.ids.draw();
+        let through;
+        (asked.from, through) = match &asked.sorted {
+            Some(sorted) => sorted.tokens(),
+            None => (asked.from, range::last_token(core, &view, &asked)),
+        };
         let mut members = replicas(&view.ring, asked.from, through);
         // While a replica is down, any member may keep hints of writes that no replica has.
-        if members.iter().any(|member| !view.is_up(*member)) {
+        let needs_hints = members.iter().any(|member| !view.is_up(*member));
+        if needs_hints {
             members.extend(view.ring.members.iter().map(|member| member.number));
         }
         members.retain(|member| view.is_up(*member));
         // The members share one budget, so that a page's memory does not grow with the cluster.
         let bytes = core.config.list_bytes_max / members.len().max(1);
         let bytes = u32::try_from(bytes.max(ANSWER_BYTES_MIN)).unwrap_or(u32::MAX);
-        let began_ms = core.now.wall_ms;
-        let (mut waiting, mut parts) = (BTreeSet::new(), Vec::new());
-        for member in members {
-            let is_me = member == view.me;
-            let classes = if is_me { own_shards } else { classes(own_shards, &view, member) };
-            for class in core.own_classes(classes) {
-                let PageRequest { wanted, from, limit, is_sparse } = asked.clone();
-                let list = List {
-                    class,
-                    classes,
-                    from,
-                    through,
-                    wanted,
-                    limit,
-                    bytes,
-                    is_sparse,
-                    began_ms: Some(began_ms),
-                };
-                if is_me {
-                    let listed = scan::list_local_keys(core, hints, &view, &list);
-                    parts.push(ReplicaList { member, class, classes, listed });
-                } else {
-                    let head = Head::slot(leading_slot(class), id);
-                    core.send(member, head, PeerMessage::List(list));
-                    waiting.insert((member, class));
-                }
-            }
-        }
-        let ring = Arc::clone(&view.ring);
-        let other_ring = false;
-        let draft = PageDraft {
+        let mut draft = PageDraft {
             origin,
             asked,
             deadline,
-            began_ms,
-            ring,
+            began_ms: core.now.wall_ms,
+            ring: Arc::clone(&view.ring),
             through,
-            waiting,
-            parts,
-            other_ring,
+            waiting: BTreeSet::new(),
+            parts: Vec::new(),
+            other_ring: false,
+            own_list: None,
         };
+        for member in members {
+            let is_me = member == view.me;
+            let own_shards = core.config.shards;
+            let classes = if is_me { own_shards } else { classes(own_shards, &view, member) };
+            for class in core.own_classes(classes) {
+                let may_know = |token: Token| {
+                    token.slot().shard(classes) == class
+                        && (needs_hints || is_reader(view.ring.partition(token.slot()), member))
+                };
+                let asked = &draft.asked;
+                let list = List {
+                    class,
+                    classes,
+                    from: asked.from,
+                    through,
+                    wanted: asked.wanted.clone(),
+                    limit: asked.limit,
+                    bytes,
+                    is_sparse: asked.is_sparse,
+                    began_ms: Some(draft.began_ms),
+                    selection: asked.sorted.as_ref().map(|it| it.selection_for(may_know)),
+                };
+                draft.waiting.insert((member, class));
+                if is_me {
+                    draft.own_list = Some(list);
+                } else {
+                    core.send(member, Head::slot(leading_slot(class), id), PeerMessage::List(list));
+                }
+            }
+        }
         let patience = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
         self.waiting.begin(id, (core.now.elapsed + patience).min(deadline), 0);
+        if let Some(token) = draft.own_list.as_ref().and_then(|list| warm_list(core, id, list)) {
+            core.gate.hold(token, Held::List(id));
+            return self.waiting.restore(id, draft);
+        }
+        self.list_own_keys(core, hints, id, draft);
+    }
+
+    /// Goes on with a page whose rows have been read from the disk, unless it has ended.
+    pub(super) fn on_gate_open<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, id: u64) {
+        if let Some(draft) = self.waiting.take(id) {
+            self.list_own_keys(core, hints, id, draft);
+        }
+    }
+
+    fn list_own_keys<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        hints: &Hints,
+        id: u64,
+        mut draft: PageDraft,
+    ) {
+        if let Some(list) = draft.own_list.take() {
+            let List { class, classes, .. } = list;
+            let member = core.me();
+            draft.waiting.remove(&(member, class));
+            match scan::list_under(core, hints, draft.ring.epoch, &list) {
+                Some(listed) => draft.parts.push(ReplicaList { member, class, classes, listed }),
+                None => draft.other_ring = true,
+            }
+        }
         self.advance(core, hints, id, draft);
     }
 
@@ -235,7 +305,12 @@ impl Lists {
         // With no answer pending, the timer was set to ask again.
         if core.now.elapsed < draft.deadline && draft.waiting.is_empty() {
             self.waiting.remove(id);
-            let PageDraft { origin, asked, deadline, .. } = draft;
+            let PageDraft { origin, mut asked, deadline, .. } = draft;
+            // During a rebalancing the ring changes so often that a long scan may never fit between
+            // two changes.
+            if asked.sorted.is_none() {
+                asked.limit = asked.limit.div_ceil(RETRY_LIMIT_DIVISOR);
+            }
             return self.begin(core, hints, origin, asked, deadline);
         }
         let (page, missing) = draft.page(&core.config);
@@ -244,7 +319,7 @@ impl Lists {
             self.waiting.rearm(id, draft.deadline);
             return self.waiting.restore(id, draft);
         }
-        self.finish(core, hints, id, draft, page, &missing);
+        self.finish(core, hints, id, draft, page, missing);
     }
 
     fn advance<D: Disk>(&mut self, core: &mut Core<D>, hints: &Hints, id: u64, draft: PageDraft) {
@@ -258,7 +333,7 @@ impl Lists {
             self.waiting.rearm(id, soon.min(draft.deadline));
             return self.waiting.restore(id, draft);
         }
-        self.finish(core, hints, id, draft, page, &missing);
+        self.finish(core, hints, id, draft, page, missing);
     }
 
     fn finish<D: Disk>(
@@ -267,8 +342,8 @@ impl Lists {
         hints: &Hints,
         id: u64,
         mut draft: PageDraft,
-        page: TypedKeyPage,
-        missing: &BTreeSet<MemberNumber>,
+        mut page: TypedKeyPage,
+        mut missing: BTreeSet<MemberNumber>,
     ) {
         if draft.asked.is_sparse && draft.lacks_clocks() {
             // The second attempt gets its own time, because a late member may have used this up.
@@ -283,7 +358,16 @@ impl Lists {
             return self.begin(core, hints, draft.origin, draft.asked, draft.deadline);
         }
         self.waiting.remove(id);
-        let missing = core.view.as_ref().map_or_else(Vec::new, |view| names(view, missing));
+        if let Some(mut sorted) = draft.asked.sorted.take() {
+            if sorted.on_round((&draft.parts, page), missing, draft.asked.limit) {
+                let asked = PageRequest { sorted: Some(sorted), ..draft.asked };
+                let deadline = core.now.elapsed + core.config.question_timeout;
+                return self.begin(core, hints, draft.origin, asked, deadline);
+            }
+            (page, missing) = sorted.finish();
+        }
+        let missing =
+            core.view.as_ref().map_or_else(Vec::new, |view| gather::names(view, &missing));
         // The node drops the types when it has merged the pages, if the client has not asked.
         let answer = Response::ClusterAnswer(ClusterAnswer::Keys(TypedKeyPage { missing, ..page }));
         core.reply(ReplyTo::Client(draft.origin), Token(0), answer);

@@ -1,24 +1,24 @@
-//! Scans one member's keys in token order: those in its index for the slots that it replicates, and
-//! those of its hints for other slots.
+//! Lists one member's keys in token order: those in its index for the slots that it replicates, and
+//! those of its hints for other slots. It scans a range of tokens, or looks up the named keys.
 //!
 //! Invariant: the clock and the keys of a slot are read at the same moment. However many keys there
 //! are, and however few of them match, a scan stops after a bounded number of steps and says how
 //! far it came. It always advances by at least one token.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 
+use super::names::list_names;
 use crate::causality::{Dot, DotSet, Entry, Renewal};
 use crate::key::Key;
-use crate::ring::{Feature, MemberNumber, Scope, Slot, Token, View};
+use crate::ring::{Epoch, Feature, MemberNumber, SLOTS, Scope, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::replica_sets::votes::is_reader;
 use crate::shard::replies::Head;
-use crate::storage::Disk;
-use crate::storage::{Collection, Position};
+use crate::storage::{Collection, Disk, IndexedKey, Position};
 use crate::types::{DataType, Section, Subkey};
-use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage};
+use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage, Selection};
 
 /// The bytes that are counted for a slot or a key, besides its clock or its name.
 const OVERHEAD: usize = 24;
@@ -26,6 +26,10 @@ const OVERHEAD: usize = 24;
 const SAMPLE_DOTS: usize = 8;
 /// The most values that are visited to find out whether one has outlived its key's TTL record.
 const UNSEEN_VALUES_MAX: usize = 1024;
+/// A slot whose entries are not all cached costs this many steps, for a seek in each run.
+const STORED_SLOT_STEPS: usize = 16;
+/// The rows of slots that are at most this far apart are read ahead together.
+const NEAR_SLOTS: u16 = 64;
 
 /// Answers a member's request for this node's keys in a range of tokens.
 pub(in crate::shard) fn on_list<D: Disk>(
@@ -35,27 +39,101 @@ pub(in crate::shard) fn on_list<D: Disk>(
     head: Head,
     list: &List,
 ) {
-    let Some(view) = core.view.clone() else { return };
-    if !core.holds_class(list.class, list.classes) || list.through < list.from {
+    if core.view.is_none()
+        || !core.holds_class(list.class, list.classes)
+        || list.through < list.from
+    {
         return;
     }
-    // The requester counts quorums by its ring, so both must agree on the replica sets.
-    let answer = if head.epoch == core.epoch() {
-        PeerMessage::Listed(list_local_keys(core, hints, &view, list))
-    } else {
-        PeerMessage::Declined(Decline::OtherRing)
-    };
-    core.send(from, head, answer);
+    let listed = list_under(core, hints, head.epoch, list);
+    core.send(
+        from,
+        head,
+        listed.map_or(PeerMessage::Declined(Decline::OtherRing), PeerMessage::Listed),
+    );
 }
 
-/// The keys of this node in a range of tokens, as far as the budget goes.
-pub(super) fn list_local_keys<D: Disk>(
+/// Begins to read the rows that a list needs, unless they are in the page cache. Returns the token
+/// at whose gate the list with this ID then waits.
+pub(in crate::shard) fn warm_list<D: Disk>(
+    core: &mut Core<D>,
+    id: u64,
+    list: &List,
+) -> Option<Token> {
+    if !core.store.has_index_on_disk() || !core.may_hold() {
+        return None;
+    }
+    let tickets = match &list.selection {
+        Some(Selection::Names(range)) => {
+            core.store.warm_names(&range.first(&list.wanted), list.limit)
+        }
+        Some(Selection::Keys(keys)) => keys
+            .iter()
+            .flat_map(|key| core.store.warm_listed(Token::of(key), key.as_bytes()))
+            .collect(),
+        None => stored_ranges(core, list)
+            .into_iter()
+            .flat_map(|it| core.store.warm_tokens(it))
+            .collect(),
+    };
+    // A list is about many tokens, so it waits at one that holds up no request.
+    core.close_gate(Token(id), tickets)
+}
+
+/// The ranges of tokens in which a scan will read the runs.
+fn stored_ranges<D: Disk>(core: &Core<D>, list: &List) -> Vec<RangeInclusive<Token>> {
+    let first = list.from.slot();
+    let slots: Box<dyn Iterator<Item = Slot>> = match &list.wanted.bucket {
+        Some(bucket) => Box::new(core.store.slots_of_bucket(bucket, first).map(|(slot, _)| slot)),
+        None => Box::new((first.number()..SLOTS).filter_map(Slot::new)),
+    };
+    let mut ranges: Vec<RangeInclusive<Token>> = Vec::new();
+    let mut steps = 0;
+    for slot in slots.take_while(|slot| *slot <= list.through.slot()) {
+        let Some(entries) = core.store.stored_entries_of(slot) else { continue };
+        let last = last_token(slot).min(list.through);
+        let is_near =
+            |it: &mut RangeInclusive<Token>| slot.number() - it.end().slot().number() <= NEAR_SLOTS;
+        let start =
+            ranges.pop_if(is_near).map_or(slot.first_token().max(list.from), |it| *it.start());
+        ranges.push(start..=last);
+        steps += STORED_SLOT_STEPS + entries as usize;
+        if steps >= core.config.list_steps {
+            break;
+        }
+    }
+    ranges
+}
+
+fn last_token(slot: Slot) -> Token {
+    Token(Slot::new(slot.number() + 1).map_or(u64::MAX, |next| next.first_token().0 - 1))
+}
+
+/// What this node has for a list, unless its ring is not that of this epoch. The requester counts
+/// quorums by its ring, so both must agree on the replica sets.
+pub(super) fn list_under<D: Disk>(
     core: &mut Core<D>,
     hints: &Hints,
-    view: &View,
+    epoch: Epoch,
     list: &List,
-) -> Listed {
-    let mut listed = scan(core, hints, view, list);
+) -> Option<Listed> {
+    let view = core.view.clone().filter(|_| epoch == core.epoch())?;
+    match &list.selection {
+        Some(Selection::Names(range)) => list_names(core, hints, &view, (list, range)),
+        Some(Selection::Keys(keys)) => {
+            let keys = Vec::from_iter(keys.iter().map(|key| (Token::of(key), key.clone())));
+            let listed = look_up(core, hints, &view, (list, &keys));
+            Some(without_expired(core, list, listed))
+        }
+        None => {
+            let listed = scan(core, hints, &view, list);
+            Some(without_expired(core, list, listed))
+        }
+    }
+}
+
+/// Drops the collections that have expired.
+fn without_expired<D: Disk>(core: &mut Core<D>, list: &List, mut listed: Listed) -> Listed {
     let now_ms = list.began_ms.unwrap_or(core.now.wall_ms);
     for of_slot in &mut listed.slots {
         of_slot
@@ -103,46 +181,56 @@ fn has_expired<D: Disk>(core: &mut Core<D>, key: &Key, now_ms: u64) -> bool {
     }
 }
 
-/// Like [`list_local_keys`], but with the collections that have expired.
+/// The keys of this node in a range of tokens, as far as the budget goes.
 fn scan<D: Disk>(core: &Core<D>, hints: &Hints, view: &View, list: &List) -> Listed {
-    let mut budget = Budget {
-        keys: list.limit as usize,
-        bytes: list.bytes as usize,
-        steps: core.config.list_steps,
-    };
-    let mut slots = Vec::new();
+    let mut answer = Answer::new(core, view, list);
     let in_class = |slot: &Slot| slot.shard(list.classes) == list.class;
     for (slot, may_have_keys) in slots_to_visit(core, hints, list).filter(|it| in_class(&it.0)) {
         let first = slot.first_token().max(list.from);
-        if budget.is_exhausted() && first > list.from {
-            return Listed { through: Token(first.0 - 1), slots };
+        if answer.budget.is_exhausted() && first > list.from {
+            return answer.up_to(Token(first.0 - 1));
         }
-        budget.steps = budget.steps.saturating_sub(1);
-        let is_replica = is_reader(view.ring.partition(slot), view.me);
-        let counts = !is_replica || !core.is_catching_up(slot, Scope::Cluster);
-        let (clock, expired, keys) = (DotSet::EMPTY, Vec::new(), Vec::new());
-        let mut of_slot = ListedSlot { slot, counts, clock, expired, keys };
-        let ended = match is_replica {
+        answer.begin_slot(slot);
+        let ended = match answer.is_replica() {
             true if !may_have_keys => ControlFlow::Continue(()),
-            true => add_keys(core, view, list, &mut budget, first, &mut of_slot),
-            false => add_hinted(core, hints, list, &mut budget, first, &mut of_slot),
+            true => answer.add_keys(first),
+            false => {
+                answer.add_hinted(hints, hints.keys_of(first..=last_token(slot).min(list.through)))
+            }
         };
-        // A clock is sent even without keys, because it shows which values were deleted. That of a
-        // node which is not a replica would mark all values as deleted.
-        if is_replica && !(list.is_sparse && of_slot.keys.is_empty() && counts) {
-            of_slot.clock = core.store.clock(slot).clone();
-        }
-        // An omitted slot is taken to be empty and to count for the quorum.
-        if !of_slot.clock.is_empty() || !of_slot.keys.is_empty() || !counts {
-            let actors = of_slot.clock.by_actor().count();
-            budget.bytes = budget.bytes.saturating_sub(OVERHEAD * (1 + actors));
-            slots.push(of_slot);
-        }
+        answer.end_slot();
         if let ControlFlow::Break(through) = ended {
-            return Listed { through, slots };
+            return answer.up_to(through);
         }
     }
-    Listed { through: list.through, slots }
+    answer.up_to(list.through)
+}
+
+/// What this node has of some keys, which are in token order, as far as the budget goes.
+fn look_up<D: Disk>(
+    core: &Core<D>,
+    hints: &Hints,
+    view: &View,
+    (list, keys): (&List, &[Position]),
+) -> Listed {
+    let mut answer = Answer::new(core, view, list);
+    // The requester has limited the keys already, and one of them may take several lines.
+    answer.budget.keys = usize::MAX;
+    for of_slot in keys.chunk_by(|one, other| one.0.slot() == other.0.slot()) {
+        answer.begin_slot(of_slot[0].0.slot());
+        let ended = match answer.is_replica() {
+            true => of_slot.iter().try_for_each(|at| answer.add_key(at)),
+            false => {
+                let is_hinted = |at: &&Position| hints.keys_of(at.0..=at.0).any(|it| it == **at);
+                answer.add_hinted(hints, of_slot.iter().filter(is_hinted).cloned())
+            }
+        };
+        answer.end_slot();
+        if let ControlFlow::Break(through) = ended {
+            return answer.up_to(through);
+        }
+    }
+    answer.up_to(list.through)
 }
 
 /// The slots of a list that an answer may have to name, each with whether the index may have
@@ -164,59 +252,161 @@ fn slots_to_visit<'a, D: Disk>(
     Box::new(all.map(move |slot| (slot, with_keys.next_if_eq(&slot).is_some())))
 }
 
-/// Adds the wanted keys of a slot. Returns the last token that was listed if the budget ends before
-/// the next one.
-fn add_keys<D: Disk>(
-    core: &Core<D>,
-    view: &View,
-    list: &List,
-    budget: &mut Budget,
-    first: Token,
-    of_slot: &mut ListedSlot,
-) -> ControlFlow<Token> {
-    let mut last = None;
-    let mut collections = core.store.collections_from(of_slot.slot, first).peekable();
-    let mut plain = core.store.keys_from(of_slot.slot, first).peekable();
-    loop {
-        let typed = collections
-            .next_if(|((token, _), _)| plain.peek().is_none_or(|key| *token < key.token));
-        let token =
-            typed.as_ref().map(|((token, _), _)| *token).or(plain.peek().map(|key| key.token));
-        let Some(token) = token.filter(|token| *token <= list.through) else { break };
-        budget.visit(token, last, first > list.from)?;
-        last = Some(token);
-        if let Some((at, collection)) = typed {
-            if collection.is_live() && list.wanted.has(at.1.as_bytes()) {
-                budget.spend(at.1.as_bytes().len() + OVERHEAD * SAMPLE_DOTS);
-                add_collection(core, &at, &collection, of_slot);
-            } else if collection.has_ttl_record() && list.wanted.has(at.1.as_bytes()) {
-                budget.spend(at.1.as_bytes().len() + OVERHEAD);
-                add_ttl_records(core, &at.1, collection.expires_at(), of_slot);
-            }
-            continue;
+/// An answer to which slots are added in order.
+///
+/// The methods that add keys break with the last token that was listed if the budget ends before the
+/// next one.
+struct Answer<'a, D: Disk> {
+    core: &'a Core<D>,
+    view: &'a View,
+    list: &'a List,
+    budget: Budget,
+    /// The last of them is the current one.
+    slots: Vec<ListedSlot>,
+}
+
+impl<'a, D: Disk> Answer<'a, D> {
+    fn new(core: &'a Core<D>, view: &'a View, list: &'a List) -> Self {
+        let budget = Budget {
+            keys: list.limit as usize,
+            bytes: list.bytes as usize,
+            steps: core.config.list_steps,
+            from: list.from,
+            last: None,
+        };
+        Answer { core, view, list, budget, slots: Vec::new() }
+    }
+
+    fn up_to(self, through: Token) -> Listed {
+        Listed { through, slots: self.slots, names: None }
+    }
+
+    fn current(&mut self) -> &mut ListedSlot {
+        self.slots.last_mut().expect("a slot has begun")
+    }
+
+    /// Whether this node replicates the current slot.
+    fn is_replica(&mut self) -> bool {
+        let slot = self.current().slot;
+        is_reader(self.view.ring.partition(slot), self.view.me)
+    }
+
+    fn begin_slot(&mut self, slot: Slot) {
+        self.budget.steps = self.budget.steps.saturating_sub(1);
+        self.budget.last = None;
+        let is_replica = is_reader(self.view.ring.partition(slot), self.view.me);
+        self.slots.push(ListedSlot {
+            slot,
+            counts: !is_replica || !self.core.is_catching_up(slot, Scope::Cluster),
+            clock: DotSet::EMPTY,
+            expired: Vec::new(),
+            keys: Vec::new(),
+        });
+    }
+
+    fn end_slot(&mut self) {
+        let is_replica = self.is_replica();
+        let mut of_slot = self.slots.pop().expect("a slot has begun");
+        // A clock is sent even without keys, because it shows which values were deleted. That of a
+        // node which is not a replica would mark all values as deleted.
+        if is_replica && !(self.list.is_sparse && of_slot.keys.is_empty() && of_slot.counts) {
+            of_slot.clock = self.core.store.clock(of_slot.slot).clone();
         }
-        let key = plain.next().expect("it has the token");
+        // An omitted slot is taken to be empty and to count for the quorum.
+        if !of_slot.clock.is_empty() || !of_slot.keys.is_empty() || !of_slot.counts {
+            let actors = of_slot.clock.by_actor().count();
+            self.budget.bytes = self.budget.bytes.saturating_sub(OVERHEAD * (1 + actors));
+            self.slots.push(of_slot);
+        }
+    }
+
+    /// Adds the wanted keys of the current slot from a token on.
+    fn add_keys(&mut self, first: Token) -> ControlFlow<Token> {
+        let store = &self.core.store;
+        if store.stored_entries_of(first.slot()).is_some() {
+            self.budget.steps = self.budget.steps.saturating_sub(STORED_SLOT_STEPS);
+        }
+        let mut collections = store.collections_from(first.slot(), first).peekable();
+        let mut plain = store.keys_from(first.slot(), first).peekable();
+        loop {
+            let typed = collections
+                .next_if(|((token, _), _)| plain.peek().is_none_or(|key| *token < key.token));
+            let token =
+                typed.as_ref().map(|((token, _), _)| *token).or(plain.peek().map(|key| key.token));
+            let Some(token) = token.filter(|token| *token <= self.list.through) else {
+                return ControlFlow::Continue(());
+            };
+            self.budget.visit(token)?;
+            match typed {
+                Some((at, collection)) => self.add_typed(&at, &collection),
+                None => self.add_plain(&plain.next().expect("it has the token")),
+            }
+        }
+    }
+
+    fn add_key(&mut self, at: &Position) -> ControlFlow<Token> {
+        self.budget.visit(at.0)?;
+        if let Some(plain) = self.core.store.indexed_key(at.0, &at.1) {
+            self.add_plain(&plain);
+        }
+        if let Some(collection) = self.core.store.collection(at.0, &at.1) {
+            self.add_typed(at, &collection);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn add_typed(&mut self, at: &Position, collection: &Collection) {
+        let core = self.core;
+        let bytes = at.1.as_bytes();
+        if collection.is_live() && self.list.wanted.has(bytes) {
+            self.budget.spend(bytes.len() + OVERHEAD * SAMPLE_DOTS);
+            add_collection(core, at, collection, self.current());
+        } else if collection.has_ttl_record() && self.list.wanted.has(bytes) {
+            self.budget.spend(bytes.len() + OVERHEAD);
+            add_ttl_records(core, &at.1, collection.expires_at(), self.current());
+        }
+    }
+
+    fn add_plain(&mut self, key: &IndexedKey<'_>) {
         let bytes = key.bytes();
-        if !list.wanted.has(&bytes) {
-            continue;
+        if !self.list.wanted.has(&bytes) {
+            return;
         }
         let mut entry = key.dots();
-        let expired = key.expired(list.began_ms.unwrap_or(core.now.wall_ms));
-        budget.bytes = budget.bytes.saturating_sub(OVERHEAD * expired.len());
-        if view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
+        let expired = key.expired(self.list.began_ms.unwrap_or(self.core.now.wall_ms));
+        self.budget.bytes = self.budget.bytes.saturating_sub(OVERHEAD * expired.len());
+        if self.view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
             // Another replica may have a renewal that this one missed, so the requester decides.
-            of_slot.expired.extend(expired);
+            self.current().expired.extend(expired);
         } else if !expired.is_empty() {
             // The slot's clock has the dots of the omitted values, so they count as deleted.
             let unexpired = entry.values().iter().filter(|(dot, _)| !expired.contains(dot));
             entry = Entry::from_parts(unexpired.copied().collect(), entry.residual().clone());
         }
         if !entry.is_empty() {
-            budget.spend(bytes.len() + entry.renewals().bytes() as usize);
-            of_slot.keys.push((key.key(), entry));
+            self.budget.spend(bytes.len() + entry.renewals().bytes() as usize);
+            self.current().keys.push((key.key(), entry));
         }
     }
-    ControlFlow::Continue(())
+
+    /// Adds the wanted ones of these keys from their hints.
+    fn add_hinted(
+        &mut self,
+        hints: &Hints,
+        keys: impl Iterator<Item = Position>,
+    ) -> ControlFlow<Token> {
+        for (token, key) in keys {
+            self.budget.visit(token)?;
+            // The replica that coordinated a command has its members.
+            if !key.is_subkey() && self.list.wanted.has(key.as_bytes()) {
+                let (entry, clock) = hints.entry_of(self.core, &key);
+                self.budget.spend(key.as_bytes().len() + entry.renewals().bytes() as usize);
+                self.current().clock.union(&clock);
+                self.current().keys.push((key, entry));
+            }
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Lists the TTL records of a key without members in its plain entry, each as a renewal of itself. A
@@ -273,50 +463,28 @@ fn add_collection<D: Disk>(
     }
 }
 
-/// Adds the wanted keys from the hints of a slot that this node does not replicate. Returns like
-/// [`add_keys`].
-fn add_hinted<D: Disk>(
-    core: &Core<D>,
-    hints: &Hints,
-    list: &List,
-    budget: &mut Budget,
-    first: Token,
-    of_slot: &mut ListedSlot,
-) -> ControlFlow<Token> {
-    let mut last = None;
-    let end =
-        Slot::new(of_slot.slot.number() + 1).map_or(u64::MAX, |next| next.first_token().0 - 1);
-    for (token, key) in hints.keys_of(first..=Token(end).min(list.through)) {
-        budget.visit(token, last, first > list.from)?;
-        last = Some(token);
-        // The replica that coordinated a command has its members.
-        if !key.is_subkey() && list.wanted.has(key.as_bytes()) {
-            let (entry, clock) = hints.entry_of(core, &key);
-            budget.spend(key.as_bytes().len() + entry.renewals().bytes() as usize);
-            of_slot.clock.union(&clock);
-            of_slot.keys.push((key, entry));
-        }
-    }
-    ControlFlow::Continue(())
-}
-
 /// What is left of an answer's limits.
 struct Budget {
     keys: usize,
     bytes: usize,
     /// Keys and slots that may still be looked at.
     steps: usize,
+    /// The first token of the list.
+    from: Token,
+    /// The last token that was looked at in the current slot.
+    last: Option<Token>,
 }
 
 impl Budget {
-    /// Charges a step for the next key, or ends the scan before its token. `began` says whether the
-    /// scan has passed an earlier slot.
-    fn visit(&mut self, token: Token, last: Option<Token>, began: bool) -> ControlFlow<Token> {
+    /// Charges a step for the next key, or ends the scan before its token.
+    fn visit(&mut self, token: Token) -> ControlFlow<Token> {
         // A cursor is a token, so the keys of one token are never split. The first token is always
         // listed, so that the list makes progress.
-        if self.is_exhausted() && (began || last.is_some()) && last != Some(token) {
+        let has_begun = token.slot() > self.from.slot() || self.last.is_some();
+        if self.is_exhausted() && has_begun && self.last != Some(token) {
             return ControlFlow::Break(Token(token.0 - 1));
         }
+        self.last = Some(token);
         self.steps = self.steps.saturating_sub(1);
         ControlFlow::Continue(())
     }

@@ -82,6 +82,30 @@ fn a_request_does_not_wait_for_the_index_rows_of_another_key() {
 }
 
 #[test]
+fn a_request_whose_index_rows_take_too_long_is_refused_in_time_and_has_no_effect() {
+    let index = IndexOptions { is_on_disk: true, memory: 0, ..IndexOptions::IN_MEMORY };
+    let plan = Plan { nodes: 1, replica_set: vec![1], filled: 200, index, ..Plan::default() };
+    let mut cluster = Cluster::new(plan);
+    let store = cluster.shard(1, Token(0).slot()).store();
+    let slot = store.occupied().next().expect("it was filled");
+    let ((token, cold), before) = store.walk(slot, None).next().expect("it is occupied");
+    cluster.kill_and_restart(1, false);
+    cluster.delay_reads(1);
+    let mut frame = Frame { slot, token, ..put(1, 7) };
+    let Request::Put(write) = &mut frame.message else { unreachable!() };
+    write.put.key = cold.clone();
+    let timeout = Duration::from_millis(write.put.timeout_ms.into());
+    cluster.client(1, frame);
+
+    cluster.now += timeout;
+    cluster.step(1, 0, Event::Tick);
+    let reply = cluster.reply(1).map(|reply| &reply.message);
+    assert_eq!(reply, Some(&Response::Failure(FailureReason::Overloaded)));
+    cluster.settle();
+    assert_eq!(cluster.shard(1, slot).store().entry(slot, &cold), Some(before));
+}
+
+#[test]
 fn losing_writes_acknowledged_before_the_fsync_is_not_damage() {
     let mut cluster = Cluster::new(Plan { nodes: 1, replica_set: vec![1], ..Plan::default() });
     cluster.unsyncing.insert(1);

@@ -5,9 +5,11 @@ use std::time::Duration;
 use super::cluster::{Cluster, Plan};
 use crate::key::Key;
 use crate::ring::{Epoch, Slot, Token};
-use crate::shard::merge_pages;
+use crate::shard::{merge_pages, merge_sorted_pages};
+use crate::storage::IndexOptions;
 use crate::wire::{
-    Basis, ClusterAnswer, FailureCode, Frame, KeyPage, Level, Put, Question, Request, Response,
+    Basis, ClusterAnswer, FailureCode, Frame, KeyBounds, KeyPage, KeyQuery, Level, Put, Question,
+    Request, Response, TypedKeyPage,
 };
 
 /// Writes a key at a node, or deletes it there. The key may begin with a bucket and a slash.
@@ -40,15 +42,27 @@ fn page(
     after: &str,
     limit: u32,
 ) -> KeyPage {
+    let request = Request::Question(query(prefix, after, limit).into());
+    merge_pages(parts(cluster, (node, shards), &request), limit).into()
+}
+
+fn query(prefix: &str, after: &str, limit: u32) -> KeyQuery {
     let (bucket, prefix) = prefix.split_once('/').map_or((None, prefix), |it| (Some(it.0), it.1));
-    let (bucket, prefix, after) =
-        (bucket.map(str::to_owned), prefix.as_bytes().to_vec(), after.to_owned());
-    let question = Question::Keys { bucket, prefix, after, limit };
+    KeyQuery {
+        bucket: bucket.map(str::to_owned),
+        prefix: prefix.into(),
+        after: after.to_owned(),
+        limit,
+    }
+}
+
+/// What each shard of a node answers to a request for a page.
+fn parts(cluster: &mut Cluster, (node, shards): (u16, u16), asked: &Request) -> Vec<TypedKeyPage> {
     let mut parts = Vec::new();
     for shard in 0..shards {
         let request = 1_000_000 + u64::from(shard);
         let slot = Slot::new(shard).expect("a slot");
-        let message = Request::Question(question.clone());
+        let message = asked.clone();
         cluster.client(node, Frame { slot, epoch: Epoch(1), request, token: Token(0), message });
         cluster.settle();
         cluster.wait(Duration::from_secs(3));
@@ -57,7 +71,7 @@ fn page(
             other => panic!("not a page: {other:?}"),
         }
     }
-    merge_pages(parts, limit).into()
+    parts
 }
 
 /// Lists all keys, in pages of `limit` keys.
@@ -201,4 +215,138 @@ fn a_list_reflects_writes_and_deletes_that_only_hints_have() {
         assert_eq!(names.contains(&name), expected, "{name}, with replicas {replicas:?}");
     }
     assert!(only_hints > 0);
+}
+
+/// A plan whose nodes have their index in files, and keep next to nothing in memory.
+fn with_files(plan: Plan) -> Plan {
+    let index = IndexOptions { is_on_disk: true, memory: 2_000, ..IndexOptions::IN_MEMORY };
+    Plan { is_routing: true, index, ..plan }
+}
+
+fn sorted_page(
+    cluster: &mut Cluster,
+    node: u16,
+    query: KeyQuery,
+    bounds: &KeyBounds,
+) -> TypedKeyPage {
+    let limit = query.limit;
+    let at = (node, cluster.shards(node));
+    merge_sorted_pages(parts(cluster, at, &query.into_request(Some(bounds.clone()))), limit)
+}
+
+/// Lists a range as `bucket/key`, with each page from the next of these nodes.
+fn range(cluster: &mut Cluster, nodes: &[u16], first: KeyQuery, bounds: &KeyBounds) -> Vec<String> {
+    let mut keys = Vec::new();
+    let mut query = first;
+    for node in nodes.iter().cycle().take(10_000) {
+        let page = sorted_page(cluster, *node, query.clone(), bounds);
+        assert!(page.keys.len() <= query.limit as usize && page.missing.is_empty(), "{page:?}");
+        let names =
+            page.keys.iter().map(|it| format!("{}/{}", it.info.bucket, it.info.key.escape_ascii()));
+        keys.extend(names);
+        if page.next.is_empty() {
+            return keys;
+        }
+        query.after = page.next;
+    }
+    panic!("the list does not end");
+}
+
+#[test]
+fn any_node_continues_a_range_in_byte_order_although_replicas_differ() {
+    for list_steps in [2, 20_000] {
+        let mut plan =
+            Plan { nodes: 4, shards: vec![1, 4, 2, 1], partitions: 8, ..Plan::default() };
+        plan.config.list_steps = list_steps;
+        let mut cluster = Cluster::new(with_files(plan));
+        // The shorter bucket name sorts later, unlike in the encoding of keys.
+        let names =
+            ["aa", "b"].map(|bucket| (0..30).map(move |number| format!("{bucket}/k{number:02}")));
+        let mut names = Vec::from_iter(names.into_iter().flatten());
+        for (number, name) in (0..).zip(&names).step_by(2) {
+            write(&mut cluster, 1, number, name, Some("v"));
+        }
+        // Some replicas miss the other writes, and the deletes.
+        cluster.split(&[1], &[2, 3, 4]);
+        for (number, name) in (0..).zip(&names).skip(1).step_by(2) {
+            write(&mut cluster, 1 + number as u16 % 4, number, name, Some("v"));
+        }
+        for (number, name) in (100..).zip(names.drain(10..20).step_by(2)) {
+            write(&mut cluster, 2, number, &name, None);
+        }
+        names.splice(10..10, (11..20).step_by(2).map(|number| format!("aa/k{number}")));
+        cluster.heal();
+
+        let mut check = |prefix: &str, bounds: KeyBounds, limit: u32| {
+            let asked = query(prefix, "", limit);
+            let is_wanted = |name: &&String| {
+                let (bucket, key) = name.split_once('/').expect("it has a bucket");
+                asked.bucket.as_ref().is_none_or(|it| it == bucket)
+                    && key.as_bytes().starts_with(&asked.prefix)
+                    && bounds.has(key.as_bytes())
+            };
+            let expected = Vec::from_iter(names.iter().filter(is_wanted).cloned());
+            assert_eq!(
+                range(&mut cluster, &[1, 2, 3, 4], asked, &bounds),
+                expected,
+                "{prefix} {bounds:?}"
+            );
+            expected.len()
+        };
+        assert_eq!(check("", KeyBounds::default(), 7), 55);
+        assert_eq!(check("k1", KeyBounds::default(), 1), 15);
+        assert_eq!(check("b/", KeyBounds::new("k05", "k08"), 100), 3);
+        assert_eq!(check("k2", KeyBounds::new("a", "k215"), 100), 4);
+        assert_eq!(check("aa/", KeyBounds::new("k28", ""), 2), 2);
+        assert_eq!(check("", KeyBounds::new("k2", "k1"), 2), 0);
+        assert_eq!(check("a/", KeyBounds::default(), 2), 0);
+    }
+}
+
+#[test]
+fn a_range_visits_no_key_outside_it() {
+    let mut plan = Plan { filled: 600, ..Plan::default() };
+    // In token order this would take many pages.
+    plan.config.list_steps = 20;
+    let mut cluster = Cluster::new(with_files(plan));
+    let page =
+        sorted_page(&mut cluster, 4, query("default/filled 59", "", 100), &KeyBounds::default());
+    assert_eq!((page.keys.len(), &*page.next), (11, ""));
+}
+
+#[test]
+fn a_range_has_the_keys_and_the_missing_members_of_a_list_in_token_order() {
+    let mut cluster = Cluster::new(with_files(Plan { nodes: 6, partitions: 8, ..Plan::default() }));
+    // The far side has all replicas of some keys, so only hints have the writes to those keys.
+    let far: Vec<u16> = cluster.ring.partitions[0].row.iter().map(|member| member.0).collect();
+    let near: Vec<u16> = (1..=6).filter(|member| !far.contains(member)).collect();
+    cluster.split(&near, &far);
+    for number in 0..40 {
+        write(&mut cluster, near[0], number, &format!("k{number}"), Some("v"));
+    }
+    let mut expected = page(&mut cluster, (near[2], 1), "", "", 1_000);
+    expected.keys.sort();
+    assert!(expected.keys.len() == 40 && !expected.missing.is_empty());
+    let sorted = sorted_page(&mut cluster, near[2], query("", "", 1_000), &KeyBounds::default());
+    assert_eq!(KeyPage::from(sorted), expected);
+}
+
+#[test]
+fn a_list_does_not_hold_up_its_shard_while_its_rows_are_read() {
+    let sorted = query("default/filled 1", "", 1_000).into_request(Some(KeyBounds::default()));
+    for asked in [sorted, Request::Question(query("default/filled 1", "", 1_000).into())] {
+        let mut cluster = Cluster::new(with_files(Plan { filled: 200, ..Plan::default() }));
+        // Node 1 lists its own keys, and asks the other two.
+        for node in 1..=3 {
+            cluster.kill_and_restart(node, false);
+        }
+        cluster.all_up();
+        (1..=3).for_each(|node| cluster.delay_reads(node));
+        let waits = |it: &Cluster| {
+            [1, 2, 3].map(|node| it.shard(node, Slot::FIRST).metrics().deferred_reads)
+        };
+        let before = waits(&cluster);
+        assert!(!parts(&mut cluster, (1, 1), &asked)[0].keys.is_empty());
+        assert!(waits(&cluster).iter().zip(before).all(|(now, before)| *now > before), "{asked:?}");
+    }
 }

@@ -16,6 +16,7 @@ use super::space;
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
+use crate::rules::{Rule, holds};
 use crate::storage::log::record::EntryDots;
 use crate::storage::{HintHead, HintId, ValuePointer};
 
@@ -136,7 +137,12 @@ impl Index {
         let memory_now = slot.keys.needed_memory() as u64 + heap_now;
         self.memory = self.memory + memory_now - table_before - heap_before;
         self.recount(number, counts_before, counts_now);
-        if counts_before.entries > counts_now.entries {
+        if counts_before.entries < counts_now.entries {
+            self.note_name(key, true);
+        } else if counts_before.entries > counts_now.entries {
+            let has_subkeys =
+                self.slot(number).is_some_and(|it| it.summary_of(token, key).is_some());
+            self.note_name(key, has_subkeys && holds(Rule::NameOfAnyEntry));
             self.note_removal(number, || (token, Key::unchecked(Bytes::copy_from_slice(key))));
         }
     }
@@ -155,6 +161,7 @@ impl Index {
     /// Empties the slot.
     pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
         self.save_before_change(slot);
+        self.note_names_of(slot, false);
         let mut space = std::mem::take(&mut self.space);
         let mut deadlines = std::mem::take(&mut self.deadlines);
         for (token, key, held) in self.held(slot, None, true) {

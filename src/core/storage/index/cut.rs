@@ -10,11 +10,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
 use super::entry::IndexEntry;
+use super::name_changes::{self, Chunk};
 use crate::fields::Reader;
 use crate::ring::Slot;
 use crate::storage::files::index_files::IndexFiles;
+use crate::storage::runs::NAME_FRONT;
 use crate::storage::runs::run::{Run, RunPlan};
 
 /// The changes that no run has yet.
@@ -100,20 +103,31 @@ pub(in crate::storage) struct Cut {
     /// The slots that have yet to be copied.
     pub(super) waiting: BTreeSet<Slot>,
     pub(super) slots: BTreeMap<Slot, SlotCopy>,
+    /// The changes of names, from old to new.
+    pub(super) names: Vec<Arc<Chunk>>,
+    /// The number of changed entries.
     pub(in crate::storage) rows: u64,
 }
 
 impl Cut {
-    /// Writes the changed entries as a run, if there are any. Blocks.
+    /// Writes the changes as a run, if there are any. Blocks.
     pub(in crate::storage) fn write_run(
         &self,
         files: &dyn IndexFiles,
         plan: RunPlan,
     ) -> io::Result<Option<Run>> {
-        if self.rows == 0 {
+        if self.rows == 0 && self.names.is_empty() {
             return Ok(None);
         }
         let run = Run::create(files, plan, &mut |writer| {
+            let mut row = NAME_FRONT.to_vec();
+            for (name, exists) in
+                name_changes::merged(self.names.iter().map(|it| &**it).collect(), &[])
+            {
+                row.truncate(NAME_FRONT.len());
+                row.extend_from_slice(name);
+                writer.add(&row, exists.then_some(&[]))?;
+            }
             for slot in self.slots.values() {
                 let mut reader = Reader::new(&slot.rows);
                 while let (Ok(key), Ok(value)) = (reader.run(), reader.run()) {

@@ -11,12 +11,13 @@ use super::slots::Index;
 use super::stored::Stored;
 use crate::causality::RetiredActors;
 use crate::fields::Malformed;
+use crate::key::split_name;
 use crate::ring::Token;
 use crate::storage::files::names::{MANIFEST_FILE, run_file};
 use crate::storage::files::real_index_files::ScratchFiles;
 use crate::storage::runs::cursor::Cursor;
 use crate::storage::runs::run::Run;
-use crate::storage::runs::{TOKEN_BYTES, token_of};
+use crate::storage::runs::{NAME_FRONT, TOKEN_BYTES, token_of};
 
 /// Prints the document of a manifest.
 pub(in crate::storage) fn print_manifest(document: &[u8], out: &mut impl Write) -> io::Result<()> {
@@ -59,6 +60,13 @@ fn print_rows(number: u32, bytes: &[u8], out: &mut impl Write) -> io::Result<()>
     let blocks = |run: &Run, block| run.unchecked_block(block).map(Arc::new);
     let mut cursor = Cursor::seek([&run].into_iter(), &[], Token(u64::MAX), &blocks)?;
     while let Some(row) = cursor.row() {
+        if let Some(name) = row.key.strip_prefix(&NAME_FRONT) {
+            let (bucket, key) = split_name(name);
+            let state = if row.value.is_some() { "" } else { ": removed" };
+            writeln!(out, "  name {}/{}{state}", bucket.escape_ascii(), key.escape_ascii())?;
+            cursor.advance(&blocks)?;
+            continue;
+        }
         let key = row.key[TOKEN_BYTES..].escape_ascii();
         write!(out, "  {:016x} {key}:", token_of(row.key).0)?;
         match row.value.map(|it| rows::decode(it, &RetiredActors::NONE)) {

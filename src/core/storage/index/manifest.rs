@@ -30,7 +30,7 @@ use crate::storage::runs::{damaged, small_varint};
 use crate::storage::{Body, Counters, HintHead, HintId, LogEnd, MetaFiles};
 use crate::types::Subkey;
 
-const FORMAT: u16 = 1;
+const FORMAT: u16 = 2;
 /// No count is believed to be larger, so that their sums cannot overflow.
 const COUNT_MAX: u64 = 1 << 48;
 

@@ -3,8 +3,9 @@
 //! The entries are rows of sorted runs on the disk (`stored`, `rows`), and the tables in memory are
 //! their cache (`cache`). From time to time `saving` copies the changed entries into a `cut`, which
 //! becomes a new run, and everything else into the `manifest`.
-//! `walk` reads tables and runs as one, and
-//! `describe` prints the files.
+//! `walk` reads tables and runs as one, `names` and `name_changes` have the keys in byte order,
+//! and `describe` prints
+//! the files.
 //!
 //! `slots` is the index of one shard, and `changes` applies records to it. Each slot has an
 //! `ordered` table that maps `packed` keys to their `entry`. The members of counters and collections
@@ -24,6 +25,8 @@ pub(super) mod describe;
 pub(super) mod entry;
 pub(super) mod fingerprints;
 pub(super) mod manifest;
+mod name_changes;
+pub(super) mod names;
 pub(super) mod options;
 pub(super) mod ordered;
 pub(super) mod packed;

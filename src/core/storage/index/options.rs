@@ -11,6 +11,8 @@ pub struct IndexOptions {
     /// Whether the index has files. Otherwise all entries stay in memory, and existing files are
     /// ignored. See also [`Store::move_index_to_disk`](crate::storage::Store::move_index_to_disk).
     pub is_on_disk: bool,
+    /// Whether the files have the names of the keys in byte order. Only a tool's files lack them.
+    pub has_names: bool,
     /// The size of the cache in bytes.
     pub memory: u64,
     /// The size of a block in a run.
@@ -26,6 +28,7 @@ impl IndexOptions {
     /// An index of any size without files.
     pub const IN_MEMORY: Self = IndexOptions {
         is_on_disk: false,
+        has_names: true,
         memory: u64::MAX,
         block_bytes: 4 << 10,
         small_entries: 1_024,
@@ -34,7 +37,12 @@ impl IndexOptions {
 
     /// The settings of a tool that reads a log of any size once.
     pub fn for_tool() -> Self {
-        IndexOptions { is_on_disk: true, memory: 32 << 20, ..IndexOptions::IN_MEMORY }
+        IndexOptions {
+            is_on_disk: true,
+            has_names: false,
+            memory: 32 << 20,
+            ..IndexOptions::IN_MEMORY
+        }
     }
 
     /// The capacity of the queue of deadlines.

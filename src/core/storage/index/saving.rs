@@ -81,6 +81,7 @@ impl Index {
             state: has_manifest.then(|| self.encode_shard()),
             waiting: self.touched.clone(),
             slots: BTreeMap::new(),
+            names: self.names.for_cut(self.unsaved.next),
             rows: 0,
         }));
         self.unsaved.next += 1;
@@ -132,6 +133,7 @@ impl Index {
         let stored = self.stored.as_mut().expect("only an index with runs takes cuts");
         stored.push(cut, run);
         stored.stats.get_mut().flushes += 1;
+        self.names.on_cut_written(cut);
         self.unsaved.saved = cut;
         self.unsaved.bytes_in_cuts = 0;
         self.unsaved.outdated = self.unsaved.with_removals.iter().copied().collect();

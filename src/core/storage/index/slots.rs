@@ -14,6 +14,7 @@ use super::cut::{Cut, Unsaved};
 use super::deadlines::Deadlines;
 use super::entry::IndexEntry;
 use super::fingerprints::Fingerprints;
+use super::name_changes::NameChanges;
 use super::options::IndexOptions;
 use super::ordered::OrderedTable;
 use super::packed::PackedKey;
@@ -57,6 +58,11 @@ pub(in crate::storage) struct Counts {
 }
 
 impl Counts {
+    /// About how many rows the runs need: one for each entry, and one for each key's name.
+    pub(in crate::storage) fn rows(&self) -> u64 {
+        self.entries + self.keys
+    }
+
     #[inline]
     pub(super) fn of_plain(entry: Option<&IndexEntry>) -> Self {
         entry.map_or_else(Counts::default, |it| Counts {
@@ -173,6 +179,7 @@ pub(in crate::storage) struct Index {
     pub(super) refused: BTreeSet<Actor>,
     pub(in crate::storage) deadlines: Deadlines,
     pub(super) buckets: Buckets,
+    pub(super) names: NameChanges,
     /// The subkeys of the runs that have only floors.
     pub(super) void_runs: BTreeSet<Position>,
     pub(in crate::storage) options: IndexOptions,
@@ -207,6 +214,7 @@ impl Index {
             refused: BTreeSet::new(),
             deadlines: Deadlines::with_capacity(options.deadlines()),
             buckets: Buckets::default(),
+            names: NameChanges::default(),
             void_runs: BTreeSet::new(),
             options,
             stored: None,

@@ -24,7 +24,7 @@ use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::runs::cursor::{Block, Cursor};
 use crate::storage::runs::merge::{Floors, Merge};
 use crate::storage::runs::run::{Run, RunId, RunPlan};
-use crate::storage::runs::{damaged, token_of};
+use crate::storage::runs::{NAME_FRONT, damaged, token_of};
 use crate::storage::{Batch, FileName, StoreError};
 
 /// How many blocks are kept, because one request looks at the same few several times. A cache
@@ -35,8 +35,9 @@ const BLOCK_MEMORY: u64 = 4 << 10;
 /// Makes one run of the whole log, in the place of the given runs, which are gone.
 pub(in crate::storage) type Rebuild = fn(&Stored) -> Result<Stored, StoreError>;
 
-/// Receives the key and the value of a row.
-pub(super) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Malformed> + 'a;
+/// Receives the key of a row, and its value unless it is a tombstone.
+pub(super) type Visit<'a> =
+    dyn FnMut(&[u8], Option<&[u8]>) -> Result<ControlFlow<()>, Malformed> + 'a;
 
 /// A read has stopped, because it would have to wait for the disk.
 #[derive(Debug, Clone, Copy)]
@@ -114,6 +115,10 @@ impl Stored {
         self.runs.borrow().clone()
     }
 
+    pub(in crate::storage) fn run_count(&self) -> usize {
+        self.runs.borrow().len()
+    }
+
     /// Plans a new run.
     pub(in crate::storage) fn plan(&self, cut: u64, salt: u32, tokens: u64) -> RunPlan {
         self.last_number.set(self.last_number.get() + 1);
@@ -170,6 +175,9 @@ impl Stored {
         span: &Span,
         with: impl FnOnce(&mut dyn Iterator<Item = &Arc<Run>>) -> T,
     ) -> T {
+        if span.from.starts_with(&NAME_FRONT) {
+            return with(&mut self.runs.borrow().iter().rev());
+        }
         let floor =
             self.floors.get(&token_of(&span.from).slot()).filter(|_| holds(Rule::ResetHidesRows));
         let is_one_token = token_of(&span.from) == span.last;
@@ -229,7 +237,7 @@ impl Stored {
         Ok(Arc::clone(&blocks[0].1))
     }
 
-    /// Visits the rows of a span that are no tombstones, in order, until `visit` breaks. The span
+    /// Visits the rows of a span in order, until `visit` breaks. The span
     /// then begins after that row. Returns whether the rows have ended.
     pub(super) fn scan(
         &self,
@@ -262,14 +270,12 @@ impl Stored {
         let mut cursor =
             self.relevant(span, |runs| Cursor::seek(runs, &span.from, span.last, &blocks))?;
         while let Some(row) = cursor.row() {
-            if let Some(value) = row.value {
-                let flow = visit(row.key, value).map_err(|why| damaged("a run", why))?;
-                span.from.clear();
-                span.from.extend_from_slice(row.key);
-                span.from.push(0);
-                if flow.is_break() {
-                    return Ok(false);
-                }
+            let flow = visit(row.key, row.value).map_err(|why| damaged("a run", why))?;
+            span.from.clear();
+            span.from.extend_from_slice(row.key);
+            span.from.push(0);
+            if flow.is_break() {
+                return Ok(false);
             }
             cursor.advance(&blocks)?;
         }

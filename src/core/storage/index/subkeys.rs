@@ -11,6 +11,7 @@ use super::summary::{Collection, live_values};
 use crate::causality::Dot;
 use crate::key::{self, Key};
 use crate::ring::{Slot, Token};
+use crate::rules::{Rule, holds};
 use crate::storage::Position;
 use crate::types::{Section, Subkey};
 
@@ -122,6 +123,11 @@ impl Index {
             (false, true) => self.buckets.add(slot, parent.1.as_bytes()),
             (true, false) => self.buckets.remove(slot, parent.1.as_bytes()),
             (false, false) | (true, true) => {}
+        }
+        if before.exists != now.exists {
+            let key = parent.1.as_bytes();
+            let has_plain = self.slot(slot).is_some_and(|it| it.keys.get(parent.0, key).is_some());
+            self.note_name(key, now.exists || has_plain && holds(Rule::NameOfAnyEntry));
         }
         if before.is_live != now.is_live {
             let index = self.slot_mut(slot);

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use crate::causality::{Actor, Dot, DotSet, Entry, Value};
 use crate::key::Key;
-use crate::ring::Token;
+use crate::ring::{Slot, Token};
 use crate::rules::{Rule, without};
 use crate::storage::{Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store};
 
@@ -124,7 +124,14 @@ impl Indexed {
     }
 
     #[track_caller]
-    fn check(&self) {
+    fn check(&mut self) {
+        while !self.store.sort_names() {}
+        for from in [0, 1, 350, 899].map(|number| key(number).to_name()) {
+            let names =
+                self.store.names_from(&from).filter_map(|(name, exists)| exists.then_some(name));
+            let expected = self.model.keys().map(Key::to_name).filter(|name| *name >= from);
+            assert!(names.eq(expected), "the names differ from the model");
+        }
         let walked = self.store.occupied().flat_map(|slot| self.store.walk(slot, None));
         let walked = walked.map(|((_, key), entry)| (key, entry.values()[0].0));
         assert!(BTreeMap::from_iter(walked) == self.model, "a walk differs from the model");
@@ -160,10 +167,10 @@ fn many_more_keys_than_the_cache_holds_stay_readable_in_its_memory() {
     it.check();
     assert!(it.store.index_stats().runs <= 16);
 
-    let reopened = it.reopened(|_| ());
+    let mut reopened = it.reopened(|_| ());
     reopened.check();
     assert_eq!(reopened.store.index_stats().rebuilds, 0);
-    let rebuilt = it.reopened(|disk| overwrite(disk, "index.note", b""));
+    let mut rebuilt = it.reopened(|disk| overwrite(disk, "index.note", b""));
     assert!(rebuilt.store.memory() <= CACHE_BYTES, "a rebuild keeps to the cache, too");
     rebuilt.check();
 }
@@ -193,7 +200,7 @@ fn a_damaged_or_missing_file_of_the_index_is_rebuilt() {
         ];
         let flipped = (0..bits).step_by(bits as usize / 12);
         damaged.extend(flipped.map(|bit| it.reopened(|disk| disk.flip(&name, bit))));
-        for one in damaged {
+        for mut one in damaged {
             one.check();
             assert_eq!(one.store.index_stats().rebuilds, 1, "{name}");
         }
@@ -210,7 +217,7 @@ fn a_run_that_is_damaged_while_the_store_is_open_is_rebuilt_without_the_later_ch
     it.check();
     assert_eq!(it.store.index_stats().rebuilds, 1);
     it.write(2_000..2_200, true);
-    let reopened = it.reopened(|_| ());
+    let mut reopened = it.reopened(|_| ());
     reopened.check();
     assert_eq!(reopened.store.index_stats().rebuilds, 0);
 }
@@ -305,10 +312,55 @@ fn the_rows_of_a_slot_that_was_reset_stay_hidden() {
     it.check();
 }
 
+#[test]
+fn the_names_outlast_a_reset_of_the_first_slot() {
+    let mut it = Indexed::new(INDEX);
+    let in_first = (0..).map(key).find(|it| Token::of(it).slot() == Slot::FIRST);
+    it.stage(in_first.expect("every slot has keys"), true);
+    it.write(0..900, true);
+    it.store.stage_slot_reset(Slot::FIRST);
+    it.model.retain(|key, _| Token::of(key).slot() != Slot::FIRST);
+    it.write(1_000..5_000, true);
+    it.check();
+}
+
+#[test]
+fn keys_from_before_the_files_get_their_names() {
+    let mut it = Indexed::new(IndexOptions { is_on_disk: false, ..INDEX });
+    it.write(0..20_000, true);
+    assert!(!it.store.sort_names());
+    it.store.move_index_to_disk().expect("the directory can be read");
+    it.store.tend_index(Counters::default);
+    // Some of these changes come before their slots are named, and some after.
+    (0..2_000).for_each(|number| it.stage(key(number), number % 2 == 0));
+    it.tend();
+    it.check();
+    it.reopened(|_| ()).check();
+}
+
+#[test]
+fn the_newest_change_of_a_name_counts_across_many_chunks() {
+    let mut it = Indexed::new(IndexOptions { memory: u64::MAX, ..INDEX });
+    it.write(0..20_000, true);
+    it.write(5_000..19_000, false);
+    it.check();
+    it.write(10_000..12_000, true);
+    assert_eq!(it.store.index_stats().runs, 0);
+    it.check();
+}
+
 type Guarded = ((Rule, &'static str), fn());
 
 /// The rules that random histories hardly ever need, each with the test that does.
-const GUARDED: [Guarded; 4] = [
+const GUARDED: [Guarded; 6] = [
+    (
+        (Rule::NamesHaveNoSlot, "the_names_outlast_a_reset_of_the_first_slot"),
+        the_names_outlast_a_reset_of_the_first_slot,
+    ),
+    (
+        (Rule::OldKeysNamed, "keys_from_before_the_files_get_their_names"),
+        keys_from_before_the_files_get_their_names,
+    ),
     (
         (Rule::ManifestLink, "the_index_of_another_time_or_another_log_is_not_believed"),
         the_index_of_another_time_or_another_log_is_not_believed,

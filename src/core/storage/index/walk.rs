@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
 
@@ -24,7 +24,7 @@ use crate::key::{self, Key};
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Position;
-use crate::storage::runs::{TOKEN_BYTES, row_key, token_of};
+use crate::storage::runs::{NAME_FRONT, TOKEN_BYTES, row_key, token_of};
 use crate::types::Subkey;
 
 /// A walk reads this many rows at first, and then twice as many each time up to the maximum.
@@ -83,6 +83,7 @@ impl StoredEntries<'_> {
         let Some(mut span) = self.span.take() else { return Ok(()) };
         let mut skipped = (Token(0), 0);
         let has_ended = self.stored.scan(&mut span, may_wait, &mut |row, value| {
+            let Some(value) = value else { return Ok(ControlFlow::Continue(())) };
             let (token, key) = (token_of(row), &row[TOKEN_BYTES..]);
             if !self.with_subkeys && key::is_subkey(key) {
                 skipped = (token, if skipped.0 == token { skipped.1 + 1 } else { 1 });
@@ -158,7 +159,23 @@ fn merged<'a>(
 impl Span {
     /// The rows of one token, from a key on.
     pub(in crate::storage) fn of_token(token: Token, from: &[u8]) -> Self {
-        Span { from: row_key(token, from), last: token }
+        Span::of_entries(row_key(token, from), token)
+    }
+
+    fn of_entries(from: Vec<u8>, last: Token) -> Self {
+        // Token 0 begins with the name rows, which are no entries.
+        let has_names = NAME_FRONT.starts_with(&from) || from.starts_with(&NAME_FRONT);
+        Span { from: if has_names { row_key(Token(0), &[1]) } else { from }, last }
+    }
+
+    /// The rows of some tokens. It may cross slots if it serves only for reading ahead.
+    pub(in crate::storage) fn of_tokens(tokens: RangeInclusive<Token>) -> Self {
+        Span::of_entries(row_key(*tokens.start(), &[]), *tokens.end())
+    }
+
+    /// The name rows from a name on. The entries of token 0 follow them.
+    pub(in crate::storage) fn of_names(from: &[u8]) -> Self {
+        Span { from: [&NAME_FRONT, from].concat(), last: Token(0) }
     }
 
     /// The rows of a slot after a position.
@@ -168,7 +185,7 @@ impl Span {
             None => row_key(slot.first_token(), &[]),
         };
         let next = Slot::new(slot.number() + 1);
-        Span { from, last: Token(next.map_or(u64::MAX, |it| it.first_token().0 - 1)) }
+        Span::of_entries(from, Token(next.map_or(u64::MAX, |it| it.first_token().0 - 1)))
     }
 
     /// The same with all later slots. It serves only for reading ahead.

@@ -104,7 +104,7 @@ impl Index {
     /// Blocks.
     pub(super) fn merge_now(&mut self) -> io::Result<()> {
         let stored = self.stored.as_mut().expect("only an index with runs merges");
-        while let Some(first) = first_to_merge(&stored.runs(), self.counts.entries) {
+        while let Some(first) = first_to_merge(&stored.runs(), self.counts.rows()) {
             let merge = stored.merge_from(first);
             let merged = merge.run(&*stored.files, &AtomicBool::new(false))?;
             stored.replace(&merge.inputs, merged);

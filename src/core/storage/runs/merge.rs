@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::cursor::{Cursor, uncached};
 use super::run::{Run, RunPlan};
-use super::token_of;
+use super::{NAME_FRONT, token_of};
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::files::index_files::IndexFiles;
@@ -22,7 +22,7 @@ use crate::storage::files::index_files::IndexFiles;
 const FAN_IN: usize = 4;
 /// With more runs than this, the newest are merged whatever their sizes.
 const RUNS_MAX: usize = 16;
-/// All runs are merged when they have this many rows for each entry, to free the disk.
+/// All runs are merged when they have this many rows for each one that is needed, to free the disk.
 const ROWS_PER_ENTRY_MAX: u64 = 3;
 
 /// For each slot that was reset, the first cut whose rows count.
@@ -78,7 +78,8 @@ impl Merge {
                     ));
                 }
                 let floor = self.floors.get(&token_of(row.key).slot());
-                let is_hidden = floor.is_some_and(|floor| row.cut < *floor);
+                let is_hidden = floor.is_some_and(|floor| row.cut < *floor)
+                    && !(row.key.starts_with(&NAME_FRONT) && holds(Rule::NamesHaveNoSlot));
                 if !is_hidden && (row.value.is_some() || keeps_tombstones) {
                     writer.add(row.key, row.value)?;
                 }

@@ -23,6 +23,10 @@ use crate::ring::Token;
 /// The length of the token at the start of a row's key.
 pub(super) const TOKEN_BYTES: usize = 8;
 
+/// How the key of a name row begins: with token 0, and a byte with which no stored key begins. So
+/// these rows come before all others, and belong to no slot.
+pub(super) const NAME_FRONT: [u8; TOKEN_BYTES + 1] = [0; TOKEN_BYTES + 1];
+
 /// The key of a row.
 pub(super) fn row_key(token: Token, rest: &[u8]) -> Vec<u8> {
     [&token.0.to_be_bytes()[..], rest].concat()

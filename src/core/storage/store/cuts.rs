@@ -84,6 +84,7 @@ impl<D: Disk> Store<D> {
             stored.remove_obsolete();
             stored.rebuild = Some(rebuild);
             self.index.stored = Some(stored);
+            self.index.begin_naming();
         }
         Ok(())
     }
@@ -92,7 +93,7 @@ impl<D: Disk> Store<D> {
     pub fn index_stats(&self) -> IndexStats {
         let stored = self.index.stored.as_ref();
         let stats =
-            stored.map(|it| IndexStats { runs: it.runs().len() as u64, ..*it.stats.borrow() });
+            stored.map(|it| IndexStats { runs: it.run_count() as u64, ..*it.stats.borrow() });
         stats.unwrap_or_default()
     }
 
@@ -153,6 +154,7 @@ impl<D: Disk> Store<D> {
     /// log by the last batch, so that must be in the segment from which it would replay.
     fn can_begin_cut(&self) -> bool {
         matches!(self.cuts.stage, Stage::Idle)
+            && !self.index.lacks_names()
             && !self.unwritten()
             && !self.needs_tail_repair()
             && self.poisoned.is_none()
@@ -164,6 +166,7 @@ impl<D: Disk> Store<D> {
     pub fn must_tend_index(&self) -> bool {
         self.has_index_on_disk()
             && (matches!(self.cuts.stage, Stage::Copying(_))
+                || self.index.lacks_names()
                 || self.index.must_evict()
                 || self.index.has_outdated_removals()
                 || self.can_begin_cut() && self.is_cut_due())
@@ -172,6 +175,7 @@ impl<D: Disk> Store<D> {
     /// Takes a short step of a cut, and evicts entries. Call it after each [`Store::flush`], and
     /// while [`Store::must_tend_index`]. `counters` is as for [`Store::compact`].
     pub fn tend_index(&mut self, counters: impl FnOnce() -> Counters) {
+        self.index.continue_naming(COPIED_PER_STEP);
         if self.can_begin_cut() && self.is_cut_due() {
             self.begin_cut(counters());
         }
@@ -236,7 +240,7 @@ impl<D: Disk> Store<D> {
             return None;
         }
         let stored = self.index.stored.as_ref()?;
-        let merge = stored.merge_from(first_to_merge(&stored.runs(), self.index.counts.entries)?);
+        let merge = stored.merge_from(first_to_merge(&stored.runs(), self.index.counts.rows())?);
         self.cuts.is_merging = true;
         let spare = self.segments.kept_free(self.segment_bytes);
         Some(Work::Merge { merge, spare, cancel: Arc::clone(&self.cuts.cancel) })
@@ -288,6 +292,7 @@ impl<D: Disk> Store<D> {
     /// Takes a last cut, so that the next start has little to replay. No job may be in flight, and
     /// all that is staged must be durable. Blocks.
     pub fn save_index(&mut self, counters: impl FnOnce() -> Counters) -> Result<(), StoreError> {
+        self.index.continue_naming(usize::MAX);
         self.finish_cut()?;
         let is_worth_it = self.bytes_since_cut() >= STOP_REPLAY_BYTES || self.is_cut_due();
         if self.has_index_on_disk() && self.can_begin_cut() && is_worth_it {

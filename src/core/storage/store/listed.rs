@@ -9,8 +9,12 @@ use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
+use crate::storage::index::names::NameState;
 use crate::storage::index::walk::HeldKey;
 use crate::storage::{Disk, Store, ValuePointer};
+
+/// How many names of keys from before the index had files a listing adds.
+const NAMED_PER_LIST: usize = 32_768;
 
 /// A key in the index.
 pub struct IndexedKey<'a> {
@@ -62,6 +66,26 @@ impl<D: Disk> Store<D> {
     pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = IndexedKey<'_>> {
         let keys = self.index.held(slot, Some(&(from, Key::FIRST)), false);
         keys.map(|(token, key, held)| IndexedKey { token, key, held })
+    }
+
+    /// The plain entry of a key, if it has one.
+    pub fn indexed_key<'a>(&'a self, token: Token, key: &'a Key) -> Option<IndexedKey<'a>> {
+        let held = self.index.get(token.slot(), token, key)?;
+        Some(IndexedKey { token, key: HeldKey::Whole(Cow::Borrowed(key)), held })
+    }
+
+    /// Prepares for [`Store::names_from`], and must be called again after each change. Returns
+    /// whether the names are complete. They are soon after the index has got files.
+    pub fn sort_names(&mut self) -> bool {
+        self.index.continue_naming(NAMED_PER_LIST);
+        self.index.sort_names();
+        self.index.has_names() && !self.index.lacks_names()
+    }
+
+    /// The names of keys in byte order from one on, each with whether its key has any entry. A name
+    /// is the bucket, a zero byte, and the key.
+    pub fn names_from<'a>(&'a self, from: &[u8]) -> impl Iterator<Item = NameState> + use<'a, D> {
+        self.index.names_from(from)
     }
 
     /// The slots from `first` on that may have keys of a bucket, each with an upper bound of their

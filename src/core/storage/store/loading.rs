@@ -4,7 +4,7 @@
 //!
 //! Not here: the requests that wait (`shard`).
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use super::Store;
 use crate::ring::{Slot, Token};
@@ -15,6 +15,9 @@ use crate::storage::{Disk, DiskRead, FileName, Position, ReadTicket};
 const KEY_BYTES: u64 = 128 << 10;
 const CELL_BYTES: u64 = 8 << 10;
 const SCAN_BYTES: u64 = 256 << 10;
+/// The same for a page of keys in token order, and for each name of a sorted page.
+const LIST_BYTES: u64 = 2 << 20;
+const NAME_BYTES: u64 = 64;
 
 impl<D: Disk> Store<D> {
     /// Brings the entries of a request's key into the cache, unless that needs the disk. Returns
@@ -62,6 +65,29 @@ impl<D: Disk> Store<D> {
             true => self.warm(&Span::of_slot(slot, after), SCAN_BYTES),
             false => Vec::new(),
         }
+    }
+
+    /// Begins to read the rows of one key without loading it, unless they are in the page cache.
+    pub fn warm_listed(&mut self, token: Token, key: &[u8]) -> Vec<ReadTicket> {
+        match self.index.needs_loading(token.slot(), token, key) {
+            true => self.warm(&Span::of_token(token, &[]), KEY_BYTES),
+            false => Vec::new(),
+        }
+    }
+
+    /// Begins to read the first rows of a range of tokens, unless they are in the page cache.
+    pub fn warm_tokens(&mut self, tokens: RangeInclusive<Token>) -> Vec<ReadTicket> {
+        self.warm(&Span::of_tokens(tokens), LIST_BYTES)
+    }
+
+    /// Begins to read about this many names from one on, unless they are in the page cache.
+    pub fn warm_names(&mut self, from: &[u8], names: u32) -> Vec<ReadTicket> {
+        self.warm(&Span::of_names(from), CELL_BYTES + u64::from(names) * NAME_BYTES)
+    }
+
+    /// The number of entries in a slot, if a walk over it reads the runs.
+    pub fn stored_entries_of(&self, slot: Slot) -> Option<u64> {
+        self.index.has_evicted(slot).then(|| self.index.counts_of(slot).entries)
     }
 
     /// Whether a background scan should put off its next step, because the rows for it are being

@@ -4,12 +4,14 @@ use super::parts::WriteParts;
 use super::{Body, BodyReader};
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::Token;
-use crate::wire::{Listed, ListedSlot};
+use crate::wire::{Listed, ListedNames, ListedSlot};
 
 /// The minimum size of a slot: its number, a flag, an empty set, no keys.
 const SLOT_BYTES: usize = 2 + 1 + 2 + 1;
 /// The minimum size of a key and its entry: a key's run, an empty set, no values.
 const KEY_BYTES: usize = 4 + 2 + 1;
+/// The minimum size of a key alone.
+const NAME_BYTES: usize = 4;
 const COUNTS: u8 = 1;
 const HAS_EXPIRED: u8 = 2;
 
@@ -20,6 +22,7 @@ const HAS_EXPIRED: u8 = 2;
 /// | expired | dots; only with flag 2 |
 /// | flags | 1: the replica counts; 2: it names expired values, since protocol 7 |
 /// | keys | count, then per key: key, entry without values |
+/// | names | only if they were asked for: count, each key, and the next name as a run, empty at the end |
 impl Body for Listed {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64_le(self.through.0);
@@ -38,14 +41,27 @@ impl Body for Listed {
                 out.put_entry(entry);
             }
         }
+        if let Some(ListedNames { keys, next }) = &self.names {
+            out.put_varint(keys.len() as u64);
+            keys.iter().for_each(|key| out.put_key(key));
+            out.put_run(next.as_deref().unwrap_or_default());
+        }
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let through = Token(fields.reader.u64_le()?);
         let count = fields.reader.count(SLOT_BYTES)?;
         let slots = (0..count).map(|_| slot(fields)).collect::<Result<_, _>>()?;
-        Ok(Listed { through, slots })
+        let has_names = !fields.reader.rest().is_empty();
+        Ok(Listed { through, slots, names: has_names.then(|| names(fields)).transpose()? })
     }
+}
+
+fn names(fields: &mut BodyReader<'_>) -> Result<ListedNames, Malformed> {
+    let count = fields.reader.count(NAME_BYTES)?;
+    let keys = (0..count).map(|_| fields.key()).collect::<Result<_, _>>()?;
+    let next = Some(fields.reader.run()?.to_vec()).filter(|name| !name.is_empty());
+    Ok(ListedNames { keys, next })
 }
 
 fn slot(fields: &mut BodyReader<'_>) -> Result<ListedSlot, Malformed> {

@@ -48,16 +48,34 @@ async function buckets(after) {
 /** @type {(listed: api.Listed) => string} */
 const typeText = (listed) => (listed.data_types ?? ['plain']).map((type) => (type === 'sorted' ? 'sorted set' : type)).join(', ');
 
-/** @type {(bucket: string, prefix: string, after: string) => Promise<HTMLElement[]>} */
-async function keys(bucket, prefix, after) {
-  const { keys, next, missing } = await api.keys(bucket, { prefix, after, limit: String(PAGE_ROWS) });
+/** @typedef {{prefix: string, start: string, end: string}} KeyRange */
+
+/**
+ * A cluster sorts only when its upgrade is complete. Until then a list without bounds comes in token order.
+ * @type {(bucket: string, range: KeyRange, after: string) => Promise<Awaited<ReturnType<typeof api.keys>> & {sorted: boolean}>}
+ */
+async function page(bucket, range, after) {
+  const query = { ...range, after, limit: String(PAGE_ROWS) };
+  if (!/^\d+$/.test(after)) {
+    try {
+      return { ...(await api.keys(bucket, { ...query, sorted: 'true' })), sorted: true };
+    } catch (error) {
+      if (after || range.start || range.end) throw error;
+    }
+  }
+  return { ...(await api.keys(bucket, query)), sorted: false };
+}
+
+/** @type {(bucket: string, range: KeyRange, after: string) => Promise<HTMLElement[]>} */
+async function keys(bucket, range, after) {
+  const { keys, next, missing, sorted } = await page(bucket, range, after);
   return [
     ...unanswered(missing),
     keys.length
       ? table(['Key', 'Type', 'Values'], keys.map((listed) => [keyLink(listed), typeText(listed), String(listed.siblings)]))
-      : html('p', { class: 'card' }, next ? 'This part of the ring has no such key, but the next may.' : 'No more keys match.'),
-    html('p', { class: 'row' }, html('span', { class: 'quiet' }, `${counted(keys.length, 'key')}, in the order of the ring`),
-      next && html('a', { href: address({ bucket, prefix, after: next }) }, 'Next')),
+      : html('p', { class: 'card' }, next ? 'This page has no such key, but the next may.' : 'No more keys match.'),
+    html('p', { class: 'row' }, html('span', { class: 'quiet' }, `${counted(keys.length, 'key')}, in ${sorted ? 'byte order' : 'the order of the ring'}`),
+      next && html('a', { href: address({ bucket, ...range, after: next }) }, 'Next')),
   ];
 }
 
@@ -67,18 +85,21 @@ export async function showKeys(view, query, rights) {
   const bucket = query.get('bucket') || (covered.endsWith('*') ? '' : covered);
   const [prefix, after] = [query.get('prefix') ?? '', query.get('after') ?? ''];
   const [bucketField, keyField] = [html('input', { value: bucket, required: '' }), html('input', { value: prefix })];
+  const range = { prefix, start: query.get('start') ?? '', end: query.get('end') ?? '' };
+  const startField = html('input', { value: range.start });
+  const endField = html('input', { value: range.end });
   const open = () => {
     if (!keyField.value) keyField.focus();
     else if (bucketField.reportValidity()) location.hash = keyAddress(bucketField.value.trim(), bytesOf(keyField.value));
   };
   const form = html('form', { class: 'row' }, html('label', {}, 'Bucket ', bucketField), html('label', {}, 'Key or prefix ', keyField),
-    html('button', { class: 'primary' }, 'Search'), button('Open this key', open));
+    html('label', {}, 'From ', startField), html('label', {}, 'Before ', endField), html('button', { class: 'primary' }, 'Search'), button('Open this key', open));
   form.addEventListener('submit', (event) => {
     event.preventDefault();
-    location.hash = address({ bucket: bucketField.value.trim(), prefix: keyField.value });
+    location.hash = address({ bucket: bucketField.value.trim(), prefix: keyField.value, start: startField.value, end: endField.value });
   });
   view.append(heading('Keys'), form);
-  if (bucket) view.append(...(await keys(bucket, prefix, after)));
+  if (bucket) view.append(...(await keys(bucket, range, after)));
   else if (covered === '*') view.append(...(await buckets(after)));
   else view.append(notice('warn', `This token covers only the buckets ${covered}. Enter one of them.`));
 }

@@ -181,7 +181,11 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             let slots =
                 vec![ListedSlot { slot: slot(7), counts: true, clock, expired: Vec::new(), keys }];
             message_sample(
-                Message::Peer(PeerMessage::Listed(Listed { through: Token(0xffff), slots })),
+                Message::Peer(PeerMessage::Listed(Listed {
+                    through: Token(0xffff),
+                    slots,
+                    names: None,
+                })),
                 &[
                     ("through", 8),
                     ("how many slots", 1),

@@ -117,6 +117,7 @@ pub fn sample(kind: Kind) -> Sample {
             bytes: 65_536,
             is_sparse: false,
             began_ms: None,
+            selection: None,
         }))),
         Kind::Publish => Sample {
             spoken: Spoken::Payload(framed(Payload::Publish(Publish {

@@ -48,7 +48,7 @@ pub fn with_renewals() -> Vec<(&'static str, Sample)> {
         expired: vec![dot(2, 4)],
         keys,
     };
-    let listed = Listed { through: Token(0xffff), slots: vec![listed] };
+    let listed = Listed { through: Token(0xffff), slots: vec![listed], names: None };
     let Spoken::Message(Frame { message: Message::Put(put), .. }) = sample(Kind::Put).spoken else {
         panic!("a put")
     };

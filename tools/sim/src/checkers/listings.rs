@@ -1,7 +1,7 @@
 //! The promises of a list of keys.
 //!
 //! - A page has only keys that were written, that match its filter and that lie between its
-//!   cursors, in the order of their tokens.
+//!   cursors, in the order of their tokens or their bytes.
 //! - A page that names no missing member has every key that a quorum read is sure to find. Leaving
 //!   a key out is therefore judged as a quorum read that has found nothing.
 //!
@@ -11,8 +11,7 @@ use std::fmt;
 use std::time::Duration;
 
 use ringdove::key::DEFAULT_BUCKET;
-use ringdove::ring::Token;
-use ringdove::wire::{KeyPage, KeyQuery, Level, TypedKeyPage};
+use ringdove::wire::{KeyBounds, KeyPage, KeyQuery, Level, TypedKeyPage};
 
 use super::Violation;
 use super::commands::{Circumstances, check_read};
@@ -25,6 +24,8 @@ use crate::promises::Group;
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) query: KeyQuery,
+    /// The range of a page in byte order.
+    pub(crate) bounds: Option<KeyBounds>,
     pub(crate) node: usize,
     pub(crate) invoked: Duration,
     pub(crate) ended: Duration,
@@ -37,10 +38,28 @@ impl Page {
         self.answer.keys.iter().any(|it| it.info.key == key.name.as_bytes())
     }
 
+    /// The place of a key in the page's order.
+    fn place_of(&self, key: &RunKey) -> Vec<u8> {
+        match self.bounds {
+            Some(_) => format!("{DEFAULT_BUCKET}\0{}", key.name).into_bytes(),
+            None => key.token.0.to_be_bytes().to_vec(),
+        }
+    }
+
+    /// The place at which the page of a cursor begins.
+    fn place_at(&self, cursor: &str) -> Option<Vec<u8>> {
+        match self.bounds {
+            Some(_) => KeyBounds::first_name(cursor),
+            None => KeyPage::first_token(cursor).map(|it| it.0.to_be_bytes().to_vec()),
+        }
+    }
+
     /// Whether a key matches the page's filter, and lies between its cursors.
     fn covers(&self, key: &RunKey) -> bool {
-        let is_from = |cursor: &str| KeyPage::first_token(cursor).is_some_and(|it| it <= key.token);
+        let is_from =
+            |cursor: &str| self.place_at(cursor).is_some_and(|it| it <= self.place_of(key));
         key.name.as_bytes().starts_with(&self.query.prefix)
+            && self.bounds.as_ref().is_none_or(|it| it.has(key.name.as_bytes()))
             && is_from(&self.query.after)
             && (self.answer.next.is_empty() || !is_from(&self.answer.next))
     }
@@ -53,7 +72,7 @@ impl Page {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Page { query, node, invoked, ended, answer } = self;
+        let Page { query, node, invoked, ended, answer, .. } = self;
         let names =
             Vec::from_iter(answer.keys.iter().map(|it| String::from_utf8_lossy(&it.info.key)));
         write!(f, "the page {names:?} of n{} ({invoked:?} to {ended:?}, ", node + 1)?;
@@ -104,12 +123,12 @@ pub(crate) fn check(page: &Page, writes: Writes<'_>, counts: &mut Counts) -> Res
 fn check_form(page: &Page, writes: Writes<'_>) -> Result<(), &'static str> {
     let typed = writes.calls.keys.iter().map(|it| &it.at);
     let known = Vec::from_iter(writes.history.keys.iter().chain(typed).chain(writes.lease));
-    let mut last: Option<Token> = None;
+    let mut last = None;
     for info in page.answer.keys.iter().map(|it| &it.info) {
         let is_named =
             |it: &&&RunKey| it.name.as_bytes() == info.key && info.bucket == DEFAULT_BUCKET;
         let key = known.iter().find(is_named).ok_or("has a key that no client has written")?;
-        if !page.covers(key) || last.replace(key.token) >= Some(key.token) {
+        if !page.covers(key) || last.replace(page.place_of(key)) >= last {
             return Err("has a key that is out of place");
         }
     }
@@ -117,7 +136,7 @@ fn check_form(page: &Page, writes: Writes<'_>) -> Result<(), &'static str> {
         return Err("exceeds its limit");
     }
     let (from, next) = (&page.query.after, &page.answer.next);
-    if !next.is_empty() && KeyPage::first_token(next) <= KeyPage::first_token(from) {
+    if !next.is_empty() && page.place_at(next) <= page.place_at(from) {
         return Err("makes no progress");
     }
     Ok(())

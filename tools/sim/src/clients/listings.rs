@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use ringdove::key::DEFAULT_BUCKET;
 use ringdove::ring::{Epoch, Slot, Token};
-use ringdove::shard::{Origin, merge_pages};
-use ringdove::wire::{ClusterAnswer, Frame, KeyPage, KeyQuery, Request, Response, TypedKeyPage};
+use ringdove::shard::{Origin, merge_pages, merge_sorted_pages};
+use ringdove::wire::{
+    ClusterAnswer, Frame, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
+};
 
 use crate::checkers::listings::Page;
 use crate::cluster::Cluster;
@@ -31,6 +33,8 @@ const SLOTS_BEFORE_MAX: u64 = 4;
 struct Listing {
     /// The request for its next page.
     query: KeyQuery,
+    /// The range of a listing in byte order.
+    bounds: Option<KeyBounds>,
     is_export: bool,
 }
 
@@ -53,6 +57,11 @@ pub(crate) struct Lister {
     listing: Option<Listing>,
     asked: Option<Asked>,
     pub(crate) pages: Vec<Page>,
+}
+
+/// Whether listings in token order go through the whole ring, and not only the slots of the keys.
+fn is_whole(cluster: &Cluster) -> bool {
+    cluster.mix.lists.as_ref().is_some_and(|it| it.is_whole)
 }
 
 impl Lister {
@@ -105,9 +114,15 @@ impl Lister {
 
     /// Begins a listing of all keys, in a cluster that has converged.
     pub(crate) fn begin_final(&mut self, cluster: &mut Cluster) {
-        let Listing { query, .. } = self.draw_listing(cluster);
-        let query = KeyQuery { prefix: Vec::new(), ..query };
-        self.listing = Some(Listing { query, is_export: false });
+        let Listing { query, bounds, .. } = self.draw_listing(cluster);
+        // A node whose index is still in memory cannot list names, and would be missing.
+        let may_sort = cluster.mix.index.is_some_and(|it| !it.begins_in_memory);
+        let bounds = bounds.filter(|_| may_sort).map(|_| KeyBounds::default());
+        let needs_cursor = bounds.is_none() && query.after.is_empty() && !is_whole(cluster);
+        let first = cluster.calls.keys[0].at.slot.first_token();
+        let after = if needs_cursor { first.0.to_string() } else { query.after };
+        let query = KeyQuery { prefix: Vec::new(), after, ..query };
+        self.listing = Some(Listing { query, bounds, is_export: false });
         self.ask(cluster);
     }
 
@@ -124,7 +139,17 @@ impl Lister {
             after: if mix.is_whole { String::new() } else { first.first_token().0.to_string() },
             limit: if mix.is_whole { 100 } else { self.rng.pick(&[1, 2, 100]) },
         };
-        Listing { query, is_export: self.rng.chance(mix.exports) }
+        let is_export = self.rng.chance(mix.exports);
+        // Byte order needs an index with files, and the newest protocol.
+        if cluster.mix.index.is_none() || !cluster.mix.is_routing || self.rng.chance(0.3) {
+            return Listing { query, bounds: None, is_export };
+        }
+        let mut bound = || match self.rng.chance(0.3) {
+            true => keys[self.rng.index(keys.len())].at.name.clone(),
+            false => String::new(),
+        };
+        let bounds = Some(KeyBounds::new(bound(), bound()));
+        Listing { query: KeyQuery { after: String::new(), ..query }, bounds, is_export }
     }
 
     fn ask(&mut self, cluster: &mut Cluster) {
@@ -135,10 +160,15 @@ impl Lister {
         let start = process.start;
         self.pause(cluster, PATIENCE);
         self.asked = Some(Asked { node, invoked: cluster.now, parts: Vec::new() });
-        let query = &self.listing.as_ref().expect("a listing has begun").query;
-        cluster.trace.line(cluster.now, || format!("invoke {query:?} at n{}", node + 1));
+        let Listing { query, bounds, .. } = self.listing.as_ref().expect("a listing has begun");
+        cluster
+            .trace
+            .line(cluster.now, || format!("invoke {query:?} in {bounds:?} at n{}", node + 1));
         let origin = Origin { driver: DRIVER, connection: 0, request: self.turn };
-        let message = Request::Question(query.clone().into());
+        let message = match bounds {
+            Some(_) => query.clone().into_request(bounds.clone()),
+            None => Request::Question(query.clone().into()),
+        };
         let frame = Frame {
             slot: Slot::FIRST,
             epoch: Epoch(1),
@@ -177,19 +207,26 @@ impl Lister {
         }
         let shards = usize::from(cluster.mix.shards[asked.node]);
         let Asked { node, invoked, parts } = self.asked.take_if(|it| it.parts.len() == shards)?;
-        let Listing { query, is_export } = self.listing.take()?;
-        let answer = merge_pages(parts, query.limit);
-        let page = Page { query: query.clone(), node, invoked, ended: cluster.now, answer };
+        let Listing { query, bounds, is_export } = self.listing.take()?;
+        let merge = if bounds.is_some() { merge_sorted_pages } else { merge_pages };
+        let answer = merge(parts, query.limit);
+        let page = Page {
+            query: query.clone(),
+            bounds: bounds.clone(),
+            node,
+            invoked,
+            ended: cluster.now,
+            answer,
+        };
         cluster.trace.line(cluster.now, || format!("ended {page}"));
-        let is_whole = cluster.mix.lists.as_ref().is_some_and(|it| it.is_whole);
         let next = &page.answer.next;
         let is_past_keys =
             KeyPage::first_token(next).is_some_and(|it| it.slot() > cluster.calls.keys[0].at.slot);
-        if next.is_empty() || is_past_keys && !is_whole {
+        if next.is_empty() || is_past_keys && !is_whole(cluster) {
             self.think(cluster);
         } else {
             let query = KeyQuery { after: next.clone(), ..query };
-            self.listing = Some(Listing { query, is_export });
+            self.listing = Some(Listing { query, bounds, is_export });
             self.pause(cluster, Duration::ZERO);
         }
         self.pages.push(page);

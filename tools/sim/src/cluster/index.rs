@@ -33,19 +33,32 @@ fn difference(own: &Store<MemoryDisk>, log: &Store<MemoryDisk>) -> Option<String
     in_slot.or_else(|| (own != log).then(|| format!("the hints are {own:?}, not {log:?}")))
 }
 
+/// Compares the names in an index with the keys that have entries in the log.
+fn difference_of_names(own: &Store<MemoryDisk>, log: &Store<MemoryDisk>) -> Option<String> {
+    let names = own.names_from(&[]).filter_map(|(name, exists)| exists.then_some(name));
+    let names = Vec::from_iter(names);
+    let keys = log.occupied().flat_map(|slot| log.walk(slot, None));
+    let keys = keys.map(|((_, key), _)| [key.bucket().as_bytes(), &[0], key.key()].concat());
+    let keys = Vec::from_iter(BTreeSet::from_iter(keys));
+    let text = |names: &[Vec<u8>]| names.join(&b' ').escape_ascii().to_string();
+    (names != keys).then(|| format!("the names are [{}], not [{}]", text(&names), text(&keys)))
+}
+
 impl Cluster {
     /// Compares the index of each shard of a node with its log, if all of it has been appended.
     pub(crate) fn check_index(&mut self, node: usize) {
-        let it = &self.nodes[node];
-        let Some(process) = it.process.as_ref().filter(|_| self.counts.flips == 0) else { return };
+        let it = &mut self.nodes[node];
+        let Some(process) = it.process.as_mut().filter(|_| self.counts.flips == 0) else { return };
         let options = Options::with_segments(self.mix.disks.segment_bytes);
-        let found = process.shards.iter().zip(&it.disks).find_map(|(running, disk)| {
+        let found = process.shards.iter_mut().zip(&it.disks).find_map(|(running, disk)| {
+            let has_names = running.shard.store_mut().sort_names();
             let own = running.shard.store();
             if !own.has_index_on_disk() || own.unwritten() || own.poisoned().is_some() {
                 return None;
             }
             match Store::open(disk.copy(0), options) {
-                Ok((log, _)) => difference(own, &log),
+                Ok((log, _)) => difference(own, &log)
+                    .or_else(|| has_names.then(|| difference_of_names(own, &log))?),
                 Err(why) => Some(format!("the log does not open without it: {why}")),
             }
         });
