@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringdove::storage::{Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle};
+use ringdove::storage::{
+    Disk, DiskRead, Examine, Extract, FileName, IndexFiles, MakeHandle, MemoryDisk, SyncHandle,
+};
 
 type Files = BTreeMap<FileName, Vec<u8>>;
 
@@ -102,5 +104,10 @@ impl Disk for QuickDisk {
 
     fn sync_handle(&mut self, _: &str) -> io::Result<Durable> {
         Ok(Durable)
+    }
+
+    /// A store asks for these once, and no measured request reads them.
+    fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
+        Some(Arc::new(MemoryDisk::new(0)))
     }
 }

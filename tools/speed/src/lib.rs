@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, Liveness, MemberNumber, Peer, Token, View};
 use ringdove::shard::{Effect, Event, Metrics, Now, Origin, Sender, Shard, ShardConfig, To};
-use ringdove::storage::{Options, Store};
+use ringdove::storage::{Counters, IndexOptions, Options, Store};
 use ringdove::wire::{self, Basis, Frame, Get, Level, Outcome, Put, Request, Response};
 
 use disk::QuickDisk;
@@ -59,8 +59,9 @@ impl Nodes {
     pub fn new(count: u16, keys: u32, value_bytes: usize) -> Self {
         let ring = Arc::new(rings::ring_of((1..=count).map(rings::member)));
         let start = |number: u16| {
-            let (store, _) =
-                Store::open(QuickDisk::default(), Options::default()).expect("an empty disk");
+            let index = IndexOptions { is_on_disk: true, memory: 0, ..IndexOptions::IN_MEMORY };
+            let options = Options { index, ..Options::default() };
+            let (store, _) = Store::open(QuickDisk::default(), options).expect("an empty disk");
             let config = ShardConfig {
                 actor_nonce: number.into(),
                 seed: number.into(),
@@ -92,11 +93,25 @@ impl Nodes {
         };
         // Every key is written once beforehand, because the first write of a slot or of an actor
         // takes the slow path.
-        for first in (0..keys).step_by(BATCH) {
-            nodes.write_batch(Kind::Put, |place, _| (first + place) % keys);
-            nodes.serve();
+        nodes.write_all();
+        // After an eviction a slot has to consider its runs, which is the more costly case. Nothing is
+        // evicted later, so the second writes bring every key back into the cache for good.
+        for shard in &mut nodes.shards {
+            shard.save_index().expect("memory has room");
+            while shard.store().must_tend_index() {
+                shard.store_mut().tend_index(Counters::default);
+            }
         }
+        nodes.write_all();
         nodes
+    }
+
+    fn write_all(&mut self) {
+        let keys = self.keys;
+        for first in (0..keys).step_by(BATCH) {
+            self.write_batch(Kind::Put, |place, _| (first + place) % keys);
+            self.serve();
+        }
     }
 
     /// Makes a batch of requests for random keys.
