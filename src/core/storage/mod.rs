@@ -64,6 +64,7 @@ pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::meta_files::MetaFiles;
 pub use files::names::FileName;
 pub use files::page_cache::{ReadJob, ReadTicket};
+pub use files::read_only::ReadOnlyDisk;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::deadlines::{Due, Expiry};
 pub use index::options::{IndexOptions, IndexStats};

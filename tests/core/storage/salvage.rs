@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use ringdove::causality::{Dot, DotSet, Value};
-use ringdove::storage::{MemoryDisk, SalvageReport, Store, salvage};
+use ringdove::storage::{IndexOptions, MemoryDisk, Options, SalvageReport, Store, salvage};
 
 use crate::histories::{self, some_of};
 use crate::oracle::{State, Writer, state};
@@ -81,6 +81,14 @@ fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, Sa
     let new = MemoryDisk::new(1);
     let told = salvage(&mut damaged, new.clone(), SMALL).expect("memory has room");
     assert_eq!(damaged.contents(), before, "the damaged log is only read");
+    // With little memory the log is read several times, and the result is the same.
+    let in_passes = MemoryDisk::new(2);
+    let index = IndexOptions { memory: 2_000, ..SMALL.index };
+    let told_again = salvage(&mut damaged, in_passes.clone(), Options { index, ..SMALL });
+    assert_eq!(told_again.expect("memory has room"), told);
+    let [once, again] =
+        [&new, &in_passes].map(|disk| Store::open(disk.copy(0), SMALL).expect("it is sound").0);
+    assert!([once, again].map(|mut store| state(&mut store)).windows(2).all(|it| it[0] == it[1]));
     assert!(told.batches <= log.last - lost.len() as u64);
     let (mut store, _) = Store::open(new, SMALL).expect("it is sound");
     assert!(store.recovering(), "it knows that something is missing");

@@ -36,7 +36,8 @@ use crate::key::Key;
 use crate::rt;
 use crate::server::{is_backup, ran_alone, synced_batches};
 use crate::storage::{
-    Batch, MetaFiles, Options, ReadResult, RealDisk, Store, StoreError, TypedValue, typed_values,
+    Batch, MetaFiles, Options, ReadOnlyDisk, ReadResult, RealDisk, Store, StoreError, TypedValue,
+    typed_values,
 };
 use crate::wire::{Basis, Consistency, Request};
 
@@ -173,7 +174,8 @@ fn read(directory: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliEr
 /// Reads all values of one log, and returns its last batch.
 fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<Batch, CliError> {
     let disk = RealDisk::open(dir).map_err(|why| refused(dir, &why))?;
-    let (mut store, _) = Store::open(disk, Options::default()).map_err(|why| refused(dir, &why))?;
+    let (mut store, _) = Store::open(ReadOnlyDisk::new(disk), Options::for_tool())
+        .map_err(|why| refused(dir, &why))?;
     let end = store.end().batch;
     let slots: Vec<_> = store.occupied().collect();
     for slot in slots {

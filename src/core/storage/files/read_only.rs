@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use super::index_files::IndexFiles;
+use super::real_index_files::ScratchFiles;
 use crate::storage::{Disk, DiskRead, Examine, Extract, FileName, MakeHandle, SyncHandle};
 
 /// The files of a log that must not be changed.
@@ -16,6 +17,39 @@ pub trait ReadOnlyLog {
     fn read_into(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
     /// Where the index may put what does not fit into memory.
     fn place_for_index(&self) -> Arc<dyn IndexFiles>;
+}
+
+/// Reads a disk without changing it. What the index cannot keep in memory goes into a temporary
+/// directory.
+#[derive(Debug)]
+pub struct ReadOnlyDisk<D> {
+    disk: D,
+    scratch: Arc<ScratchFiles>,
+}
+
+impl<D> ReadOnlyDisk<D> {
+    /// Wraps a disk.
+    pub fn new(disk: D) -> Self {
+        ReadOnlyDisk { disk, scratch: Arc::default() }
+    }
+}
+
+impl<D: Disk> ReadOnlyLog for ReadOnlyDisk<D> {
+    fn names(&mut self) -> io::Result<Vec<FileName>> {
+        self.disk.list()
+    }
+
+    fn size(&mut self, name: &str) -> io::Result<u64> {
+        self.disk.len(name)
+    }
+
+    fn read_into(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.disk.fill(name, offset, bytes)
+    }
+
+    fn place_for_index(&self) -> Arc<dyn IndexFiles> {
+        self.scratch.clone()
+    }
 }
 
 /// A handle that refuses every change, as a full disk does.

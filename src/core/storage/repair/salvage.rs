@@ -16,6 +16,9 @@
 //!   under a new dot, because anti-entropy does not compare slots whose clocks are equal
 //!   (`shard::local_replica::recovery`).
 //!
+//! If the keys do not fit into the index's memory, the log is read several times, each time for as
+//! many slots as do.
+//!
 //! The salvaged replica catches up with the other replicas before it counts for reads.
 //!
 //! Invariant: the damaged log is only read. Not here: detecting damage (`recover`), and replacing
@@ -23,11 +26,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 
 use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
 use crate::key::Key;
-use crate::ring::{Slot, Token};
+use crate::ring::{SLOTS, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, segment_number};
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
@@ -35,7 +39,8 @@ use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
 use crate::storage::log::removed::RemovedRun;
 use crate::storage::{
-    Batch, Body, Disk, HintHead, HintId, LogEnd, Options, Store, StoreError, ValuePointer,
+    Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, Options, Store, StoreError,
+    ValuePointer,
 };
 use crate::types::Subkey;
 
@@ -43,6 +48,8 @@ use crate::types::Subkey;
 const STEP_BYTES: u32 = 64 << 10;
 /// The number of entries that are written in one batch.
 const ENTRIES_PER_BATCH: usize = 1024;
+/// The approximate memory of an entry during a salvage, besides its key's bytes.
+const ENTRY_BYTES: u64 = 700;
 
 /// The counts of salvaged and lost data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -84,9 +91,18 @@ struct SalvagedKey {
 
 type KeyId = (Slot, Token, Key);
 
+fn memory_of((.., key): &KeyId) -> u64 {
+    ENTRY_BYTES + 2 * key.as_bytes().len() as u64
+}
+
 /// The state that salvage has rebuilt so far.
 #[derive(Default)]
 struct SalvageState {
+    /// The numbers of the slots whose keys are collected. The range shrinks as memory runs out.
+    slots: Range<u16>,
+    /// The memory that those keys may take, and about how much they do.
+    memory_max: u64,
+    memory: u64,
     /// The last batch before the checkpoint was made.
     made_after: Batch,
     /// The checkpoint's clocks and low-water marks, held back until `made_after` is reached.
@@ -123,7 +139,35 @@ pub fn salvage<D: Disk>(
         Err(StoreError::Damaged { .. }) => Checkpoint::default(),
         Err(error) => return Err(error),
     };
-    let mut pieces = SalvageState::after(&start);
+    // The new log gets its index at the next start.
+    let index = IndexOptions::IN_MEMORY;
+    let (mut store, opened) = Store::open(into, Options { index, ..options })?;
+    assert_eq!(opened.batches, 0, "what is saved goes into an empty directory");
+    let mut salvaged = SalvageReport::default();
+    let mut first = 0;
+    loop {
+        let mut pieces = read(from, &start, first..SLOTS, options.index.memory)?;
+        if first == 0 {
+            salvaged = pieces.salvaged;
+            stage_actors(&mut store, &pieces);
+        }
+        write_keys(from, &mut store, &mut pieces, &mut salvaged)?;
+        first = pieces.slots.end;
+        if first == SLOTS {
+            write_rest(from, &mut store, pieces, &mut salvaged)?;
+            return Ok(salvaged);
+        }
+    }
+}
+
+/// Reads the whole log, and keeps the keys of as many of these slots as fit, but of at least one.
+fn read<D: Disk>(
+    from: &mut D,
+    start: &Checkpoint,
+    slots: Range<u16>,
+    memory_max: u64,
+) -> Result<SalvageState, StoreError> {
+    let mut pieces = SalvageState { slots, memory_max, ..SalvageState::after(start) };
     let mut segments: Vec<u32> =
         from.list()?.iter().filter_map(|name| segment_number(name)).collect();
     // Leftover segments are ignored, as in recovery: their live data were moved.
@@ -142,7 +186,7 @@ pub fn salvage<D: Disk>(
     pieces.bind_to_clocks();
     // No later batch reveals that the last ones are missing.
     pieces.salvaged.gaps += u64::from(pieces.broken_tail);
-    write(from, into, options, pieces)
+    Ok(pieces)
 }
 
 /// A segment's bytes, with zeros where the disk cannot read them.
@@ -277,12 +321,19 @@ impl SalvageState {
             Record::Entry { slot, token, key, dots, deletes, entry, expiries: _ } => {
                 let clock = self.clocks.entry(slot).or_default();
                 dots.iter().for_each(|dot| clock.insert(*dot));
+                if !self.slots.contains(&slot.number()) {
+                    return true;
+                }
                 let at = (slot, token, key);
+                let memory = memory_of(&at);
                 let logged = deletes.into_iter().map(|dot| ((slot, dot), at.clone()));
                 self.deletes.extend(logged);
                 self.fresh.insert(at.clone());
                 let entry = entry.map(|_, stored| stored.pointer());
-                self.keys.insert(at, SalvagedKey { entry, clock_then: None });
+                if self.keys.insert(at, SalvagedKey { entry, clock_then: None }).is_none() {
+                    self.memory += memory;
+                    self.keep_to_memory();
+                }
             }
             Record::Clock { slot, clock } => self.clocks.entry(slot).or_default().union(&clock),
             Record::Hint { id, owed_to, slot, key, delta } => {
@@ -314,10 +365,29 @@ impl SalvageState {
 
     fn reset_slot(&mut self, slot: Slot) {
         self.clocks.remove(&slot);
-        self.keys.retain(|(other, ..), _| *other != slot);
-        self.doubted.retain(|(other, ..)| *other != slot);
-        self.fresh.retain(|(other, ..)| *other != slot);
-        self.deletes.retain(|(other, _), _| *other != slot);
+        if self.slots.contains(&slot.number()) {
+            self.forget(|other| other == slot);
+        }
+    }
+
+    /// Leaves the last quarter of the slots to a later pass, if the keys take too much memory.
+    fn keep_to_memory(&mut self) {
+        while self.memory > self.memory_max && self.slots.len() > 1 {
+            let ((highest, ..), _) = self.keys.last_key_value().expect("they take memory");
+            let used = highest.number() + 1 - self.slots.start;
+            self.slots.end = self.slots.start + (used - used.div_ceil(4)).max(1);
+            let end = self.slots.end;
+            self.forget(|slot| slot.number() >= end);
+        }
+    }
+
+    /// Drops the keys of some slots.
+    fn forget(&mut self, is_dropped: impl Fn(Slot) -> bool) {
+        self.keys.retain(|(slot, ..), _| !is_dropped(*slot));
+        self.doubted.retain(|(slot, ..)| !is_dropped(*slot));
+        self.fresh.retain(|(slot, ..)| !is_dropped(*slot));
+        self.deletes.retain(|(slot, _), _| !is_dropped(*slot));
+        self.memory = self.keys.keys().map(memory_of).sum();
     }
 
     fn gap(&mut self) {
@@ -343,25 +413,30 @@ impl SalvageState {
     }
 }
 
-fn write<D: Disk>(
-    from: &mut D,
-    into: D,
-    options: Options,
-    pieces: SalvageState,
-) -> Result<SalvageReport, StoreError> {
-    let SalvageState { clocks, keys, deletes, retired, refused, hints, mut salvaged, .. } = pieces;
-    let deleted: BTreeSet<KeyId> = deletes.into_values().collect();
-    let (mut store, opened) = Store::open(into, options)?;
-    assert_eq!(opened.batches, 0, "what is saved goes into an empty directory");
+/// Begins the new log.
+fn stage_actors<D: Disk>(store: &mut Store<D>, pieces: &SalvageState) {
+    let SalvageState { retired, refused, .. } = pieces;
     // Synced data are missing, so this replica must not count for reads before it has caught up.
     store.stage_recovering(true);
     // The list comes before the entries, whose dot sets refer to it.
     if !retired.is_empty() {
         store.stage_retired(retired.actors());
     }
-    for actor in refused.into_iter().filter(|actor| !retired.contains(*actor)) {
-        store.stage_refused(actor);
+    for actor in refused.iter().filter(|actor| !retired.contains(**actor)) {
+        store.stage_refused(*actor);
     }
+}
+
+/// Moves the keys of one pass into the new log.
+fn write_keys<D: Disk>(
+    from: &mut D,
+    store: &mut Store<D>,
+    pieces: &mut SalvageState,
+    salvaged: &mut SalvageReport,
+) -> Result<(), StoreError> {
+    let keys = std::mem::take(&mut pieces.keys);
+    let deleted: BTreeSet<KeyId> = std::mem::take(&mut pieces.deletes).into_values().collect();
+    let retired = &pieces.retired;
     // A collection counts as one key, however many entries it has.
     let (mut saved, mut lost) = (BTreeSet::new(), BTreeSet::new());
     for (count, (at, piece)) in keys.into_iter().enumerate() {
@@ -373,7 +448,7 @@ fn write<D: Disk>(
         let (slot, token, key) = at;
         // Drop the whole key. Its residual context would cover the unreadable value, and so delete
         // that value on the other replicas.
-        let Some(values) = values(from, &retired, piece.entry.values()) else {
+        let Some(values) = values(from, retired, piece.entry.values()) else {
             salvaged.keys_lost += u64::from(is_new_key(&mut lost, token, &key));
             continue;
         };
@@ -404,6 +479,20 @@ fn write<D: Disk>(
             store.make_durable()?;
         }
     }
+    store.make_durable()?;
+    // Nothing reads these keys from the new store, so its index need not keep them.
+    Vec::from_iter(store.occupied()).into_iter().for_each(|slot| store.index.reset_slot(slot));
+    Ok(())
+}
+
+/// Ends the new log with what belongs to no key.
+fn write_rest<D: Disk>(
+    from: &mut D,
+    store: &mut Store<D>,
+    pieces: SalvageState,
+    salvaged: &mut SalvageReport,
+) -> Result<(), StoreError> {
+    let SalvageState { clocks, retired, hints, .. } = pieces;
     if !holds(Rule::DamagedClock) {
         clocks.iter().for_each(|(slot, clock)| store.stage_clock(*slot, clock));
     }
@@ -419,7 +508,7 @@ fn write<D: Disk>(
         salvaged.hints += 1;
     }
     store.make_durable()?;
-    Ok(salvaged)
+    Ok(())
 }
 
 /// Whether the client's key to which a stored key belongs is not among those `counted`, and adds
