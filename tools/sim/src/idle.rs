@@ -95,7 +95,7 @@ pub(crate) fn residue(ring: &Ring, nodes: &[Node]) -> Option<String> {
                 return Some(format!("n{} keeps {logged} deletes in the log", node.number));
             }
             let store = running.shard.store();
-            if store.earliest_deadline().is_some() {
+            if store.has_deadlines() {
                 return Some(format!("n{} has a value that will expire", node.number));
             }
             if store.unwritten() {

@@ -121,7 +121,7 @@ impl Collection {
     }
 
     /// When something must be deleted: expired values, or at once a TTL record without values.
-    pub(super) fn due(&self) -> Option<u64> {
+    pub(in crate::storage) fn due(&self) -> Option<u64> {
         match (self.has_ttl_record(), self.is_live()) {
             (true, false) => Some(0),
             (true, true) => self.expires_at(),

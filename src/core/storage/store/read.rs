@@ -189,6 +189,20 @@ impl<D: Disk> Store<D> {
         listed.into_iter().chain(self.unlisted_deadlines(None).next().map(|(at, _)| at)).min()
     }
 
+    /// Whether anything that [`Store::earliest_deadline`] stands for is really there. It scans slots,
+    /// so it is for checking a store.
+    pub fn has_deadlines(&self) -> bool {
+        let has_any = |(_, slot): (u64, Slot)| {
+            let mut count = 0;
+            self.index
+                .held(slot, None, false)
+                .for_each(|(.., it)| it.each_deadline(|_, _| count += 1));
+            count > 0
+                || self.index.summaries(slot, slot.first_token()).any(|(_, it)| it.due().is_some())
+        };
+        !self.index.deadlines.values.is_empty() || self.unlisted_deadlines(None).any(has_any)
+    }
+
     /// Whether [`Store::list_deadlines`] could list anything.
     pub fn has_room_for_deadlines(&self) -> bool {
         self.index.deadlines.has_room()

@@ -223,7 +223,7 @@ impl World {
                 if running.shard.store().recovering() {
                     return Some(format!("n{} catches up", node.number));
                 }
-                if running.shard.store().earliest_deadline().is_some() {
+                if running.shard.store().has_deadlines() {
                     return Some(format!("n{} has a value that will expire", node.number));
                 }
                 if running.syncing || running.unsynced.is_some() {
