@@ -206,9 +206,9 @@ impl<D: Disk> Shard<D> {
         if !self.apply_policy_fast(reply_to, &mut options, &mut message) {
             return false;
         }
-        let (key, value) = match &message {
-            MessageRef::Put(put) => (put.key, put.value),
-            MessageRef::Get(get) => (get.key, &[][..]),
+        let (key, bytes) = match &message {
+            MessageRef::Put(put) => (put.key, put.size()),
+            MessageRef::Get(get) => (get.key, get.key.len()),
             MessageRef::Store(_)
             | MessageRef::Stored
             | MessageRef::Fetch(_)
@@ -217,7 +217,7 @@ impl<D: Disk> Shard<D> {
         if !self.core.passes_gate(token, key) {
             return false;
         }
-        match self.admit(token, key.len() + value.len()) {
+        match self.admit(token, bytes) {
             Ok(()) => {}
             // An overloaded node must not spend the slow path's time on a rejection.
             Err(reason) if reason.code() == FailureCode::Overloaded => {

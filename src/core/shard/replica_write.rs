@@ -70,7 +70,7 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     });
 }
 
-/// Applies a write of one value on the fast path. Returns `false`, and changes nothing, if the
+/// Applies a write of one value, or a delete, on the fast path. Returns `false`, and changes nothing, if the
 /// write needs the slow path.
 pub(super) fn store_fast<D: Disk>(
     core: &mut Core<D>,
@@ -80,7 +80,7 @@ pub(super) fn store_fast<D: Disk>(
 ) -> bool {
     let Head { slot, token, epoch, .. } = head;
     let StoreRef { key, seen, dot, value } = *store;
-    let bytes = (key.len() + value.as_bytes().len()) as u64;
+    let bytes = (key.len() + value.map_or(0, |it| it.as_bytes().len())) as u64;
     // Every reason to decline, including the epoch fence, leads to the slow path.
     let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.unsynced.len() < core.config.unsynced_max
@@ -96,7 +96,12 @@ pub(super) fn store_fast<D: Disk>(
     // A value that the writer had not seen would stay as a sibling.
     let replaces = |found: &FoundKey| found.value.is_none_or(|(old, _)| seen.names(old));
     let Some(found) = found.filter(replaces) else { return false };
-    core.store.stage_value((slot, token, key), found, dot, value);
+    match value {
+        Some(value) => core.store.stage_value((slot, token, key), found, dot, value),
+        // Renewals that the delete has not seen may be owed to a concurrent value.
+        None if found.renewed || !holds(Rule::DeleteLog) => return false,
+        None => core.store.stage_delete((slot, token, key), dot),
+    }
     core.staged();
     core.key_changed(token, key);
     core.when_synced(AfterFsync::Voted(from, head));

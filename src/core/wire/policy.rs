@@ -133,7 +133,7 @@ impl MessageRef<'_> {
                 if applies {
                     (put.level, put.strict) = (policy.write_level, put.strict || policy.strict);
                 }
-                put.ttl = put.ttl.or(options.default_ttl(policy));
+                put.ttl = put.ttl.or(put.value.and(options.default_ttl(policy)));
                 return write::check(put.writer, put.ttl).is_ok();
             }
             MessageRef::Get(get) if applies => get.level = policy.read_level,

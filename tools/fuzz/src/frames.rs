@@ -86,7 +86,7 @@ fn check_write(frame: &Frame<Request>, body: &[u8]) {
     let Request::Put(write) = &frame.message else { return };
     if let Some(MessageRef::Put(fast)) = MessageRef::read(Kind::Put, body) {
         assert_eq!((fast.writer, fast.ttl), (&*write.put.writer, write.ttl));
-        assert_eq!((Some(fast.value), write.check()), (write.put.value.as_deref(), Ok(())));
+        assert_eq!((fast.value, write.check()), (write.put.value.as_deref(), Ok(())));
         let (mut forwarded, mut encoded) = (Vec::new(), Vec::new());
         fast.put(&mut forwarded);
         encode(frame, &mut encoded).expect("a small write fits");

@@ -93,7 +93,7 @@ impl<D: Disk> Coordinator<'_, D> {
         BatchRef { needs, store, .. }: &BatchRef<'_>,
     ) -> bool {
         let core = &mut self.core;
-        let bytes = (store.key.len() + store.value.as_bytes().len()) as u64;
+        let bytes = (store.key.len() + store.value.map_or(0, |it| it.as_bytes().len())) as u64;
         // Every reason to decline or to hold the acknowledgement leads to the slow path.
         let fits =
             core.replicas.others(head.slot).is_some_and(|it| it.replica_set_epoch == head.epoch)

@@ -67,7 +67,7 @@ fn qualifies<D: Disk>(
 ) -> bool {
     let view = core.view.as_ref().expect("admitted only with a ring");
     let is_plain = |put: &PutRef<'_>| {
-        put.key.len() + put.value.len() <= FAST_BYTES_MAX
+        put.size() <= FAST_BYTES_MAX
             && (put.ttl.is_none() || view.ring.protocol >= PROTOCOL_TTL_FIELD)
             // In the place of a context, an earlier release sends other requests.
             && put.context.is_none_or(|it| open_borrowed(core.secret(), put.key, it).is_some())
@@ -91,9 +91,7 @@ impl Forwards {
         message: &MessageRef<'_>,
     ) -> bool {
         let (kind, level, timeout_ms, bytes, put) = match message {
-            MessageRef::Put(it) => {
-                (Kind::Put, it.level, it.timeout_ms, it.key.len() + it.value.len(), Some(it))
-            }
+            MessageRef::Put(it) => (Kind::Put, it.level, it.timeout_ms, it.size(), Some(it)),
             MessageRef::Get(it) => (Kind::Get, it.level, it.timeout_ms, it.key.len(), None),
             _ => return false,
         };

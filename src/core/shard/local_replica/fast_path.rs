@@ -45,7 +45,7 @@ impl<D: Disk> Core<D> {
 
     /// Like [`Core::apply_fast`], for a write of a subkey that is still encoded.
     pub(in crate::shard) fn apply_encoded(&mut self, token: Token, store: &StoreRef<'_>) -> bool {
-        let StoreRef { key, seen, dot, value } = *store;
+        let StoreRef { key, seen, dot, value: Some(value) } = *store else { return false };
         let clock = self.store.clock(token.slot());
         !clock.contains(dot) && seen.is_below(clock) && {
             let at = (token, Key::unchecked(Bytes::copy_from_slice(key)));

@@ -18,6 +18,7 @@ use crate::causality::{
 };
 use crate::fields::{Reader, WriteFields};
 use crate::ring::{MemberNumber, Token};
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::continuations::AfterFsync;
@@ -51,6 +52,7 @@ pub(in crate::shard) struct FastPut {
     strict: bool,
     options: Options,
     overwrites: bool,
+    is_delete: bool,
     began: Duration,
     timeout: Duration,
     others: OtherReplicas,
@@ -88,7 +90,7 @@ fn plan<D: Disk>(
     put: &PutRef<'_>,
     seen: &mut Vec<u8>,
 ) -> Option<Plan> {
-    let (slot, bytes) = (token.slot(), put.key.len() + put.value.len());
+    let (slot, bytes) = (token.slot(), put.size());
     let others = core.replicas.others(slot).copied();
     // The fast path counts replicas only, and cannot send hints.
     let others = others.filter(|others| others.needs_no_hints() && others.count_for(put.level))?;
@@ -104,6 +106,9 @@ fn plan<D: Disk>(
     }
     // `find` gives up on siblings and on residual contexts, which need a real join.
     let found = core.store.find(slot, token, put.key)?;
+    if put.value.is_none() && (found.renewed || !holds(Rule::DeleteLog)) {
+        return None;
+    }
     let (dot, clock) = (core.next_dot(slot), core.store.clock(slot));
     let fits = match put.context {
         // An overwrite has seen the whole clock, and so replaces the local value.
@@ -134,13 +139,14 @@ fn store<D: Disk>(
     let flags = if put.context.is_none() { FLAG_OVERWRITES } else { 0 };
     let flags = flags | options.to_peer_flags();
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
+    let Some(bytes) = put.value else { return store_delete(core, header, put.key, (seen, *dot)) };
     let (mut value_at, mut expires_at, stamp) = (0, None, core.now.wall_ms);
     let ttl_ms = put.ttl.map(|ttl| ttl.ms_from(stamp));
     let frame = core.send_buffer.write(header, |out| {
         StoreRef::put_head(out, put.key, seen, *dot);
         value_at = out.len();
         expires_at =
-            ValueRef::append(out, (put.operation, stamp), (put.writer, ttl_ms), seen, put.value);
+            ValueRef::append(out, (put.operation, stamp), (put.writer, ttl_ms), seen, bytes);
         Some(())
     });
     let frame = frame.expect("a small value fits into a frame");
@@ -151,6 +157,24 @@ fn store<D: Disk>(
     core.staged();
     core.key_changed(token, put.key);
     frame
+}
+
+/// [`store`] for a delete with a context and a dot.
+#[inline(never)]
+fn store_delete<D: Disk>(
+    core: &mut Core<D>,
+    header: Header,
+    key: &[u8],
+    (seen, dot): (&[u8], Dot),
+) -> Range<usize> {
+    let frame = core.send_buffer.write(header, |out| {
+        StoreRef::put_delete(out, key, seen, dot);
+        Some(())
+    });
+    core.store.stage_delete((header.slot, header.token, key), dot);
+    core.staged();
+    core.key_changed(header.token, key);
+    frame.expect("a key fits into a frame")
 }
 
 /// Sends a write's frame to the member that is about to join the replica set. That member has no
@@ -202,8 +226,8 @@ fn answer_client<D: Disk>(core: &mut Core<D>, put: &FastPut) {
     let frame = core.send_buffer.write(header, |out| {
         // The fields of `PutReply`: the outcome `Ok`, replicas, no fallbacks, and nodes needed.
         out.extend_from_slice(&[0, put.ack_count, 0, put.needed]);
-        // The key has one value (two bytes), and a dot follows.
-        out.extend_from_slice(&[1, 0, 1]);
+        // The number of the key's values (two bytes), and that a dot follows.
+        out.extend_from_slice(&[u8::from(!put.is_delete), 0, 1]);
         out.put_u64_le(put.dot.actor.bits());
         out.put_u64_le(put.dot.counter);
         out.extend_from_slice(&put.bytes[put.frame_len as usize..]);
@@ -267,7 +291,7 @@ impl Puts {
         assert_eq!(core.minted(slot), dot.counter);
         let id = core.ids.draw();
         let frame = store(core, (id, token), put, plan, seen);
-        let (written, size) = (core.send_buffer.bytes(&frame), put.key.len() + put.value.len());
+        let (written, size) = (core.send_buffer.bytes(&frame), put.size());
         let room = (core.config.operations_max, core.config.operation_bytes_max);
         self.dedup_cache.insert_frame(put.operation, written, size as u64, room);
 
@@ -308,6 +332,7 @@ impl Puts {
             strict: put.strict,
             options: plan.options,
             overwrites,
+            is_delete: put.value.is_none(),
             began,
             timeout,
             others,
@@ -370,6 +395,7 @@ impl Puts {
             strict: put.strict,
             options: *options,
             overwrites: false,
+            is_delete: false,
             began,
             timeout,
             others,
@@ -498,7 +524,7 @@ impl Puts {
             checking_uncovered: false,
             applied_while_copying: false,
             context: context.to_vec().into(),
-            siblings: batch.is_none().into(),
+            siblings: (batch.is_none() && !put.is_delete).into(),
             acks,
             level: put.level,
             options: put.options,

@@ -100,7 +100,7 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         } else if !is_typed && rng.random_bool(0.4) {
             Request::from(Get { key, floor: Bytes::new(), level, timeout_ms, forwarded })
         } else {
-            let odd = rng.random_bool(0.1);
+            let odd = rng.random_bool(0.2);
             let value = (!odd).then(|| format!("v{request}").into());
             let (strict, again) = (rng.random_bool(0.1), rng.random_bool(0.05));
             let context = contexts.get(name).filter(|_| rng.random_bool(0.5)).cloned();

@@ -4,11 +4,11 @@
 //! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here:
 //! whether a request qualifies for the fast path, apart from the state of its key.
 
-use crate::causality::{Dot, Renewals, ValueRef, is_live, show_deadline};
+use crate::causality::{Dot, Entry, Renewals, ValueRef, is_live, show_deadline};
 use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::ordered::Lookup;
-use crate::storage::log::record;
+use crate::storage::log::record::{self, EntryDots};
 use crate::storage::{Disk, Position, Store, ValuePointer};
 
 /// The size of a CPU cache line.
@@ -93,6 +93,17 @@ impl<D: Disk> Store<D> {
         let held = IndexEntry::single(dot, pointers[0], value.expires_at());
         self.index.record_in(self.staging.end().0);
         self.index.replace_entry_at(found.spot, (slot, token, key), &[dot], Some(held));
+    }
+
+    /// Removes a key that was found with at most one value. The dot goes into the slot's clock and
+    /// into the delete log.
+    pub fn stage_delete(&mut self, (slot, token, key): (Slot, Token, &[u8]), dot: Dot) {
+        let named = EntryDots { added: &[dot], deletes: &[dot], expiries: &[] };
+        self.staging.add(&self.segments, |writer| {
+            writer.long_entry(slot, (token, key), named, &Entry::default());
+        });
+        self.index.record_in(self.staging.end().0);
+        self.index.put_entry(slot, (token, key), named, Entry::default());
     }
 
     /// Replaces the value of a subkey, and adds its dot to the slot's clock. Returns `false`, and

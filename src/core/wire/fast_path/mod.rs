@@ -17,12 +17,15 @@ use crate::ring::Token;
 use crate::types::Subkey;
 
 // The options of a put that the fast path takes: strict or not, and either an overwrite or a write
-// with a context, each with a value, and with or without a TTL.
+// with a context, each with a value and perhaps a TTL, or as a delete.
 const STRICT: u8 = 1;
-const VALUE_AND_OVERWRITE: u8 = 2 + 4;
-const VALUE_AND_CONTEXT: u8 = 2 + 8;
+const HAS_VALUE: u8 = 2;
+const OVERWRITE: u8 = 4;
+const WITH_CONTEXT: u8 = 8;
+/// The flag of a delta that has the dot of a delete.
+const DELETED: u8 = 1;
 
-/// A client's write of a value, as an overwrite or with a causal context.
+/// A client's write or delete of a value, as an overwrite or with a causal context.
 #[derive(Debug, Clone, Copy)]
 pub struct PutRef<'a> {
     /// How many nodes must have the write on their disks.
@@ -41,8 +44,8 @@ pub struct PutRef<'a> {
     pub key: &'a [u8],
     /// The sealed causal context. `None` for an overwrite.
     pub context: Option<&'a [u8]>,
-    /// The value.
-    pub value: &'a [u8],
+    /// The value; `None` for a delete.
+    pub value: Option<&'a [u8]>,
 }
 
 /// A client's read without a floor.
@@ -56,7 +59,7 @@ pub struct GetRef<'a> {
     pub key: &'a [u8],
 }
 
-/// A coordinator's write of one value to a replica.
+/// A coordinator's write of one value, or its delete, to a replica.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreRef<'a> {
     /// [`Key::as_bytes`].
@@ -65,8 +68,8 @@ pub struct StoreRef<'a> {
     pub seen: VersionVectorRef<'a>,
     /// The dot of the write.
     pub dot: Dot,
-    /// The value as it is stored.
-    pub value: ValueRef<'a>,
+    /// The value as it is stored; `None` for a delete.
+    pub value: Option<ValueRef<'a>>,
 }
 
 /// A coordinator's batch to a replica, which writes one value under one subkey.
@@ -196,9 +199,9 @@ impl<'a> PutRef<'a> {
         let operation = reader.u128_le().ok()?;
         let writer = reader.text().ok().filter(|writer| writer.len() <= NAME_BYTES_MAX)?;
         let key = key(reader.run().ok()?)?;
-        let context = match options & !(STRICT | HAS_TTL | HAS_DEADLINE) {
-            VALUE_AND_OVERWRITE => None,
-            VALUE_AND_CONTEXT => Some(reader.run().ok()?),
+        let context = match options & !(STRICT | HAS_VALUE | HAS_TTL | HAS_DEADLINE) {
+            OVERWRITE => None,
+            WITH_CONTEXT => Some(reader.run().ok()?),
             _ => return None,
         };
         let (writer, ttl) = match take_ttl(&mut reader, options).ok()? {
@@ -209,14 +212,26 @@ impl<'a> PutRef<'a> {
         if ttl.is_some() {
             write::check(writer, ttl).ok()?;
         }
-        let (strict, value) = (options & STRICT != 0, reader.rest());
+        let value = match options & HAS_VALUE {
+            0 if ttl.is_some() || !reader.rest().is_empty() => return None,
+            0 => None,
+            _ => Some(reader.rest()),
+        };
+        let strict = options & STRICT != 0;
         Some(PutRef { level, strict, timeout_ms, operation, writer, ttl, key, context, value })
+    }
+
+    /// The bytes of the key and the value.
+    #[inline]
+    pub fn size(&self) -> usize {
+        self.key.len() + self.value.map_or(0, <[u8]>::len)
     }
 
     /// Appends the body, which [`Frame::decode`](super::Frame::decode) reads as a
     /// [`Write`](super::Write).
     pub fn put(&self, out: &mut Vec<u8>) {
-        let basis = if self.context.is_some() { VALUE_AND_CONTEXT } else { VALUE_AND_OVERWRITE };
+        let basis = if self.context.is_some() { WITH_CONTEXT } else { OVERWRITE };
+        let basis = basis | self.value.map_or(0, |_| HAS_VALUE);
         let deadline = self.ttl.and_then(|ttl| ttl.deadline);
         let ttl = self.ttl.map_or(0, |_| HAS_TTL) | deadline.map_or(0, |_| HAS_DEADLINE);
         out.put_level(self.level);
@@ -227,7 +242,7 @@ impl<'a> PutRef<'a> {
         out.put_run(self.key);
         self.context.into_iter().for_each(|context| out.put_run(context));
         self.ttl.map(|ttl| ttl.ms).into_iter().chain(deadline).for_each(|it| out.put_varint(it));
-        out.extend_from_slice(self.value);
+        out.extend_from_slice(self.value.unwrap_or_default());
     }
 }
 
@@ -284,14 +299,30 @@ impl<'a> StoreRef<'a> {
         StoreRef::read_delta(key, reader)
     }
 
-    /// Reads a delta that has one value and nothing else, and that ends the body.
+    /// Reads a delta that has one value or one delete and nothing else, and that ends the body.
     #[inline(always)]
     fn read_delta(key: &'a [u8], mut reader: Reader<'a>) -> Option<Self> {
         let seen = VersionVectorRef::read(&mut reader)?;
-        let (flags, values) = (reader.byte().ok()?, reader.byte().ok()?);
+        let flags = reader.byte().ok()?;
+        if flags == DELETED {
+            let dot = dot(&mut reader)?;
+            return (reader.rest() == [0]).then_some(StoreRef { key, seen, dot, value: None });
+        }
+        let values = reader.byte().ok()?;
         let dot = dot(&mut reader)?;
-        let value = ValueRef::read(reader.rest(), seen)?;
+        let value = Some(ValueRef::read(reader.rest(), seen)?);
         ((flags, values) == (0, 1)).then_some(StoreRef { key, seen, dot, value })
+    }
+
+    /// Appends the whole body of a delete.
+    pub fn put_delete(out: &mut Vec<u8>, key: &[u8], seen: &[u8], dot: Dot) {
+        out.put_byte(0);
+        out.put_run(key);
+        out.extend_from_slice(seen);
+        out.put_byte(DELETED);
+        put_dot(out, dot);
+        // No values.
+        out.put_byte(0);
     }
 
     /// Appends the front of the body, which [`decode`](super::decode) reads as a
@@ -318,7 +349,8 @@ impl<'a> BatchRef<'a> {
         let (deltas, subkey) = (reader.byte().ok()?, reader.run().ok()?);
         let is_one_subkey =
             deltas == 1 && Subkey::parse(subkey).is_some() && parts(subkey) == parts(key);
-        let store = StoreRef::read_delta(subkey, reader).filter(|_| is_one_subkey)?;
+        let store = StoreRef::read_delta(subkey, reader)
+            .filter(|it| is_one_subkey && it.value.is_some())?;
         Some(BatchRef { key, needs, store })
     }
 }

@@ -44,6 +44,9 @@ fn frames() -> Vec<Vec<u8>> {
     let messages: Vec<Message> = vec![
         Message::Put(put(Basis::Overwrite)),
         Message::Put(put(Basis::Context("token".into()))),
+        Message::Put(Put { value: None, ..put(Basis::Overwrite) }),
+        PeerMessage::Store(Store { delta: Delta::delete(dot, clock.clone()), ..store.clone() })
+            .into(),
         Message::Get(Get { key: key.clone(), floor: Bytes::new(), level, timeout_ms, forwarded }),
         PeerMessage::Store(store).into(),
         PeerMessage::Stored.into(),
@@ -85,10 +88,7 @@ fn common_frames_are_read_in_place() {
         assert_eq!(fast.token().unwrap_or(header.token), header.token);
         match (fast, split(&mut bytes.as_slice().into()).expect("valid").expect("whole").message) {
             (MessageRef::Put(fast), Message::Put(put)) => {
-                assert_eq!(
-                    (fast.key, Some(fast.value)),
-                    (put.key.as_bytes(), put.value.as_deref())
-                );
+                assert_eq!((fast.key, fast.value), (put.key.as_bytes(), put.value.as_deref()));
                 assert_eq!((fast.operation, fast.writer), (put.operation, &*put.writer));
             }
             (MessageRef::Store(fast), Message::Peer(PeerMessage::Store(store))) => {
@@ -161,7 +161,14 @@ fn a_batch_is_read_in_place_only_as_the_decoder_reads_it() {
         let (mut fields, mut read) = (Vec::new(), Vec::new());
         [&batch.needs, &delta.context].iter().for_each(|set| set.encode(&mut fields));
         value.encode(&mut fields);
-        read.extend([needs.as_bytes(), store.seen.as_bytes(), store.value.as_bytes()].concat());
+        read.extend(
+            [
+                needs.as_bytes(),
+                store.seen.as_bytes(),
+                store.value.expect("a batch has a value").as_bytes(),
+            ]
+            .concat(),
+        );
         assert_eq!((key, store.key), (batch.key.as_bytes(), subkey.as_bytes()));
         assert_eq!((read, store.dot, None), (fields, *dot, batch.owed_to));
         assert!(subkey.is_subkey() && delta.dots().count() == 1 && delta.replaced.is_empty());
@@ -182,7 +189,7 @@ fn a_ttl_stays_on_the_fast_path_in_both_encodings() {
         else {
             return None;
         };
-        assert_eq!((put.writer, put.value), ("ann", &b"tea"[..]));
+        assert_eq!((put.writer, put.value), ("ann", Some(&b"tea"[..])));
         put.ttl
     };
     let (new, old) = (PROTOCOL_TTL_FIELD, PROTOCOL_TTL_FIELD - 1);

@@ -95,7 +95,7 @@ impl<'a> RecordWriter<'a> {
         true
     }
 
-    fn long_entry(
+    pub(in crate::storage) fn long_entry(
         mut self,
         slot: Slot,
         (token, key): (Token, &[u8]),
