@@ -1,14 +1,17 @@
-//! The files of an index on a real file system: in a shard's directory, or in a temporary one.
+//! The files of an index on a real file system: in a shard's directory, or as temporary files.
 
+use std::collections::BTreeMap;
+use std::env::temp_dir;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::directory::Directory;
 use super::index_files::{Contents, IndexFiles, ReadableFile};
 use super::names::FileName;
 use super::page_cache::fill_if_cached;
+use super::private;
 
 /// The size of the buffer through which a file is written.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
@@ -76,54 +79,48 @@ impl ReadableFile for RealFile {
     }
 }
 
-/// A temporary directory, for the index of a log that must not be changed. It is created when the
-/// first file is, and removed when this is dropped.
+/// Temporary files, for the index of a log that must not be changed. They have no names on the disk,
+/// so they go with the process however it ends.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct ScratchFiles(Mutex<Option<RealFiles>>);
+pub(in crate::storage) struct ScratchFiles(Mutex<BTreeMap<FileName, File>>);
 
 impl ScratchFiles {
-    fn with<T>(&self, call: impl FnOnce(&RealFiles) -> io::Result<T>) -> io::Result<T> {
-        let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if files.is_none() {
-            let name = format!("ringdove-index-{:016x}", rand::random::<u64>());
-            let directory = Directory::open(&std::env::temp_dir().join(name));
-            let directory = directory.map_err(io::Error::other)?;
-            *files = Some(RealFiles { directory, defers_reads: false });
-        }
-        call(files.as_ref().expect("it was made just now"))
+    fn files(&self) -> MutexGuard<'_, BTreeMap<FileName, File>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl IndexFiles for ScratchFiles {
     fn names(&self) -> io::Result<Vec<FileName>> {
-        let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        files.as_ref().map_or(Ok(Vec::new()), RealFiles::names)
+        Ok(self.files().keys().cloned().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn ReadableFile>> {
-        self.with(|files| files.open(name))
+        let file = self.files().get(name).ok_or(ErrorKind::NotFound)?.try_clone()?;
+        let size = file.metadata()?.len();
+        Ok(Box::new(RealFile { file, size, defers_reads: false }))
     }
 
     fn create(&self, name: &str, contents: &mut Contents<'_>) -> io::Result<()> {
-        self.with(|files| files.create(name, contents))
+        let path = temp_dir().join(format!("ringdove-index-{:016x}", rand::random::<u64>()));
+        let named =
+            |why: io::Error| io::Error::new(why.kind(), format!("{}: {why}", path.display()));
+        let file = private::file().read(true).create_new(true).open(&path).map_err(named)?;
+        fs::remove_file(&path).map_err(named)?;
+        let mut out = BufWriter::with_capacity(WRITE_BUFFER_BYTES, &file);
+        contents(&mut out).and_then(|()| out.flush()).map_err(named)?;
+        drop(out);
+        self.files().insert(name.to_owned(), file);
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.with(|files| files.remove(name))
+        self.files().remove(name);
+        Ok(())
     }
 
-    fn check_room(&self, bytes: u64) -> io::Result<()> {
-        self.with(|files| files.check_room(bytes))
-    }
-}
-
-impl Drop for ScratchFiles {
-    fn drop(&mut self) {
-        let files = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if let Some(RealFiles { directory, .. }) = files
-            && let Err(error) = fs::remove_dir_all(&directory.path)
-        {
-            log::warn!("cannot remove {}: {error}", directory.path.display());
-        }
+    /// No log needs the space, so a write may as well fail by itself.
+    fn check_room(&self, _: u64) -> io::Result<()> {
+        Ok(())
     }
 }
