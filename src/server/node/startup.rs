@@ -81,6 +81,8 @@ impl Startup<'_> {
         let (config, last_actor_nonce) = (self.config, self.directory.last_actor_nonce());
         let index = IndexOptions {
             is_on_disk: self.directory.may_have_index(),
+            // An ordinary start does not read the old segments, and would miss their damage.
+            is_rebuilt: config.salvage,
             memory: key_memory(config, self.directory.shards),
             ..IndexOptions::IN_MEMORY
         };

@@ -13,6 +13,8 @@ pub struct IndexOptions {
     pub is_on_disk: bool,
     /// Whether the files have the names of the keys in byte order. Only a tool's files lack them.
     pub has_names: bool,
+    /// Whether opening makes the files anew, and so reads and checks the whole log.
+    pub is_rebuilt: bool,
     /// The size of the cache in bytes.
     pub memory: u64,
     /// The size of a block in a run.
@@ -29,6 +31,7 @@ impl IndexOptions {
     pub const IN_MEMORY: Self = IndexOptions {
         is_on_disk: false,
         has_names: true,
+        is_rebuilt: false,
         memory: u64::MAX,
         block_bytes: 4 << 10,
         small_entries: 1_024,

@@ -209,6 +209,16 @@ fn a_damaged_or_missing_file_of_the_index_is_rebuilt() {
 }
 
 #[test]
+fn a_start_that_rebuilds_the_index_finds_the_damage_in_an_old_segment() {
+    let disk = with_runs().disk.copy(0);
+    disk.flip("00000001.seg", 8_000);
+    assert_eq!(open(&disk, INDEX).key_count(), 600);
+    let index = IndexOptions { is_rebuilt: true, ..INDEX };
+    let opened = Store::open(disk, Options { index, ..Options::with_segments(64 << 10) });
+    assert!(matches!(opened, Err(crate::storage::StoreError::Damaged { .. })));
+}
+
+#[test]
 fn a_run_that_is_damaged_while_the_store_is_open_is_rebuilt_without_the_later_changes() {
     let mut it = with_runs().reopened(|_| ());
     (0..20).for_each(|number| it.stage(key(number), false));

@@ -156,7 +156,7 @@ fn read_log<D: Disk>(
         let has_files = !stored.obsolete.borrow().is_empty();
         // Runs alone are left by a crash before the first manifest.
         let has_manifest = stored.obsolete.borrow().iter().any(|name| name == MANIFEST_FILE);
-        if has_manifest {
+        if has_manifest && !options.index.is_rebuilt {
             match resume(Log { disk, segments, start }, stored, options)? {
                 Ok(reading) => return Ok((reading, Vec::new())),
                 Err(why) => log::warn!("the index is rebuilt from the log: {why}"),

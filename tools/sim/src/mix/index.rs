@@ -29,11 +29,11 @@ impl Mix {
         let rng = &mut SimRng::new(seed, "index mix");
         let options = IndexOptions {
             is_on_disk: true,
-            has_names: true,
             memory: rng.pick(&[0, 0, 1_000, 4_000, 20_000]),
             block_bytes: rng.pick(&[1, 100, 4_096]),
             small_entries: rng.pick(&[1, 4, 1_024]),
             replay_bytes: rng.pick(&[1 << 10, 1 << 20]),
+            ..IndexOptions::IN_MEMORY
         };
         let has_faults = self.faults.iter().any(|weight| *weight > 0.0);
         let has_damage = has_faults && rng.chance(0.5);
