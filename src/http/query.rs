@@ -15,34 +15,52 @@ use crate::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The read level that makes a read a serial operation.
 const SERIAL: &str = "serial";
+/// The parameters that are keys or parts of keys.
+const KEY_PARAMETERS: [&str; 3] = ["prefix", "start", "end"];
 
 /// The parameters of a request that have not been consumed yet.
 #[derive(Debug, Default)]
-pub(crate) struct Query(BTreeMap<String, String>);
+pub(crate) struct Query {
+    texts: BTreeMap<String, String>,
+    /// Those of [`KEY_PARAMETERS`] that are not UTF-8.
+    keys: BTreeMap<String, Vec<u8>>,
+}
 
 impl Query {
     /// Parses a query string. As in HTML forms, `+` stands for a space.
     pub(crate) fn of(text: Option<&str>) -> Result<Self, Problem> {
-        let mut all = BTreeMap::new();
+        let mut query = Query::default();
         for pair in text.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = plain(name)?;
-            if all.insert(name.clone(), plain(value)?).is_some() {
+            if query.texts.contains_key(&name) || query.keys.contains_key(&name) {
                 return Err(Problem::invalid(format!("?{name} came twice"), "give it once"));
             }
+            match plain(value) {
+                Ok(text) => _ = query.texts.insert(name, text),
+                Err(problem) => {
+                    let key = decoded(value).filter(|_| KEY_PARAMETERS.contains(&&*name));
+                    query.keys.insert(name, key.ok_or(problem)?);
+                }
+            }
         }
-        Ok(Query(all))
+        Ok(query)
     }
 
     /// All remaining parameters, ordered by name.
     #[cfg(feature = "fuzzing")]
     pub(crate) fn into_all(self) -> Vec<(String, String)> {
-        self.0.into_iter().collect()
+        self.texts.into_iter().collect()
     }
 
     /// Takes the value of a parameter.
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {
-        self.0.remove(name)
+        self.texts.remove(name)
+    }
+
+    /// Takes a key or a prefix, which may have any bytes.
+    pub(crate) fn key(&mut self, name: &str) -> Option<Vec<u8>> {
+        self.take(name).map(String::into_bytes).or_else(|| self.keys.remove(name))
     }
 
     /// Takes a boolean parameter. It is true if it is present, unless its value is `false` or `0`.
@@ -67,7 +85,7 @@ impl Query {
 
     /// Takes `r=serial`, and tells whether it was given. Call it before [`Query::reading`].
     pub(crate) fn serial(&mut self) -> Result<bool, Problem> {
-        if self.0.get("r").is_none_or(|level| level != SERIAL) {
+        if self.texts.get("r").is_none_or(|level| level != SERIAL) {
             return Ok(false);
         }
         self.take("r");
@@ -127,7 +145,13 @@ impl Query {
 
     /// Fails if any parameter has not been consumed.
     pub(crate) fn end(self) -> Result<(), Problem> {
-        match self.0.keys().next() {
+        if let Some(name) = self.keys.keys().next() {
+            return Err(Problem::invalid(
+                format!("?{name} is not text"),
+                "percent-encode it as UTF-8",
+            ));
+        }
+        match self.texts.keys().next() {
             Some(name) => Err(Problem::invalid(
                 format!("unknown parameter ?{name}; nothing was done"),
                 "GET /openapi.json lists the parameters of each path",
@@ -141,9 +165,12 @@ fn wrong(name: &str, why: &str) -> Problem {
     Problem::invalid(format!("invalid ?{name}: {why}"), "correct the parameter")
 }
 
+fn decoded(text: &str) -> Option<Vec<u8>> {
+    percent::decode(text.replace('+', " ").as_bytes())
+}
+
 fn plain(text: &str) -> Result<String, Problem> {
-    let decoded = percent::decode(text.replace('+', " ").as_bytes());
-    decoded.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| {
+    decoded(text).and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| {
         Problem::invalid(format!("{text:?} is not text"), "percent-encode it as UTF-8")
     })
 }

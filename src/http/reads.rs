@@ -197,17 +197,17 @@ pub(crate) fn siblings(list: &SiblingList) -> FullResponse {
 
 /// Takes the bounds of a list, if it is to be sorted.
 pub(crate) fn key_bounds(query: &mut Query) -> Result<Option<KeyBounds>, Problem> {
-    let start = query.take("start").unwrap_or_default();
-    let end = query.take("end").unwrap_or_default();
-    let is_sorted = query.switch("sorted")? || !start.is_empty() || !end.is_empty();
-    Ok(is_sorted.then(|| KeyBounds::new(start, end)))
+    let start = query.key("start");
+    let end = query.key("end");
+    let is_sorted = query.switch("sorted")? || start.is_some() || end.is_some();
+    Ok(is_sorted.then(|| KeyBounds::new(start.unwrap_or_default(), end.unwrap_or_default())))
 }
 
 /// Builds the question that lists a bucket's keys.
 pub(crate) fn keys(bucket: String, mut query: Query) -> Result<KeyQuery, Problem> {
     let question = KeyQuery {
         bucket: Some(bucket),
-        prefix: query.take("prefix").unwrap_or_default().into_bytes(),
+        prefix: query.key("prefix").unwrap_or_default(),
         after: query.take("after").unwrap_or_default(),
         limit: query.number("limit", DEFAULT_KEYS_LIMIT)?.max(1),
     };

@@ -102,6 +102,8 @@ fn http_and_redis_list_a_range_in_byte_order() {
     assert_eq!(listed("start=k011&end=k014"), "k011 k012 k0125 k013");
     assert_eq!(listed("sorted&prefix=k012"), "k012 k0125");
     assert_eq!(listed("prefix=k14&start=k147"), "k147 k148 k149");
+    assert_eq!(listed("prefix=k14&start=k148%FF&end=%FF"), "k149");
+    assert_eq!(listed("prefix=k01&start=").len(), 10 * 5 + 5);
     for mixed in ["sorted&after=77", "after=kZGVmYXVsdABr"] {
         let refused =
             Http::to(cluster.addrs[0]).ask(&format!("GET /v1/kv/default?{mixed}"), &[], b"");

@@ -55,10 +55,10 @@ const typeText = (listed) => (listed.data_types ?? ['plain']).map((type) => (typ
  * @type {(bucket: string, range: KeyRange, after: string) => Promise<Awaited<ReturnType<typeof api.keys>> & {sorted: boolean}>}
  */
 async function page(bucket, range, after) {
-  const query = { ...range, after, limit: String(PAGE_ROWS) };
+  const query = { prefix: range.prefix, after, limit: String(PAGE_ROWS) };
   if (!/^\d+$/.test(after)) {
     try {
-      return { ...(await api.keys(bucket, { ...query, sorted: 'true' })), sorted: true };
+      return { ...(await api.keys(bucket, { ...query, ...range, sorted: 'true' })), sorted: true };
     } catch (error) {
       if (after || range.start || range.end) throw error;
     }
