@@ -56,6 +56,10 @@ pub(super) struct KeyPages {
     is_sorted: bool,
     /// The cursor of the next page; `None` at the end.
     next: Option<String>,
+    /// Whether a page has been listed.
+    has_begun: bool,
+    /// The cursor of a sorted list that is continued in token order, or else an empty one.
+    sorted_from: String,
     /// The members that did not answer, so that keys may be missing.
     missing: BTreeSet<String>,
 }
@@ -78,6 +82,8 @@ impl KeyPages {
             range,
             is_sorted,
             next: Some(from),
+            has_begun: false,
+            sorted_from: String::new(),
             missing: BTreeSet::new(),
         })
     }
@@ -101,20 +107,21 @@ impl KeyPages {
         self.next = (!page.next.is_empty()).then_some(page.next);
         self.missing.extend(page.missing);
         // In token order, nodes know nothing of the bounds.
-        page.keys.retain(|line| self.range.bounds.has(&line.info.key));
+        let from = KeyBounds::first_name(&self.sorted_from).unwrap_or_default();
+        page.keys.retain(|line| self.range.bounds.has(&line.info.key) && line.info.name() >= from);
+        self.has_begun = true;
         Ok(Some(page.keys))
     }
 
-    async fn ask(&mut self, query: KeyQuery) -> Result<TypedKeyPage, CliError> {
+    async fn ask(&mut self, mut query: KeyQuery) -> Result<TypedKeyPage, CliError> {
         let mut pause = FIRST_BACKOFF;
         for attempt in 1.. {
             let bounds = self.is_sorted.then_some(&self.range.bounds);
             match self.client.unchecked_key_page(&query, bounds).await {
                 Ok(page) => return Ok(page),
-                Err(error)
-                    if self.is_sorted && query.after.is_empty() && is_unsupported(&error) =>
-                {
+                Err(error) if self.is_sorted && !self.has_begun && is_unsupported(&error) => {
                     self.is_sorted = false;
+                    self.sorted_from = std::mem::take(&mut query.after);
                 }
                 Err(error) if error.retryable() && attempt < ATTEMPTS_MAX => rt::sleep(pause).await,
                 Err(error) => return Err(error.into()),
@@ -127,6 +134,11 @@ impl KeyPages {
     /// The cursor of the next page; `None` at the end of the list.
     pub(super) fn cursor(&self) -> Option<&str> {
         self.next.as_deref()
+    }
+
+    /// Whether every page so far has had a quorum.
+    pub(super) fn has_quorum(&self) -> bool {
+        self.missing.is_empty()
     }
 
     /// Fails if the list may lack keys, because some members did not answer.

@@ -165,9 +165,10 @@ pub(crate) async fn export(
     common: &Common,
     args: &ExportArgs,
     keys: Box<dyn Read + Send>,
+    had_quorum: bool,
     output: &mut Output,
 ) -> (Result<Exit, CliError>, u64) {
-    let request = BulkAction::Export { chosen: args.level.with(args.options) };
+    let request = BulkAction::Export { chosen: args.level.with(args.options), had_quorum };
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
     let ended = job.run(LineSource::Listed(keys), output, &mut summary).await;

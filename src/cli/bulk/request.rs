@@ -76,7 +76,7 @@ pub(super) enum LineOutcome {
     Unknown(String),
     /// The line was not written or read.
     Failed(String),
-    /// No endpoint could be reached.
+    /// No endpoint could be reached, or an export has lost its quorum.
     Unreachable(CliError),
     /// The node refused the line for so long that the load stops.
     ReadOnly(ReadOnly),
@@ -127,11 +127,26 @@ pub(super) struct ImportTerms {
 /// What a bulk command does with each line.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum BulkAction {
-    Put { chosen: Consistency, blind: bool, ttl: Option<Duration> },
-    Get { chosen: Consistency },
-    Export { chosen: Consistency },
-    Delete { chosen: Consistency },
-    Import { chosen: Consistency, skip_existing: bool },
+    Put {
+        chosen: Consistency,
+        blind: bool,
+        ttl: Option<Duration>,
+    },
+    Get {
+        chosen: Consistency,
+    },
+    /// With `had_quorum` it stops at a key that has lost its quorum, and can be continued there.
+    Export {
+        chosen: Consistency,
+        had_quorum: bool,
+    },
+    Delete {
+        chosen: Consistency,
+    },
+    Import {
+        chosen: Consistency,
+        skip_existing: bool,
+    },
 }
 
 impl Worker {
@@ -189,7 +204,7 @@ impl Worker {
                 self.send(&key, self.client.get(&key).consistency(chosen).into_request(), done)
                     .await
             }
-            BulkAction::Export { chosen } => self.export(&key, chosen, &entry, done).await,
+            BulkAction::Export { chosen, .. } => self.export(&key, chosen, &entry, done).await,
             BulkAction::Delete { chosen } => {
                 let delete = self.client.delete(&key).consistency(chosen);
                 self.send(&key, Request::Put(delete.into_write()), done).await
@@ -308,6 +323,12 @@ impl Worker {
                     pause *= 2;
                 }
                 Err(error @ RequestError::Unreachable { .. }) => {
+                    return Err(LineOutcome::Unreachable(error.into()));
+                }
+                Err(error)
+                    if error.retryable()
+                        && matches!(self.request, BulkAction::Export { had_quorum: true, .. }) =>
+                {
                     return Err(LineOutcome::Unreachable(error.into()));
                 }
                 Err(error) if error.may_have_applied() => {

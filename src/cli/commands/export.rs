@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Invariant: siblings stay separate values. An export that stops early names the cursor from which
-//! another one can continue; that may repeat some keys, but leaves out none.
+//! another one can continue. That leaves out no key, and repeats some only in token order or after a
+//! failed read.
 
 use std::io::{BufWriter, PipeWriter, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,9 +20,30 @@ use crate::cli::output::Output;
 use crate::cli::{bulk, render};
 use crate::key::Key;
 use crate::rt;
+use crate::wire::{KeyBounds, TypedKey};
 
-/// For each page, the number of its first line and its cursor.
-type PageCursors = Arc<Mutex<Vec<(u64, String)>>>;
+/// The keys of this many pages are kept, which is more than fit into the pipe and are in flight.
+const PAGES_KEPT: usize = 4;
+
+/// A page that has been listed, or is about to be.
+struct ListedPage {
+    /// The number of its first line.
+    first: u64,
+    cursor: String,
+    /// Its keys, if it is sorted and recent.
+    keys: Vec<TypedKey>,
+}
+
+type ListedPages = Arc<Mutex<Vec<ListedPage>>>;
+
+/// The cursor that continues an export at a line. In token order that is the start of its page.
+fn cursor_at(pages: &[ListedPage], line: u64) -> Option<String> {
+    let page = pages.iter().rev().find(|page| page.first <= line)?;
+    let key = page.keys.get((line - page.first) as usize);
+    let cursor =
+        key.map_or_else(|| page.cursor.clone(), |it| KeyBounds::cursor_at(&it.info.name()));
+    Some(cursor).filter(|cursor| !cursor.is_empty())
+}
 
 /// Prints all keys with their values.
 pub(crate) async fn export(
@@ -36,61 +58,104 @@ pub(crate) async fn export(
     let bounds = bounds_of(&args.bounds, KeyEncoding { key_base64: false })?;
     let client = connect(common).await?;
     let range = KeyRange { bucket, prefix: args.prefix.as_encoded_bytes().to_vec(), bounds };
-    let pages = KeyPages::new(&client, range, args.from.clone().unwrap_or_default())?;
+    let cursor = args.from.clone().unwrap_or_default();
+    let mut pages = KeyPages::new(&client, range, cursor.clone())?;
+    let keys = pages.next(PAGE_KEYS).await?.unwrap_or_default();
+    // Without a quorum from the start, all that can be read is exported. A sorted page tells that
+    // for every partition.
+    let had_quorum = pages.is_sorted() && pages.has_quorum();
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was exported");
-    let (keys, pipe) = std::io::pipe().map_err(no_pipe)?;
-    let cursors = PageCursors::default();
+    let (lines, pipe) = std::io::pipe().map_err(no_pipe)?;
+    let listed = ListedPages::default();
     let listing = {
-        let cursors = Arc::clone(&cursors);
-        std::thread::spawn(move || rt::block_on(list(pages, pipe, &cursors)))
+        let lister = Lister { pages, listed: Arc::clone(&listed), had_quorum };
+        std::thread::spawn(move || {
+            rt::block_on(lister.list(ListedPage { first: 1, cursor, keys }, pipe))
+        })
     };
-    let (ended, left) = bulk::export(common, args, Box::new(keys), output).await;
+    let (ended, left) = bulk::export(common, args, Box::new(lines), had_quorum, output).await;
     if output.is_closed() {
         return Ok(Exit::Ok);
     }
-    let whole = matches!(ended, Ok(exit) if exit != Exit::Interrupted);
     let ended = match ended {
         // All keys were read, so the listing thread has ended, with or without an error.
-        Ok(exit) if whole => match listing.join() {
-            Ok(listed) => listed.map(|()| exit),
+        Ok(exit) if exit != Exit::Interrupted => match listing.join() {
+            Ok(Ok(pages)) => {
+                return pages.check("all keys that were found are exported").map(|()| exit);
+            }
+            Ok(Err(error)) => Err(error),
             Err(panic) => std::panic::resume_unwind(panic),
         },
         ended => ended,
     };
-    if !whole || ended.as_ref().is_err_and(|failure| failure.exit != Exit::LevelNotMet) {
-        let cursors = cursors.lock().unwrap_or_else(PoisonError::into_inner);
-        // Continue at the start of the page that has the first key that was not printed.
-        if let Some((_, cursor)) = cursors.iter().rev().find(|(first, _)| *first <= left) {
-            output.note(&format!(
-                "to continue this export, add --from {cursor} and append to its file"
-            ));
-        }
+    if let Some(cursor) = cursor_at(&listed.lock().unwrap_or_else(PoisonError::into_inner), left) {
+        output
+            .note(&format!("to continue this export, add --from {cursor} and append to its file"));
     }
     ended
 }
 
-/// Writes the keys of all pages into a pipe, until its other end is closed.
-async fn list(
-    mut pages: KeyPages,
-    pipe: PipeWriter,
-    cursors: &PageCursors,
-) -> Result<(), CliError> {
-    let (mut pipe, mut next) = (BufWriter::new(pipe), 1);
-    loop {
-        if let Some(cursor) = pages.cursor().filter(|cursor| !cursor.is_empty()) {
-            let mut cursors = cursors.lock().unwrap_or_else(PoisonError::into_inner);
-            cursors.push((next, cursor.to_owned()));
-        }
-        let Some(keys) = pages.next(PAGE_KEYS).await? else { break };
-        for line in &keys {
-            if pipe.write_all(render::key_json(line).as_bytes()).is_err() {
-                return Ok(());
+/// Lists the keys of an export ahead of its reads.
+struct Lister {
+    pages: KeyPages,
+    listed: ListedPages,
+    had_quorum: bool,
+}
+
+impl Lister {
+    /// Writes the keys of a page and of all later ones into a pipe, until its other end is closed.
+    async fn list(mut self, mut page: ListedPage, pipe: PipeWriter) -> Result<KeyPages, CliError> {
+        let mut pipe = BufWriter::new(pipe);
+        loop {
+            let lines = String::from_iter(page.keys.iter().map(render::key_json));
+            let first = page.first + page.keys.len() as u64;
+            self.remember(page);
+            let written = pipe.write_all(lines.as_bytes()).and_then(|()| pipe.flush());
+            let Some(cursor) = self.pages.cursor().filter(|_| written.is_ok()).map(str::to_owned)
+            else {
+                return Ok(self.pages);
+            };
+            self.remember(ListedPage { first, cursor: cursor.clone(), keys: Vec::new() });
+            let keys = self.pages.next(PAGE_KEYS).await?.unwrap_or_default();
+            if self.had_quorum {
+                self.pages.check("the export has stopped")?;
             }
-        }
-        next += keys.len() as u64;
-        if pipe.flush().is_err() {
-            return Ok(());
+            page = ListedPage { first, cursor, keys };
         }
     }
-    pages.check("all keys that were found are exported")
+
+    /// Adds a page, in the place of any that begins at the same line.
+    fn remember(&self, mut page: ListedPage) {
+        if !self.pages.is_sorted() {
+            page.keys = Vec::new();
+        }
+        let mut listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        listed.pop_if(|last| last.first == page.first);
+        listed.push(page);
+        if let Some(old) = listed.iter_mut().rev().nth(PAGES_KEPT) {
+            old.keys = Vec::new();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{KeyInfo, KeyTypes};
+
+    #[test]
+    fn a_sorted_export_continues_at_the_first_key_that_was_not_printed() {
+        let key = |name: &str| {
+            let info = KeyInfo { bucket: "b".to_owned(), key: name.into(), siblings: 1 };
+            TypedKey { info, types: KeyTypes::PLAIN }
+        };
+        let pages = [
+            ListedPage { first: 1, cursor: String::new(), keys: Vec::new() },
+            ListedPage { first: 5, cursor: "second".to_owned(), keys: vec![key("e"), key("f")] },
+            ListedPage { first: 7, cursor: "third".to_owned(), keys: Vec::new() },
+        ];
+        assert_eq!(cursor_at(&pages, 6), Some(KeyBounds::cursor_at(b"b\0f")));
+        assert_eq!(cursor_at(&pages, 7).as_deref(), Some("third"));
+        assert_eq!(cursor_at(&pages, 2), None, "it must begin again");
+    }
 }

@@ -46,11 +46,6 @@ impl KeyBounds {
         format!("{CURSOR_MARK}{}", BASE64URL_NOPAD.encode(name))
     }
 
-    /// The cursor of a sorted page that begins at a listed key.
-    pub fn cursor_at_key(key: &KeyInfo) -> String {
-        KeyBounds::cursor_at(&name_of(&key.bucket, &key.key))
-    }
-
     /// The name at which the sorted page of a cursor begins; `None` if the text is no such cursor.
     /// An empty cursor begins the list.
     pub fn first_name(cursor: &str) -> Option<Vec<u8>> {
@@ -62,6 +57,13 @@ impl KeyBounds {
         let (bucket, key) = split_name(&name);
         let bucket = std::str::from_utf8(bucket.strip_suffix(&[1]).unwrap_or(bucket)).ok()?;
         (Key::new(bucket, b"k").is_ok() && key.len() <= KEY_BYTES_MAX + 1).then_some(name)
+    }
+}
+
+impl KeyInfo {
+    /// The key's place in a sorted list: its bucket, a zero byte, and the key.
+    pub fn name(&self) -> Vec<u8> {
+        name_of(&self.bucket, &self.key)
     }
 }
 

@@ -161,7 +161,7 @@ impl FirstKeys<'_> {
         };
         let flags = if args.all_buckets {
             // A key alone would not tell the bucket.
-            format!("--from {}", KeyBounds::cursor_at_key(&line.info))
+            format!("--from {}", KeyBounds::cursor_at(&line.info.name()))
         } else {
             let (encoding, key) = render::key_argument(&last.key);
             format!("{} {encoding}", shell::option("--after", key))

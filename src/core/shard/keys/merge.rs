@@ -1,6 +1,6 @@
 //! Merges the pages of a node's shards, each of which lists its own class of slots.
 
-use crate::key::{Key, name_of};
+use crate::key::Key;
 use crate::ring::Token;
 use crate::wire::{KeyBounds, KeyPage, TypedKey, TypedKeyPage};
 
@@ -22,7 +22,7 @@ pub fn merge_pages(parts: Vec<TypedKeyPage>, limit: u32) -> TypedKeyPage {
 pub fn merge_sorted_pages(parts: Vec<TypedKeyPage>, limit: u32) -> TypedKeyPage {
     let order = Order {
         of_cursor: KeyBounds::first_name,
-        of_line: |line| name_of(&line.info.bucket, &line.info.key),
+        of_line: |line| line.info.name(),
         cursor_at: |name| KeyBounds::cursor_at(name),
     };
     merge(parts, limit, &order)
