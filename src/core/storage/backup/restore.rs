@@ -8,7 +8,7 @@
 //! (`check`).
 
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 
 use super::manifest::{FileChecksum, Manifest};
@@ -72,8 +72,11 @@ fn copy(
     let mut files: Vec<(&String, &FileChecksum)> =
         manifest.files.iter().filter(|(file, _)| !is_replaced(file)).collect();
     files.sort_by_key(|(file, _)| !file.contains('/'));
+    let mut bytes = Vec::new();
     for (file, sum) in files {
-        let bytes = fs::read(backup.join(file)).map_err(failed(&backup.join(file)))?;
+        bytes.clear();
+        let read = fs::File::open(backup.join(file)).and_then(|mut it| it.read_to_end(&mut bytes));
+        read.map_err(failed(&backup.join(file)))?;
         // Verify the very bytes that are written, since an earlier check of the backup says nothing
         // about this read.
         if FileChecksum::of(&bytes) != *sum {

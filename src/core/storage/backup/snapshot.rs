@@ -151,14 +151,23 @@ impl Snapshot {
 
     /// The contents of a segment.
     pub(in crate::storage) fn read_segment(&self, segment: u32) -> io::Result<Vec<u8>> {
-        match self.buffered.get(&file_name(segment)) {
-            Some(bytes) => Ok(bytes.clone()),
-            None => {
-                let file = self.file(segment)?;
-                let mut bytes = vec![0; file.metadata()?.len() as usize];
-                file.read_exact_at(&mut bytes, 0).map(|()| bytes)
-            }
+        let mut bytes = Vec::new();
+        self.read_segment_into(segment, &mut bytes).map(|()| bytes)
+    }
+
+    /// Replaces `bytes` by the contents of a segment.
+    pub(in crate::storage) fn read_segment_into(
+        &self,
+        segment: u32,
+        bytes: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        if let Some(buffered) = self.buffered.get(&file_name(segment)) {
+            bytes.clone_from(buffered);
+            return Ok(());
         }
+        let file = self.file(segment)?;
+        bytes.resize(file.metadata()?.len() as usize, 0);
+        file.read_exact_at(bytes, 0)
     }
 
     /// Whether a segment has an intact key file with records, which recovery would read instead of

@@ -93,6 +93,8 @@ pub(in crate::storage) fn read(
     scan.must_reach(least);
     let last = snapshot.segments.last().copied().unwrap_or(0);
     let mut first = 0;
+    // One buffer serves all segments, because the allocator is slow to return the memory of many.
+    let mut bytes = Vec::new();
     for segment in snapshot.expected() {
         if segment < first {
             continue;
@@ -104,7 +106,7 @@ pub(in crate::storage) fn read(
             scan.missing(segment);
             continue;
         }
-        let bytes = match snapshot.read_segment(segment) {
+        match snapshot.read_segment_into(segment, &mut bytes) {
             Err(why) if why.kind() == ErrorKind::NotFound => {
                 // Compaction removed the segment during the check. That is not damage: its live
                 // values were moved past the end of the snapshot.
@@ -115,7 +117,7 @@ pub(in crate::storage) fn read(
                 continue;
             }
             read => read?,
-        };
+        }
         sums.insert(file_name(segment), FileChecksum::of(&bytes));
         scan.segment(segment, &bytes, || snapshot.has_keys(segment))?;
         broken.extend(live.in_segment(segment)?.into_iter().filter(|pointer| {

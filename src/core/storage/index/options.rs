@@ -43,7 +43,7 @@ impl IndexOptions {
         IndexOptions {
             is_on_disk: true,
             has_names: false,
-            memory: 32 << 20,
+            memory: 24 << 20,
             ..IndexOptions::IN_MEMORY
         }
     }
