@@ -206,15 +206,15 @@ impl<D: Disk> Shard<D> {
         if !self.apply_policy_fast(reply_to, &mut options, &mut message) {
             return false;
         }
-        let (key, bytes) = match &message {
-            MessageRef::Put(put) => (put.key, put.size()),
-            MessageRef::Get(get) => (get.key, get.key.len()),
+        let bytes = match &message {
+            MessageRef::Put(put) => put.size(),
+            MessageRef::Get(get) => get.key.len(),
             MessageRef::Store(_)
             | MessageRef::Stored
             | MessageRef::Fetch(_)
             | MessageRef::Fetched(_) => return false,
         };
-        if !self.core.passes_gate(token, key) {
+        if self.core.gate.holds_frames(token) {
             return false;
         }
         match self.admit(token, bytes) {
@@ -311,10 +311,10 @@ impl<D: Disk> Shard<D> {
                 self.try_request(ReplyTo::Member(from, request), token, options, message)
             }
             MessageRef::Store(store) => {
-                core.passes_gate(token, store.key) && store_fast(core, from, head, &store)
+                !core.gate.holds_frames(token) && store_fast(core, from, head, &store)
             }
             MessageRef::Fetch(fetch) => {
-                core.passes_gate(token, fetch.key) && fetch_fast(core, from, head, &fetch)
+                !core.gate.holds_frames(token) && fetch_fast(core, from, head, &fetch)
             }
             MessageRef::Stored => {
                 core.relays.on_answer(from, request, core.now.elapsed);

@@ -72,7 +72,7 @@ fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
 }
 
 impl<D: Disk> Core<D> {
-    /// Whether a request on the fast path can go on at once. `key` is the bytes of a key or subkey.
+    /// Whether a batch on the fast path can go on at once. `key` is the bytes of a key or subkey.
     #[inline]
     pub(super) fn passes_gate(&mut self, token: Token, key: &[u8]) -> bool {
         !self.store.has_index_on_disk()

@@ -101,6 +101,7 @@ impl Nodes {
             while shard.store().must_tend_index() {
                 shard.store_mut().tend_index(Counters::default);
             }
+            shard.store_mut().set_index_memory(u64::MAX);
         }
         nodes.write_all();
         nodes

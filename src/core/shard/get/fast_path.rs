@@ -105,11 +105,12 @@ impl Gets {
             return false;
         }
         let others = others.in_read_order(&core.slow_peers, core.now.elapsed);
-        if core.store.is_typed(token, get.key) && !matches!(reply_to, ReplyTo::Group(_)) {
-            return false;
-        }
         // The look-up gives up on siblings and on residual contexts, which need a real join.
-        let Some(found) = core.store.find_plain(slot, token, get.key) else { return false };
+        let found = match reply_to {
+            ReplyTo::Group(_) => core.store.find_loaded(slot, token, get.key),
+            _ => core.store.find(slot, token, get.key),
+        };
+        let Some(found) = found else { return false };
         let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
             None => None,
             Some([renewal]) => Some(Box::new(renewal.clone())),

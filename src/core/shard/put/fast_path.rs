@@ -81,10 +81,10 @@ struct Plan {
     dot: Dot,
 }
 
-/// Checks whether a write qualifies for the fast path, without changing any state. The write's
-/// encoded context is appended to `seen`.
+/// Checks whether a write qualifies for the fast path, and changes nothing but the key cache. The
+/// write's encoded context is appended to `seen`.
 fn plan<D: Disk>(
-    core: &Core<D>,
+    core: &mut Core<D>,
     token: Token,
     options: Options,
     put: &PutRef<'_>,

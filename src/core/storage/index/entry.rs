@@ -132,7 +132,7 @@ impl IndexEntry {
 
     /// Whether a request has used the entry since the cache last looked.
     #[inline]
-    pub(super) fn is_used(&self) -> &Cell<bool> {
+    pub(in crate::storage) fn is_used(&self) -> &Cell<bool> {
         match self {
             IndexEntry::Single { is_used, .. } => is_used,
             IndexEntry::Full(other) => &other.is_used,

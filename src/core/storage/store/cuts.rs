@@ -89,6 +89,11 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
+    /// Changes the size of the cache.
+    pub fn set_index_memory(&mut self, bytes: u64) {
+        self.index.options.memory = bytes;
+    }
+
     /// What the index has done since it was opened.
     pub fn index_stats(&self) -> IndexStats {
         let stored = self.index.stored.as_ref();

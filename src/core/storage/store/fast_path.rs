@@ -26,6 +26,18 @@ pub struct FoundKey {
     pub renewed: bool,
 }
 
+impl FoundKey {
+    #[inline]
+    fn of(spot: Lookup, entry: Option<&IndexEntry>) -> Option<Self> {
+        let (value, renewed) = match entry {
+            Some(IndexEntry::Single { dot, pointer, .. }) => (Some((*dot, *pointer)), false),
+            Some(IndexEntry::Full(other)) => (Some(other.renewed_value()?), true),
+            None => (None, false),
+        };
+        Some(FoundKey { spot, value, renewed })
+    }
+}
+
 impl<D: Disk> Store<D> {
     /// Prefetches the index entries for `tokens`, so that the cache misses overlap.
     pub fn prefetch(&self, tokens: &[Token]) {
@@ -49,24 +61,36 @@ impl<D: Disk> Store<D> {
         std::hint::black_box(sum);
     }
 
-    /// Looks up a key. Returns `None` if the key needs the slow path, because it has several
-    /// values, a residual context or subkeys, because it is not loaded, or because its slot was never
-    /// written to.
-    pub fn find(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
-        if self.is_typed(token, key) { None } else { self.find_plain(slot, token, key) }
+    /// Looks up a request's key, and loads it if that needs no disk. Returns `None` if the key needs
+    /// the slow path: because it has several values, a residual context or subkeys, because it is not
+    /// loaded, or because its slot was never written to.
+    pub fn find(&mut self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
+        self.find_plain(slot, token, key).filter(|_| !self.is_typed(token, key))
     }
 
     /// Like [`Store::find`], whether or not the key has subkeys.
-    pub fn find_plain(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
+    pub fn find_plain(&mut self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
         let spot = keys.find(token, key);
-        let (value, renewed) = match keys.at(spot) {
-            Some(IndexEntry::Single { dot, pointer, .. }) => (Some((*dot, *pointer)), false),
-            Some(IndexEntry::Full(other)) => (Some(other.renewed_value()?), true),
-            None if self.index.needs_loading(slot, token, key) => return None,
-            None => (None, false),
+        // A cached key is looked up only once, so the cache costs it next to nothing.
+        let Some(entry) = keys.at(spot) else {
+            return self.load_at_once(token, key).then(|| self.find_loaded(slot, token, key))?;
         };
-        Some(FoundKey { spot, value, renewed })
+        entry.is_used().set(true);
+        let found = FoundKey::of(spot, Some(entry));
+        self.index.stored.iter_mut().for_each(|it| it.stats.get_mut().hits += 1);
+        found
+    }
+
+    /// Like [`Store::find_plain`], for a key that its request has loaded already.
+    pub fn find_loaded(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
+        let keys = self.index.keys(slot)?;
+        let spot = keys.find(token, key);
+        let entry = keys.at(spot);
+        if entry.is_none() && self.index.needs_loading(slot, token, key) {
+            return None;
+        }
+        FoundKey::of(spot, entry)
     }
 
     /// The renewals of a key that was found in this slot.
