@@ -25,7 +25,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 use std::str::FromStr;
 
-use crate::checksum::crc32c;
+use crate::checksum::{crc32c, crc32c_append};
 use crate::storage::{Batch, LogEnd};
 
 /// The file name of the manifest in a backup.
@@ -55,6 +55,11 @@ pub(in crate::storage) struct FileChecksum {
 impl FileChecksum {
     pub(in crate::storage) fn of(bytes: &[u8]) -> Self {
         FileChecksum { len: bytes.len() as u64, crc: crc32c(bytes) }
+    }
+
+    /// The checksum of the file with these bytes appended.
+    pub(in crate::storage) fn followed_by(self, bytes: &[u8]) -> Self {
+        FileChecksum { len: self.len + bytes.len() as u64, crc: crc32c_append(self.crc, bytes) }
     }
 }
 

@@ -18,6 +18,9 @@ use crate::storage::files::directory::Directory;
 use crate::storage::files::meta_files::note_file;
 use crate::storage::files::private;
 
+/// How much of a file is in memory at a time.
+const PART_BYTES: u64 = 1 << 20;
+
 /// Copies the files of a backup into `data`, which must be missing or empty. `last` has the name of
 /// the node's meta file and its new document. Returns the number of bytes written.
 pub fn restore(
@@ -72,19 +75,14 @@ fn copy(
     let mut files: Vec<(&String, &FileChecksum)> =
         manifest.files.iter().filter(|(file, _)| !is_replaced(file)).collect();
     files.sort_by_key(|(file, _)| !file.contains('/'));
-    let mut bytes = Vec::new();
     for (file, sum) in files {
-        bytes.clear();
-        let read = fs::File::open(backup.join(file)).and_then(|mut it| it.read_to_end(&mut bytes));
-        read.map_err(failed(&backup.join(file)))?;
         // Verify the very bytes that are written, since an earlier check of the backup says nothing
         // about this read.
-        if FileChecksum::of(&bytes) != *sum {
+        if copy_file(&backup.join(file), &data.join(file))? != *sum {
             let why = "it changed while it was restored, or the disk is failing";
             let why = io::Error::new(ErrorKind::InvalidData, why);
             return Err(failed(&backup.join(file))(why));
         }
-        write(&data.join(file), &bytes)?;
         written += sum.len;
     }
     // Everything else must be durable before the node's meta file marks the restore as complete.
@@ -103,8 +101,23 @@ fn copy(
     Ok(written)
 }
 
-/// Creates a file and fsyncs it. Zeros are written, too, so that the space is preallocated for the
-/// node's appends.
+/// Copies a file in parts and fsyncs the copy. Returns the checksum of what was copied. Zeros are
+/// written, too, so that the space is preallocated for the node's appends.
+fn copy_file(from: &Path, to: &Path) -> Result<FileChecksum, BackupError> {
+    let source = fs::File::open(from).map_err(failed(from))?;
+    let mut copy = private::file().create_new(true).open(to).map_err(failed(to))?;
+    let mut sum = FileChecksum::of(&[]);
+    let mut part = Vec::new();
+    while (&source).take(PART_BYTES).read_to_end(&mut part).map_err(failed(from))? > 0 {
+        copy.write_all(&part).map_err(failed(to))?;
+        sum = sum.followed_by(&part);
+        part.clear();
+    }
+    copy.sync_all().map_err(failed(to))?;
+    Ok(sum)
+}
+
+/// Creates a file and fsyncs it.
 fn write(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
     let written = private::file().create_new(true).open(path).and_then(|mut file| {
         file.write_all(bytes)?;

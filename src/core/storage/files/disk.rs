@@ -7,7 +7,7 @@
 
 use std::fmt;
 use std::fs::{self, DirEntry};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -117,8 +117,8 @@ pub trait Extract: fmt::Debug + Send + Sync {
 
 /// Inspects files while they are read ahead.
 pub trait Examine: fmt::Debug + Send + Sync {
-    /// Receives the contents of one file.
-    fn examine(&self, name: &str, bytes: &[u8]);
+    /// Reads as much of one file as it needs.
+    fn examine(&self, name: &str, contents: &mut dyn Read);
 }
 
 /// Makes one file's contents durable. Used by the syncer, never by the shard's thread.

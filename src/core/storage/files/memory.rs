@@ -408,7 +408,7 @@ impl MakeHandle for MemoryMake {
             FileChange::Room(bytes) => shared.check_free_space(*bytes)?,
             FileChange::ReadAhead(names, reader) => {
                 for name in names {
-                    reader.examine(name, &shared.file(name)?.seen);
+                    reader.examine(name, &mut &shared.file(name)?.seen[..]);
                 }
             }
             FileChange::Extract { from, to, how } => {

@@ -4,7 +4,7 @@
 //! directory. Not here: locking the directory and creating files atomically (`directory`).
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, ErrorKind, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +22,8 @@ use crate::storage::{
     SyncHandle, free_bytes,
 };
 
+/// The size of the buffer through which segments are read ahead.
+const READ_AHEAD_BYTES: usize = 1 << 20;
 /// The suffix of the directory in which salvage builds the replacement for a damaged log.
 const SPARE: &str = "salvage";
 /// The suffix that a damaged log's directory gets when it is replaced.
@@ -361,16 +363,14 @@ impl Directory {
     }
 
     fn read_ahead(&self, names: &[FileName], reader: &dyn Examine) -> io::Result<()> {
-        let (mut bytes, mut result) = (Vec::new(), Ok(()));
-        for name in names {
-            bytes.clear();
-            match File::open(self.path.join(name)).and_then(|mut it| it.read_to_end(&mut bytes)) {
-                Ok(_) => reader.examine(name, &bytes),
-                // Keep going: one unreadable segment must not hold up the compaction of the others.
-                Err(why) => result = Err(why),
-            }
-        }
-        result
+        let read = |name: &FileName| {
+            let file = File::open(self.path.join(name))?;
+            let mut file = BufReader::with_capacity(READ_AHEAD_BYTES, file);
+            reader.examine(name, &mut file);
+            io::copy(&mut file, &mut io::sink()).map(drop)
+        };
+        // Keep going: one unreadable segment must not hold up the compaction of the others.
+        Vec::from_iter(names.iter().map(read)).into_iter().collect()
     }
 
     fn trim(&self, saved: &[(FileName, Vec<u8>)], gone: &[FileName]) -> io::Result<()> {

@@ -27,6 +27,8 @@
 //! Invariant: bytes that differ in any way from the output of [`seal`] are not a batch. Not here:
 //! where a log ends, and whether a bad batch is a torn write or damage (`recover`).
 
+use std::io::{self, Read};
+
 use crate::checksum::{crc32c, crc32c_append};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::{Batch, LogEnd};
@@ -156,6 +158,22 @@ pub(in crate::storage) fn read(bytes: &[u8]) -> Result<(Header, &[u8]), BatchErr
         return Err(BatchError::Body(header));
     }
     Ok((header, &padded[..header.body_len as usize]))
+}
+
+/// Reads the next batch of a segment into `buffer`, and returns its header and body. `None` if no
+/// intact batch continues the log after `before`.
+pub(in crate::storage) fn read_next<'a>(
+    segment: &mut dyn Read,
+    before: LogEnd,
+    buffer: &'a mut Vec<u8>,
+) -> io::Result<Option<(Header, &'a [u8])>> {
+    buffer.clear();
+    segment.take(HEADER_BYTES as u64).read_to_end(buffer)?;
+    let Some(header) = read_header(buffer).ok().filter(|it| it.follows(before)) else {
+        return Ok(None);
+    };
+    segment.take((header.stride() - HEADER_BYTES) as u64).read_to_end(buffer)?;
+    Ok(read(buffer).ok())
 }
 
 /// The chain of batches at the start of a segment that continues the log after `before`. Yields the

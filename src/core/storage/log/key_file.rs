@@ -25,7 +25,7 @@
 //! segment instead. Not here: when key files are written (`store`).
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 
 use super::batch::{self, HEADER_BYTES};
 use super::record::{EntryDots, Record, RecordWriter, Records, ShortRecord, Stored};
@@ -173,16 +173,17 @@ fn kept(stored: Stored) -> Body {
 }
 
 impl SegmentSpan {
-    /// Visits all records in the segment's bytes. Returns the offsets at which its last batch
-    /// begins and ends, or an error if the segment is damaged.
-    pub(in crate::storage) fn read<'a>(
+    /// Visits all records of the segment, with one batch in memory at a time. Returns the offsets at
+    /// which its last batch begins and ends, or an error if the segment is damaged.
+    pub(in crate::storage) fn read(
         &self,
-        bytes: &'a [u8],
-        mut visit: impl FnMut(ScannedRecord<'a>),
+        segment: &mut dyn Read,
+        mut visit: impl FnMut(ScannedRecord<'_>),
     ) -> io::Result<(usize, usize)> {
         let (mut end, mut tail) = (0, (0, self.before));
-        for (at, header, body) in batch::run(bytes, self.before) {
-            let mut records = Records::new(body, self.segment, (at + HEADER_BYTES) as u32);
+        let mut buffer = Vec::new();
+        while let Some((header, body)) = batch::read_next(segment, tail.1, &mut buffer)? {
+            let mut records = Records::new(body, self.segment, (end + HEADER_BYTES) as u32);
             loop {
                 if let Some((short, pointer)) = records.next_short() {
                     visit(ScannedRecord::Short(short, pointer));
@@ -194,7 +195,7 @@ impl SegmentSpan {
                     None => break,
                 }
             }
-            (tail, end) = ((at, header.end()), at + header.stride());
+            (tail, end) = ((end, header.end()), end + header.stride());
         }
         // The chain stops silently at a corrupt batch. Acting on only a prefix of the records would
         // lose the rest.
@@ -208,9 +209,9 @@ impl SegmentSpan {
 
 impl Extract for SegmentSpan {
     /// Builds the key file from a segment's bytes.
-    fn extract(&self, bytes: &[u8]) -> io::Result<Vec<u8>> {
+    fn extract(&self, mut bytes: &[u8]) -> io::Result<Vec<u8>> {
         let mut builder = KeyFileBuilder::default();
-        let (tail, end) = self.read(bytes, |met| match met {
+        let (tail, end) = self.read(&mut bytes, |met| match met {
             ScannedRecord::Short(short, pointer) => builder.short_record(&short, pointer),
             ScannedRecord::Other(record) => builder.record(record),
         })?;

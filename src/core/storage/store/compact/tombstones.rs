@@ -11,6 +11,7 @@
 //! position in the log. Not here: rewriting the tombstones (`walk`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::key::Key;
@@ -64,12 +65,12 @@ impl TombstoneSearch {
 }
 
 impl Examine for TombstoneSearch {
-    fn examine(&self, name: &str, bytes: &[u8]) {
+    fn examine(&self, name: &str, contents: &mut dyn Read) {
         let is_it = |span: &&SegmentSpan| Some(span.segment) == segment_number(name);
         let Some(span) = self.wanted.iter().find(is_it) else { return };
         let (segment, mut tombstones, mut has_slot_reset) = (span.segment, Vec::new(), false);
         let room = TOMBSTONES_MAX.saturating_sub(self.found().tombstones.len());
-        let read = span.read(bytes, |met| match met {
+        let read = span.read(contents, |met| match met {
             _ if tombstones.len() > room => {}
             ScannedRecord::Other(Record::Entry { slot, key, entry, .. }) => {
                 // A record with a value in this segment needs no extra care: either a later record
