@@ -25,8 +25,8 @@ use crate::storage::{Disk, Due, Position};
 use crate::types::Subkey;
 use crate::wire::{Level, Options};
 
-/// The most keys that are being swept at a time.
-const SWEEPS_IN_FLIGHT_MAX: usize = 32;
+/// The most keys that are being swept at a time. Each waits for an fsync, so this bounds the rate.
+const SWEEPS_IN_FLIGHT_MAX: usize = 128;
 /// The pause between two steps, and between two passes over all keys and runs.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 const PASS_PAUSE: Duration = Duration::from_secs(1);
