@@ -1,6 +1,7 @@
 //! Commands that are interrupted, or whose output is closed by its reader.
 
-use std::io::{BufRead, BufReader, Write};
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -53,6 +54,58 @@ fn reading_ends_when_the_output_is_closed() {
     }
     let told = Ended::of(get.wait_with_output().expect("it ends")).with(0);
     assert_eq!(told.err, "");
+}
+
+/// The lines of `put --lines` for more keys than a page has, and for more bytes than a pipe holds.
+fn many_lines() -> String {
+    (0..3_000).map(|number| format!("k{number:04}\t{}\n", "v".repeat(200))).collect()
+}
+
+/// Starts an export, which then waits for its reader, and does something after its first line.
+fn export_until(endpoint: &str, disturb: impl FnOnce(&Child)) -> Ended {
+    let mut export = ringdove(&["export", "--endpoint", endpoint]).spawn().expect("it runs");
+    let mut out = BufReader::new(export.stdout.take().expect("piped"));
+    let mut lines = String::new();
+    out.read_line(&mut lines).expect("a line");
+    disturb(&export);
+    let export = std::thread::spawn(move || export.wait_with_output());
+    out.read_to_string(&mut lines).expect("text");
+    Ended { out: lines, ..Ended::of(export.join().expect("it waits").expect("it ends")) }
+}
+
+/// The keys of an export that has stopped, and then those from the cursor that it names.
+fn continued(stopped: &Ended, peer: &Peer) -> Vec<String> {
+    let (_, rest) = stopped.err.split_once("add --from ").expect(&stopped.err);
+    let cursor = rest.split(' ').next().expect("a word");
+    let rest = peer.run(&["export", "--from", cursor, "-r", "one"]);
+    let key = |line: &str| {
+        let line: serde_json::Value = serde_json::from_str(line).expect(line);
+        line["values"].is_array().then(|| line["key"].as_str().expect("a key").to_owned())
+    };
+    stopped.out.lines().chain(rest.out.lines()).filter_map(key).collect()
+}
+
+fn all_keys() -> Vec<String> {
+    many_lines().lines().map(|line| line[..5].to_owned()).collect()
+}
+
+#[test]
+fn an_interrupted_export_is_continued_with_each_key_once() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    peer.fed(&["put", "--lines", "-"], many_lines().as_bytes()).with(0);
+    let stopped = export_until(&peer.addr, |export| assert!(signal(export, Signal::INT)));
+    assert_eq!(continued(&stopped.with(130), &peer), all_keys());
+}
+
+#[test]
+fn an_export_that_loses_its_quorum_stops_and_leaves_out_no_key() {
+    let mut three = Three::start();
+    let first = three.peers[0].take().expect("it runs");
+    first.fed(&["put", "--lines", "-", "-w", "all"], many_lines().as_bytes()).with(0);
+    let stopped = export_until(&first.addr, |_| three.peers.fill_with(|| None)).with(5);
+    assert!(stopped.err.lines().count() < 500, "it has tried to read every key");
+    assert_eq!(Vec::from_iter(BTreeSet::from_iter(continued(&stopped, &first))), all_keys());
 }
 
 #[test]

@@ -70,6 +70,11 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     // The commands that also look for counters and collections work without them.
     bob.run(&["put", "k", "v"]).with(0);
     assert_eq!(bob.run(&["export"]).with(0).json()["values"][0]["value"], "v");
+    bob.run(&["put", "l", "v"]).with(0);
+    let first = bob.run(&["keys", "--all-buckets", "--limit", "1"]).with(0);
+    let (_, cursor) = first.err.trim().rsplit_once("--from ").expect("there are more");
+    let next = bob.run(&["keys", "--all-buckets", "--from", cursor]).with(0);
+    assert_eq!([&first.json()["key"], &next.json()["key"]], ["k", "l"]);
     let explained = bob.run(&["explain", "k"]).with(0);
     assert!(explained.out.contains("\"v\"") && explained.err.is_empty(), "{}", explained.err);
 

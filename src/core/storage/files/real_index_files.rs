@@ -124,3 +124,20 @@ impl IndexFiles for ScratchFiles {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn a_scratch_file_can_be_read_but_has_no_name_that_a_killed_process_would_leave() {
+        let files = ScratchFiles::default();
+        files.create("run", &mut |out| out.write_all(b"rows")).expect("there is room");
+        let mut bytes = [0; 4];
+        files.open("run").and_then(|it| it.fill(0, &mut bytes)).expect("it is there");
+        assert_eq!(&bytes, b"rows");
+        assert_eq!(files.files()["run"].metadata().expect("it is open").nlink(), 0);
+    }
+}
