@@ -229,7 +229,8 @@ fn a_seed_replays_byte_for_byte() {
     }
 }
 
-/// Seeds that once broke a promise: `SEED [nodes N] [profile NAME] [disks stay]  # what it found`.
+/// Seeds that once broke a promise: `SEED [nodes N] [profile NAME] [disks stay] [cache small]`, and
+/// after a `#` what it found.
 #[test]
 fn regression_seeds_pass() {
     for line in include_str!("../seeds.txt").lines().skip(2) {
@@ -248,6 +249,10 @@ fn regression_seeds_pass() {
                 "disks" => {
                     assert_eq!(value, "stay", "disks stay, or nothing is said of them");
                     options.disks_stay = true;
+                }
+                "cache" => {
+                    assert_eq!(value, "small", "the cache is small, or nothing is said of it");
+                    options.small_cache = true;
                 }
                 other => panic!("{other:?} is no word of this list"),
             }

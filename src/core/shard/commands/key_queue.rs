@@ -71,15 +71,18 @@ impl Group {
     /// Whether a write between now and the group's next step would not be in a serial order with
     /// it.
     fn owns_key(&self) -> bool {
+        self.is_under_way() || self.turn.is_none() && self.terms.write.is_some() && self.awaits_disk
+    }
+
+    /// Whether the group is in the middle of a write, and so cannot wait for another owner. One that
+    /// only waits for the disk can: the key may have had its owner before.
+    fn is_under_way(&self) -> bool {
         match self.turn.as_deref() {
             Some(turn) => {
                 let is_committed = turn.is_own && matches!(turn.phase, Phase::Committing(_));
                 turn.own.as_ref().is_some_and(|own| own.first_dot().is_some()) && !is_committed
             }
-            None => {
-                let has_begun = self.jobs.front().is_some_and(|it| it.has_begun);
-                self.terms.write.is_some() && (has_begun || self.awaits_disk)
-            }
+            None => self.terms.write.is_some() && self.jobs.front().is_some_and(|it| it.has_begun),
         }
     }
 }
@@ -133,7 +136,7 @@ impl<D: Disk> Coordinator<'_, D> {
     pub(super) fn queue_group(&mut self, id: u64, mut group: Group) -> Option<Group> {
         let token = group.token;
         let is_owned = self.state.key_queues.get(&token).is_some_and(|queue| queue.owner != id);
-        let Some((level, _)) = group.terms.write.filter(|_| is_owned && !group.owns_key()) else {
+        let Some((level, _)) = group.terms.write.filter(|_| is_owned && !group.is_under_way()) else {
             group.waits_until = None;
             return Some(group);
         };
