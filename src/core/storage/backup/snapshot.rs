@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::manifest::MANIFEST;
 use crate::storage::files::index_files::IndexFiles;
 use crate::storage::files::names::{file_name, key_file, segment_number};
 use crate::storage::files::read_only::ReadOnlyLog;
@@ -108,7 +109,10 @@ impl Snapshot {
             // not open.
             let must_exist = segments.len() == 1 || snapshot.start.removed.before(*last).is_some();
             if must_exist || zeros::written(&bytes).is_some() {
-                snapshot.buffered.insert(name, bytes);
+                // No node writes to a backup, so its last segment can be read again.
+                if !dir.with_file_name(MANIFEST).exists() {
+                    snapshot.buffered.insert(name, bytes);
+                }
                 break;
             }
             segments.pop();
