@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Execution, Progress, Stop};
-use crate::causality::{Delta, Entry, Meta, Value, later};
+use crate::causality::{Delta, Dot, Entry, Meta, Value, later};
 use crate::key::Key;
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{DataType, KeptTtl, Section, Subkey};
@@ -53,8 +53,10 @@ impl<D: Disk> Execution<'_, D> {
             // A run has only its latest total, so a number that is older than the command goes
             // whole, with the increments that it has got meanwhile.
             if let Some(seen) = &progress.seen {
+                // The run's first write may have been lost, so a later dot of its actor counts too.
+                let had_begun = |id: Dot| seen.contains(id) || seen.highest(id.actor) > id.counter;
                 let is_old = |(key, entry): &(Key, Entry<_>)| {
-                    Subkey::of(key).and_then(|it| it.run).is_some_and(|id| seen.contains(id))
+                    Subkey::of(key).and_then(|it| it.run).is_some_and(had_begun)
                         && entry.dots().any(|dot| self.shows(key, dot))
                 };
                 if !stored.runs.iter().any(is_old) {
