@@ -50,6 +50,10 @@ enum Cursor {
 pub(in crate::shard) struct Sweeper {
     /// `None` between two passes.
     cursor: Option<Cursor>,
+    /// When the pass last turned to the expired keys.
+    expiring_since: Duration,
+    /// Where it goes on with them after the void runs, if it has left them unfinished.
+    interrupted_at: Option<Due>,
     /// When the next step of a pass may come.
     next_pass_step: Duration,
     /// When the next residual contexts may be stripped, or the next members of an order freed.
@@ -83,6 +87,27 @@ impl Sweeper {
         Some(self.next_pass_step.max(core.now.elapsed + wait.min(SLEEP_MAX)))
     }
 
+    /// Where the next step begins. Other replicas leave void runs as they delete expired keys, and
+    /// those take memory. So they must not wait for the end of a mass expiry.
+    fn take_cursor(&mut self, now: Duration) -> Cursor {
+        match self.cursor.take() {
+            Some(Cursor::Expired(Some(after))) if now >= self.expiring_since + PASS_PAUSE => {
+                self.interrupted_at = Some(after);
+                Cursor::VoidRuns(None)
+            }
+            Some(cursor) => cursor,
+            None => {
+                self.expiring_since = now;
+                Cursor::Expired(None)
+            }
+        }
+    }
+
+    fn resume_expired(&mut self, now: Duration) -> Option<Cursor> {
+        self.expiring_since = now;
+        self.interrupted_at.take().map(|after| Cursor::Expired(Some(after)))
+    }
+
     /// Notes that a replica is slow or catching up. It must not hold up the removal of members.
     pub(super) fn on_survey_of_all_failed(&mut self, now: Duration, waited: Duration) {
         self.asks_all_from = self.asks_all_from.max(now + QUORUM_ONLY_MIN.max(waited));
@@ -107,9 +132,11 @@ impl<D: Disk> Coordinator<'_, D> {
             self.core.strip_waiting(most);
         }
         if self.state.sweeper.next_pass(self.core).is_some_and(|due| due <= now) {
-            let cursor = match self.state.sweeper.cursor.take().unwrap_or(Cursor::Expired(None)) {
+            let cursor = match self.state.sweeper.take_cursor(now) {
                 Cursor::Expired(after) => Some(self.sweep_expired(after)),
-                Cursor::VoidRuns(after) => self.sweep_void_runs(after),
+                Cursor::VoidRuns(after) => {
+                    self.sweep_void_runs(after).or_else(|| self.state.sweeper.resume_expired(now))
+                }
             };
             self.state.sweeper.next_pass_step =
                 now + if cursor.is_some() { STEP_PAUSE } else { PASS_PAUSE };
