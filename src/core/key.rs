@@ -21,6 +21,10 @@ pub(crate) const DEFAULT_FRONT: &[u8] = b"\x07default";
 /// The bit in the first byte of a stored key that marks it as a subkey (see `types`).
 pub(crate) const SUBKEY_FLAG: u8 = 0x80;
 
+/// Precedes the bucket's name in the [history](Key::history) of a key. It sorts after every
+/// character of a real name.
+pub(crate) const HISTORY_MARK: u8 = b'~';
+
 /// Why a key is invalid. Nothing was read or written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeyError {
@@ -125,6 +129,25 @@ impl Key {
         check(bucket, key).is_ok().then(|| Key::of_parts(bucket, key))
     }
 
+    /// The key whose subkeys are the versions of this key. It has the same token, but another
+    /// bucket, so the versions count for nothing that the key shows. No client can name it.
+    pub(crate) fn history(&self) -> Key {
+        let (bucket, key) = self.parts();
+        Key::of_parts(&[&[HISTORY_MARK], bucket].concat(), key)
+    }
+
+    /// Whether this is the history of a key, or one of its versions.
+    #[inline]
+    pub(crate) fn is_history(&self) -> bool {
+        is_history(&self.0)
+    }
+
+    /// The client's key that a subkey or a version belongs to, or else this key.
+    pub(crate) fn owner(&self) -> Key {
+        let (bucket, key) = self.parts();
+        Key::of_parts(without_history_mark(bucket), key)
+    }
+
     /// The key that a subkey belongs to, or else this key.
     pub(crate) fn parent(&self) -> Key {
         let (bucket, key) = self.parts();
@@ -147,6 +170,18 @@ pub(crate) fn split_name(name: &[u8]) -> (&[u8], &[u8]) {
 #[inline]
 pub(crate) fn is_subkey(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| first & SUBKEY_FLAG != 0)
+}
+
+/// [`Key::is_history`] for the bytes of a stored key.
+#[inline]
+pub(crate) fn is_history(bytes: &[u8]) -> bool {
+    bytes.get(1) == Some(&HISTORY_MARK)
+}
+
+/// The real bucket of a key or of its history.
+#[inline]
+pub(crate) fn without_history_mark(bucket: &[u8]) -> &[u8] {
+    bucket.strip_prefix(&[HISTORY_MARK]).unwrap_or(bucket)
 }
 
 /// Splits a subkey into the bucket's name, the key that it belongs to, and the rest.

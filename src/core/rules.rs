@@ -409,11 +409,39 @@ pub enum Rule {
     FoundingKept,
     /// The ring in the restore-detection file counts as remembered.
     FileRemembers,
+    /// A node follows the stamps of other nodes, so that no write is dated before one that it replaces.
+    HybridClock,
+    /// It does not follow a stamp that is further ahead than clocks may differ.
+    ClockBound,
+    /// In a bucket with history, a delete has a version that covers what it deletes.
+    DeleteMarkers,
+    /// Contexts decide what was replaced at a time. The latest stamp does not.
+    PastByContexts,
+    /// A time is read only when every node's clock has passed it.
+    SnapshotWaits,
+    /// The period of a version counts from its replacement, and not from its write.
+    PruneFromReplacement,
+    /// A version is pruned only if all replicas have the write that has replaced it.
+    PruneStable,
+    /// A node prunes nothing while it knows of a newer ring than its own.
+    PruneByNewestRing,
+    /// A delete marker is pruned only after the versions that it covers.
+    MarkerLast,
+    /// It also waits until all replicas have every write that it covers.
+    MarkerWaits,
+    /// A live value without a version gets one.
+    AdoptValues,
+    /// A value that has gone without a delete marker gets one.
+    CloseValues,
+    /// A revert leaves a key alone that has changed after the period to undo.
+    RevertSpares,
+    /// A revert neither revives nor ends a lease.
+    RevertSkipsLeases,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 179] = [
+    pub const ALL: [Rule; 193] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -593,6 +621,20 @@ impl Rule {
         Rule::UnsureWaits,
         Rule::FoundingKept,
         Rule::FileRemembers,
+        Rule::HybridClock,
+        Rule::ClockBound,
+        Rule::DeleteMarkers,
+        Rule::PastByContexts,
+        Rule::SnapshotWaits,
+        Rule::PruneFromReplacement,
+        Rule::PruneStable,
+        Rule::PruneByNewestRing,
+        Rule::MarkerLast,
+        Rule::MarkerWaits,
+        Rule::AdoptValues,
+        Rule::CloseValues,
+        Rule::RevertSpares,
+        Rule::RevertSkipsLeases,
     ];
 }
 

@@ -6,11 +6,12 @@
 //!
 //! | field | form | what |
 //! |---|---|---|
-//! | version | u8 | 1 |
+//! | version | u8 | 1; or 2 in a bucket with history |
+//! | stamp | u64, only in version 2 | the issuer's hybrid logical clock |
 //! | context | [`DotSet::encode`] | the dots covered |
 //! | mac | 16 bytes | SipHash-2-4-128 |
 //!
-//! The MAC covers the key's length (u32), the key with its bucket, the version and the context.
+//! The MAC covers the key's length (u32), the key with its bucket, and all fields before it.
 //!
 //! Invariant: [`open_context`] returns a context only if [`seal_context`] made it for this bucket
 //! and key under this secret. Not here: base64, which the CLI adds.
@@ -27,6 +28,7 @@ use crate::fields::{Reader, WriteFields};
 use crate::key::Key;
 
 const VERSION: u8 = 1;
+const STAMPED_VERSION: u8 = 2;
 const MAC_BYTES: usize = 16;
 
 /// The key with which a cluster authenticates contexts. It is drawn when the cluster is founded.
@@ -70,8 +72,18 @@ fn mac(secret: &Secret, key: &[u8], signed: &[u8]) -> [u8; MAC_BYTES] {
 
 /// Seals a context, so that a client can hand it back with its next write to this key.
 pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
+    seal_stamped_context(secret, key, context, None)
+}
+
+/// Like [`seal_context`]. A write with a `stamp` in its context gets no earlier one itself.
+pub fn seal_stamped_context(
+    secret: &Secret,
+    key: &Key,
+    context: &DotSet,
+    stamp: Option<u64>,
+) -> Vec<u8> {
     let mut sealed = Vec::with_capacity(64);
-    put_sealed_context(secret, key.as_bytes(), &mut sealed, |out| {
+    put_stamped_context((secret, stamp), key.as_bytes(), &mut sealed, |out| {
         context.encode(out);
         true
     });
@@ -80,18 +92,40 @@ pub fn seal_context(secret: &Secret, key: &Key, context: &DotSet) -> Vec<u8> {
 
 /// Appends a sealed context like that of [`seal_context`], whose encoded dots `put_context`
 /// appends. Returns whether `put_context` succeeded.
+#[inline]
 pub fn put_sealed_context(
     secret: &Secret,
     key: &[u8],
     out: &mut Vec<u8>,
     put_context: impl FnOnce(&mut Vec<u8>) -> bool,
 ) -> bool {
+    put_stamped_context((secret, None), key, out, put_context)
+}
+
+/// [`put_sealed_context`] with the stamp of [`seal_stamped_context`].
+pub fn put_stamped_context(
+    (secret, stamp): (&Secret, Option<u64>),
+    key: &[u8],
+    out: &mut Vec<u8>,
+    put_context: impl FnOnce(&mut Vec<u8>) -> bool,
+) -> bool {
     let start = out.len();
-    out.put_byte(VERSION);
+    match stamp {
+        None => out.put_byte(VERSION),
+        Some(stamp) => {
+            out.put_byte(STAMPED_VERSION);
+            out.put_u64_le(stamp);
+        }
+    }
     let whole = put_context(out);
     let mac = mac(secret, key, &out[start..]);
     out.extend_from_slice(&mac);
     whole
+}
+
+/// The stamp in a context that [`open_context`] has accepted, if it has one.
+pub fn stamp_of_context(sealed: &[u8]) -> Option<u64> {
+    Reader::new(sealed.strip_prefix(&[STAMPED_VERSION])?).u64_le().ok()
 }
 
 /// Verifies the MAC of a sealed context for this key, and returns the bytes before the MAC.
@@ -126,6 +160,7 @@ pub fn open_context(
     let mut reader = Reader::new(signed);
     match reader.byte() {
         Ok(VERSION) => {}
+        Ok(STAMPED_VERSION) => _ = reader.u64_le().map_err(|_| ContextError::NotOurs)?,
         Ok(other) => return Err(ContextError::Version(other)),
         Err(_) => return Err(ContextError::NotOurs),
     }

@@ -40,7 +40,8 @@ mod version_vector;
 mod tests;
 
 pub use context::{
-    ContextError, Secret, open_borrowed, open_context, put_sealed_context, seal_context,
+    ContextError, Secret, open_borrowed, open_context, put_sealed_context, put_stamped_context,
+    seal_context, seal_stamped_context, stamp_of_context,
 };
 pub use dot::{Actor, Dot};
 pub use dotset::DotSet;

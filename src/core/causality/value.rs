@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | format | u8 | 1 |
 //! | operation | u128 | the client's ID for the request, the same for every attempt |
-//! | stamp | u64 | milliseconds since 1970 at the coordinator; orders nothing |
+//! | stamp | u64 | the coordinator's hybrid logical clock, in milliseconds since 1970 |
 //! | writer | varint length, UTF-8 | the client's name and any TTL: see [`legacy_ttl`] |
 //! | context | [`DotSet::encode`] | the dots the writer had seen |
 //! | bytes | varint length, bytes | the value |
@@ -25,8 +25,8 @@ const FORMAT: u8 = 1;
 pub struct Meta {
     /// The client's ID for the request, the same for every attempt at it.
     pub operation: u128,
-    /// Milliseconds since 1970 on the coordinator's wall clock. The TTL is counted from it.
-    /// Causality does not use it.
+    /// Milliseconds since 1970 on the coordinator's hybrid logical clock. The TTL is counted from
+    /// it. Causality does not use it.
     pub stamp: u64,
     /// The client's name for itself.
     pub writer: String,
@@ -76,6 +76,14 @@ impl Meta {
     /// When the value expires, in milliseconds since 1970.
     pub fn expires_at(&self) -> Option<u64> {
         self.ttl_ms.map(|ms| self.stamp.saturating_add(ms))
+    }
+
+    /// Moves the stamp on to a later one, but not as far as the deadline, which stays.
+    pub fn restamp(&mut self, stamp: u64) {
+        let most = self.ttl_ms.map_or(u64::MAX, |ms| ms.saturating_sub(1));
+        let step = stamp.saturating_sub(self.stamp).min(most);
+        self.stamp += step;
+        self.ttl_ms = self.ttl_ms.map(|ms| ms - step);
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {

@@ -182,6 +182,12 @@ impl<'a> ValueRef<'a> {
         ValueRef { bytes, expires_at }
     }
 
+    /// The value's [`Meta::stamp`](super::Meta::stamp), which follows its format and its operation.
+    #[inline]
+    pub fn stamp(&self) -> u64 {
+        self.bytes[1 + size_of::<u128>()..].first_chunk().map_or(0, |it| u64::from_le_bytes(*it))
+    }
+
     /// When the value expires, like [`Meta::expires_at`](super::Meta::expires_at).
     pub fn expires_at(&self) -> Option<u64> {
         self.expires_at

@@ -17,7 +17,8 @@ const NOT_STARTED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED
 
 impl ControlState {
     /// The state of a new node that has this node's data, and is the only member of a new cluster.
-    pub fn detached(&self, random: &mut impl Rng) -> ControlState {
+    /// The data is from the time `backup_ms`.
+    pub fn detached(&self, backup_ms: u64, random: &mut impl Rng) -> ControlState {
         let mut state = ControlState::new(random);
         let old = self.newest_ring();
         // The data names the actors of the old members, so their numbers are not given out again.
@@ -42,6 +43,7 @@ impl ControlState {
             // The logs refer to retired actors by their index in this list, and may use this
             // protocol's features.
             (ring.dead, ring.protocol) = (old.dead.clone(), old.protocol);
+            ring.policies = old.policies.for_backup_from(backup_ms);
         }
         state.ring = Some(ring);
         state

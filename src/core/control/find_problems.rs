@@ -162,6 +162,7 @@ impl Control {
         found.extend(self.actor_gc.problem(&self.core, &diagnosis));
         found.extend(diagnosis.placement());
         found.extend(diagnosis.few_replicas());
+        found.extend(diagnosis.history());
         let few = Availability::of(members, &self.core.recovering).unwritable;
         found.extend(
             (few > 0).then(|| {

@@ -23,8 +23,8 @@ use super::register::{Output, quorum};
 use super::upgrade;
 use super::zones::final_zone;
 use crate::ring::steps::{
-    self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, apply_changes,
-    plan_around, record_restores,
+    self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, advance_preparation,
+    apply_changes, plan_around, record_restores,
 };
 use crate::ring::{MemberNumber, Ring};
 use crate::wire::control::ControlMessage;
@@ -123,7 +123,8 @@ impl RingDriver {
     /// The next ring that the leader wants, by the first of these rules that applies:
     ///
     /// 1. The cluster switches to a newer protocol.
-    /// 2. The partitions of members that have lost data get a new epoch.
+    /// 2. The partitions of members that have lost data get a new epoch, or the preparation of a
+    ///    history takes a step.
     /// 3. Ready nodes join, and partitions are planned again.
     /// 4. Partitions that were meant for a missing member get other goals.
     /// 5. Partitions take the steps that members have reported ready, and leaving members with
@@ -140,6 +141,14 @@ impl RingDriver {
             return Ok(Some(next));
         }
         if let Some(next) = record_restores(ring, &self.progress.all()) {
+            return Ok(Some(next));
+        }
+        let agreed = members
+            .time
+            .origin_ms()
+            .map(|origin| (core.me.now.as_millis() as u64).saturating_add_signed(origin));
+        let now_ms = agreed.unwrap_or(members.local.wall_ms);
+        if let Some(next) = advance_preparation(ring, &self.progress.all(), now_ms) {
             return Ok(Some(next));
         }
         let up = |number| members.is_up(number);

@@ -51,6 +51,9 @@ impl Ring {
         if !self.policies.are_valid() {
             return refuse("it has an invalid bucket policy, or too many");
         }
+        if self.policies.has_history() && !self.has(Feature::History) {
+            return refuse("it keeps history before the switch to that protocol");
+        }
         if !self.policies.is_empty() && !self.has(Feature::RequestOptions) {
             return refuse("it has bucket policies before the switch to their protocol");
         }

@@ -1,4 +1,5 @@
-//! Bucket policies: the levels, options and TTL of requests that name none of their own.
+//! Bucket policies: the levels, options and TTL of requests that name none of their own, and the
+//! history that a bucket keeps.
 //!
 //! Invariant: at most one policy applies to a bucket. It is the one for the bucket's name, or else
 //! the one for its longest prefix; policies are never merged. Not here: applying a policy to a
@@ -12,12 +13,15 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::CoordinatorChoice;
-use super::Level;
+use super::{
+    CoordinatorChoice, Epoch, HISTORY_MAX_MS, Level, Preparation, PreparationStep, Retention,
+};
 use crate::key::{BUCKET_BYTES_MAX, is_bucket_name};
 
 /// The most policies of a cluster. Every ring carries all of them.
 pub const POLICIES_MAX: usize = 256;
+/// The most patterns with a history of their own, including those whose policy is gone.
+pub(super) const RETENTIONS_MAX: usize = 4 * POLICIES_MAX;
 
 /// The defaults for requests about the keys of a bucket.
 ///
@@ -45,12 +49,16 @@ pub struct BucketPolicy {
     /// Which replica coordinates commands. It applies also to requests that name a level.
     #[serde(skip_serializing_if = "CoordinatorChoice::is_preferred")]
     pub coordinator: CoordinatorChoice,
+    /// For how long replaced and deleted values are kept, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_ms: Option<u64>,
 }
 
 impl BucketPolicy {
     /// Whether requests could carry its levels and its TTL.
     pub fn is_valid(&self) -> bool {
-        self.ttl_ms != Some(0) && ![self.read_level, self.write_level].contains(&Level::Count(0))
+        ![self.ttl_ms, self.history_ms].contains(&Some(0))
+            && ![self.read_level, self.write_level].contains(&Level::Count(0))
     }
 }
 
@@ -72,6 +80,11 @@ impl BucketPattern {
     /// The text before the `*`, if there is one.
     pub fn prefix(&self) -> Option<&str> {
         self.0.strip_suffix('*')
+    }
+
+    /// The name or the prefix, and whether it is a name. A pattern sorts after those that cover it.
+    fn rank(&self) -> (&str, bool) {
+        self.prefix().map_or((&self.0, true), |prefix| (prefix, false))
     }
 
     /// The pattern as users write it.
@@ -117,6 +130,22 @@ pub struct Policies {
     names: BTreeMap<String, BucketPolicy>,
     /// The policies for prefixes, which are stored without their `*`.
     prefixes: BTreeMap<String, BucketPolicy>,
+    /// The history of the buckets of each pattern that differs from the next wider one, in the order
+    /// of [`BucketPattern::rank`]. A pattern may outlast its policy: its buckets then have the period
+    /// of the wider one, but not its past.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    retentions: Vec<(BucketPattern, Retention)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    preparation: Option<Preparation>,
+}
+
+/// The retention of the narrowest pattern that covers a name or a prefix.
+fn retention_in(all: &[(BucketPattern, Retention)], (text, is_name): (&str, bool)) -> Retention {
+    let covers = |pattern: &BucketPattern| match pattern.prefix() {
+        Some(prefix) => text.starts_with(prefix),
+        None => is_name && text == pattern.0,
+    };
+    all.iter().rfind(|(pattern, _)| covers(pattern)).map(|(_, it)| *it).unwrap_or_default()
 }
 
 impl Policies {
@@ -133,10 +162,10 @@ impl Policies {
 
     /// The policy that applies to a bucket.
     pub fn of(&self, bucket: &str) -> Option<&BucketPolicy> {
-        if let Some(policy) = self.names.get(bucket) {
-            return Some(policy);
-        }
-        let mut front = bucket;
+        self.names.get(bucket).or_else(|| self.of_longest_prefix(bucket))
+    }
+
+    fn of_longest_prefix(&self, mut front: &str) -> Option<&BucketPolicy> {
         loop {
             let up_to = (Bound::Unbounded, Bound::Included(front));
             let (prefix, policy) = self.prefixes.range::<str, _>(up_to).next_back()?;
@@ -169,11 +198,96 @@ impl Policies {
             Some(policy) => map.insert(text.to_owned(), policy),
             None => map.remove(text),
         };
+        if self.has_history() || policy.is_some_and(|it| it.history_ms.is_some()) {
+            self.update_retentions();
+        }
+    }
+
+    /// Gives the buckets of each pattern the period of their policy.
+    fn update_retentions(&mut self) {
+        let before = std::mem::take(&mut self.retentions);
+        let mut patterns = Vec::from_iter(self.list().into_iter().map(|(pattern, _)| pattern));
+        patterns.extend(before.iter().map(|(pattern, _)| pattern.clone()));
+        patterns.sort_unstable_by(|one, other| one.rank().cmp(&other.rank()));
+        for pattern in patterns {
+            let policy = match pattern.prefix() {
+                Some(prefix) => self.of_longest_prefix(prefix),
+                None => self.of(pattern.as_str()),
+            };
+            let period_ms = policy.and_then(|it| it.history_ms).unwrap_or(0);
+            let retention = retention_in(&before, pattern.rank()).with_period(period_ms);
+            if retention != retention_in(&self.retentions, pattern.rank()) {
+                self.retentions.push((pattern, retention));
+            }
+        }
+    }
+
+    /// The policies of a new cluster that serves a backup from this time. They only keep its history
+    /// from being pruned, because levels and zones may not suit that cluster.
+    pub fn for_backup_from(&self, time_ms: u64) -> Policies {
+        let mut kept = Policies::default();
+        for (pattern, policy) in self.list().into_iter().filter(|_| self.has_history()) {
+            let history_ms = policy.history_ms.map(|_| HISTORY_MAX_MS);
+            kept.set(&pattern, Some(BucketPolicy { history_ms, ..BucketPolicy::default() }));
+        }
+        let frozen =
+            self.retentions.iter().map(|(pattern, it)| (pattern.clone(), it.frozen_at(time_ms)));
+        kept.retentions = frozen.collect();
+        kept.update_retentions();
+        kept.begin_preparation(Epoch(1));
+        kept
+    }
+
+    /// Whether any bucket keeps history.
+    #[inline]
+    pub fn has_history(&self) -> bool {
+        !self.retentions.is_empty()
+    }
+
+    /// The history that a bucket keeps, if any.
+    pub fn retention(&self, bucket: &str) -> Option<Retention> {
+        Some(retention_in(&self.retentions, (bucket, true))).filter(|it| it.period_ms > 0)
+    }
+
+    /// The patterns at which the history of buckets changes, wider ones first.
+    pub fn retentions(&self) -> &[(BucketPattern, Retention)] {
+        &self.retentions
+    }
+
+    /// The preparation of a new or longer history, while one is in progress.
+    pub fn preparation(&self) -> Option<Preparation> {
+        self.preparation
+    }
+
+    /// Begins the preparation anew in the ring with this epoch, or ends it if none is needed.
+    pub fn begin_preparation(&mut self, epoch: Epoch) {
+        let is_needed = self.retentions.iter().any(|(_, it)| !it.is_prepared());
+        self.preparation =
+            is_needed.then_some(Preparation { step: PreparationStep::Announce, epoch });
+    }
+
+    /// Goes on to the backfill in the ring with this epoch.
+    pub(super) fn begin_backfill(&mut self, epoch: Epoch) {
+        self.preparation = Some(Preparation { step: PreparationStep::Backfill, epoch });
+    }
+
+    /// Makes every history readable for its whole period, which is complete from this time on.
+    pub fn end_preparation(&mut self, time_ms: u64) {
+        self.preparation = None;
+        for (_, retention) in &mut self.retentions {
+            *retention = retention.prepared_at(time_ms);
+            // A beginning that is long past must not keep patterns apart. No clock is a period late.
+            if retention.since_ms < time_ms.saturating_sub(retention.period_ms.saturating_mul(3)) {
+                retention.since_ms = 0;
+            }
+        }
+        self.update_retentions();
     }
 
     /// Whether the policies are within their limits.
     pub(super) fn are_valid(&self) -> bool {
         self.len() <= POLICIES_MAX
+            && self.retentions.len() <= RETENTIONS_MAX
             && self.names.keys().all(|name| is_bucket_name(name.as_bytes()))
             && self.prefixes.keys().all(|prefix| is_prefix(prefix))
             && self.names.values().chain(self.prefixes.values()).all(BucketPolicy::is_valid)
@@ -196,6 +310,31 @@ mod tests {
             assert!(text.parse::<BucketPattern>().is_err(), "{text}");
             assert!(unpack::<BucketPattern>(&pack(&text)).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_bucket_keeps_its_own_past_whichever_policy_applies_to_it() {
+        let mut policies = Policies::default();
+        let mut change = |pattern: &str, history_ms: Option<Option<u64>>, now_ms: u64| {
+            let policy =
+                history_ms.map(|history_ms| BucketPolicy { history_ms, ..BucketPolicy::default() });
+            policies.set(&pattern.parse().expect("a pattern"), policy);
+            let first = |it: &Policies, bucket| it.retention(bucket)?.first_readable(now_ms);
+            let before = ["a1", "a2"].map(|bucket| first(&policies, bucket));
+            policies.end_preparation(now_ms);
+            (before, ["a1", "a2"].map(|bucket| first(&policies, bucket)))
+        };
+        assert_eq!(change("a1", Some(None), 1_000).1, [None, None]);
+        assert_eq!(change("a*", Some(Some(500)), 1_000), ([None, None], [None, Some(1_000)]));
+        // The first bucket had no history under its own policy, so it begins one now.
+        assert_eq!(change("a1", None, 1_100), ([None, Some(1_000)], [Some(1_100), Some(1_000)]));
+        assert_eq!(change("a2", Some(Some(500)), 1_200).0, [Some(1_100), Some(1_000)]);
+        // What the shorter period has pruned does not come back.
+        assert_eq!(change("a2", Some(Some(900)), 2_000).1, [Some(1_500), Some(1_500)]);
+        assert_eq!(change("a*", Some(Some(100)), 2_200).0, [Some(2_100), Some(1_500)]);
+        assert_eq!(change("a2", None, 2_300).0, [Some(2_200), Some(2_200)]);
+        assert_eq!(change("a*", None, 2_400).0, [None, None]);
+        assert_eq!(policies, Policies::default());
     }
 
     #[test]

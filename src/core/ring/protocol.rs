@@ -32,6 +32,8 @@ pub enum Feature {
     Coordinator,
     /// The index is on the disk, and lists ranges of keys in byte order.
     SortedKeys,
+    /// Buckets may keep history.
+    History,
 }
 
 impl Feature {
@@ -45,6 +47,7 @@ impl Feature {
         Feature::Serial,
         Feature::Coordinator,
         Feature::SortedKeys,
+        Feature::History,
     ];
 
     /// The protocol of the newest feature.
@@ -59,7 +62,7 @@ impl Feature {
             | Feature::Relay
             | Feature::Types
             | Feature::Serial => 7,
-            Feature::Coordinator | Feature::SortedKeys => 8,
+            Feature::Coordinator | Feature::SortedKeys | Feature::History => 8,
         }
     }
 
@@ -82,6 +85,7 @@ impl Feature {
             Feature::SortedKeys => {
                 "All keys must fit into memory, and a list by prefix scans the whole bucket."
             }
+            Feature::History => "No bucket can keep history.",
         }
     }
 }

@@ -28,14 +28,18 @@ impl Token {
         Token::of_stored(key.as_bytes())
     }
 
-    /// The token of a stored key with these bytes. A subkey has the token of the key that it
-    /// belongs to.
+    /// The token of a stored key with these bytes. A subkey or a version has the token of the key
+    /// that it belongs to.
     #[inline]
     pub fn of_stored(key: &[u8]) -> Self {
         match crate::key::split_subkey(key) {
             // The marks of a slot belong to no key, and are named by the slot's number.
             Some(([], &[high, low], _)) => Slot(u16::from_be_bytes([high, low])).first_token(),
             Some((bucket, key, _)) => Token::of_names(bucket, key),
+            None if crate::key::is_history(key) => {
+                let (bucket, key) = crate::key::parts(key);
+                Token::of_names(bucket, key)
+            }
             None => Token::of_bytes(key),
         }
     }
@@ -52,6 +56,7 @@ impl Token {
     }
 
     fn of_names(bucket: &[u8], key: &[u8]) -> Self {
+        let bucket = crate::key::without_history_mark(bucket);
         let mut hasher = SipHasher24::new_with_key(&HASH_KEY);
         [&[bucket.len() as u8], bucket, key].into_iter().for_each(|part| hasher.write(part));
         Token(hasher.finish())

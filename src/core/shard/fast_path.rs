@@ -12,7 +12,7 @@
 //! - This node is a replica that counts, enough other replicas are up, and no hint is needed.
 //! - The level is within reach, so that an available request needs no short answer yet.
 //! - No replica is settling, or the level is quorum.
-//! - A write has at most 16 KiB, replaces the existing value, and is not a retry.
+//! - A write has at most 16 KiB, replaces the existing value, is not a retry, and gets no version.
 //! - A read needs one or two replicas, has no floor, and meets no expired value.
 //! - The key has one value or none, and no clock involved has a gap.
 //! - There is room on the disk and in memory, and the key is cached or in the page cache.
@@ -207,6 +207,7 @@ impl<D: Disk> Shard<D> {
             return false;
         }
         let bytes = match &message {
+            MessageRef::Put(put) if self.core.retention(put.key).is_some() => return false,
             MessageRef::Put(put) => put.size(),
             MessageRef::Get(get) => get.key.len(),
             MessageRef::Store(_)
@@ -433,9 +434,11 @@ impl<D: Disk> Shard<D> {
                 store.delta.resolve(retired)
             }
             batch @ Payload::WriteBatch(_) => batch.resolve(retired),
-            Payload::Request(_) | Payload::Response(_) | Payload::Publish(_) | Payload::Wait(_) => {
-                Ok(())
-            }
+            Payload::Request(_)
+            | Payload::Response(_)
+            | Payload::Publish(_)
+            | Payload::Wait(_)
+            | Payload::Time(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");
         match to {
@@ -448,6 +451,7 @@ impl<D: Disk> Shard<D> {
                     | Payload::Peer(_)
                     | Payload::Publish(_)
                     | Payload::Wait(_)
+                    | Payload::Time(_)
                     | Payload::Relay(_)
                     | Payload::Relayed(_)
                     | Payload::WriteBatch(_) => unreachable!("clients get responses"),

@@ -14,8 +14,8 @@ use super::replies::ReplyTo;
 use crate::key::Key;
 use crate::ring::Token;
 use crate::storage::{Disk, ReadTicket};
-use crate::types::Subkey;
-use crate::wire::{Action, FailureReason, Frame, List, Payload, PeerMessage, Request};
+use crate::types::{Subject, Subkey};
+use crate::wire::{Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect};
 
 /// The rows that a member's message needs.
 enum Rows<'a> {
@@ -65,6 +65,7 @@ fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::Publish(_)
+            | Payload::Time(_)
             | Payload::Wait(_) => None,
         },
         _ => None,
@@ -148,25 +149,43 @@ impl<D: Disk> Core<D> {
             },
             Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => &[],
         };
-        let members = commands.iter().flat_map(|command| {
-            let data_type = command.type_of_names();
-            command.names().filter_map(move |name| Some(Subkey::member(data_type?, name).key(key)))
-        });
-        self.gate_of_key(key, members)
+        let members = || {
+            commands.iter().flat_map(|command| {
+                let data_type = command.type_of_names();
+                command
+                    .names()
+                    .filter_map(move |name| Some(Subkey::member(data_type?, name).key(key)))
+            })
+        };
+        let is_write = request.spec().effect != SideEffect::None;
+        let token = self.gate_of_key(key, members());
+        if token.is_some() || !is_write || self.retention(key.as_bytes()).is_none() {
+            return token;
+        }
+        let history = key.history();
+        let written = members().chain([key.clone()]);
+        self.gate_of_key(&history, written.map(|it| Subject::of(&it).position(&history, u64::MAX)))
     }
 
     fn gate_of_frame(&mut self, frame: &Frame<Payload>) -> Option<Token> {
         let rows = match &frame.message {
             Payload::Request(request) => return self.gate_of_request(request),
             Payload::WriteBatch(batch) => {
-                return self
-                    .gate_of_key(&batch.key, batch.deltas.iter().map(|(key, _)| key.clone()));
+                let keys = batch.deltas.iter().map(|(key, _)| key.clone());
+                let token =
+                    self.gate_of_key(&batch.key, keys.clone().filter(|it| !it.is_history()));
+                let mut versions = keys.filter(Key::is_history).peekable();
+                return match token.is_none() && versions.peek().is_some() {
+                    true => self.gate_of_key(&batch.key.history(), versions),
+                    false => token,
+                };
             }
             Payload::Peer(message) => rows_of(message),
             Payload::Response(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::Publish(_)
+            | Payload::Time(_)
             | Payload::Wait(_) => Rows::Key,
         };
         let after = match rows {
@@ -196,7 +215,7 @@ impl<D: Disk> Core<D> {
         let mut tickets = Vec::new();
         let is_loaded = self.store.load_at_once(token, key.as_bytes());
         if !is_loaded && self.may_hold() {
-            tickets = self.store.warm_key(token);
+            tickets = self.store.warm_key(token, key);
         }
         if self.store.is_partly_cached(token, key.as_bytes()) && self.may_hold() {
             for subkey in subkeys.take(self.config.members_per_step) {

@@ -3,6 +3,7 @@
 //!
 //! Invariant: [`Shard::step`] is deterministic. The same state, event and `now` give the same
 //! effects. It never waits, reads no clock, and draws random numbers only from its own generator.
+//! The only state that it shares with the node's other shards is the [`HybridClock`].
 //!
 //! Not here: sockets, threads and fsync (`server`), and which members are up and hold which slots
 //! (`control`). A shard learns the latter from a [`View`].
@@ -119,6 +120,7 @@ use put::Puts;
 use scrub::Scrub;
 use watch::Watches;
 
+pub use self::core::hybrid_clock::HybridClock;
 pub use config::ShardConfig;
 pub use event::{Effect, Event, FeedPart, Gathered, Now, Origin};
 pub use fast_path::Sender;
@@ -216,6 +218,12 @@ impl<D: Disk> Shard<D> {
             forwards: &mut self.forwards,
             anti_entropy: &mut self.anti_entropy,
         }
+    }
+
+    /// Lets the shard use the clock of its node, which the other shards have too. Must be called
+    /// before the first event.
+    pub fn share_clock(&mut self, clock: HybridClock) {
+        self.core.clock = clock;
     }
 
     /// Lets the shard run scripts. Without an engine it refuses them.

@@ -46,7 +46,7 @@ impl<D: Disk> Shard<D> {
         }
         let scope = request.options().scope();
         match request {
-            Request::Operation(operation) => operation.set_serial_terms(),
+            Request::Operation(operation) => operation.set_majority_terms(),
             Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {}
         }
         scope

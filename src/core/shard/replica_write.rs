@@ -9,8 +9,7 @@ use super::core::unsynced::DeferredAnswer;
 use super::in_flight::continuations::{AfterFsync, Coordinator};
 use super::put::check_uncovered;
 use super::replies::Head;
-use crate::causality::DotSet;
-use crate::causality::{Delta, Value};
+use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Scope};
 use crate::rules::{Rule, holds};
@@ -44,21 +43,8 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     }
     let dot = delta.dots().next();
     let live = core.apply(head.slot, &key, delta);
-    if overwrites && core.is_still_copying(head.slot, head.scope) {
-        // By the time this replica counts, it will have copied values that it cannot report now. So
-        // the coordinator must ask again.
-        let message = PeerMessage::Declined(Decline::Unsettled);
-        return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
-    }
-    // An empty set of uncovered values says that the key has more than this replica can name. The
-    // coordinator then repeats the overwrite as a command.
-    if overwrites && core.has_subkeys_to_overwrite(head.token, &key) && holds(Rule::ReportSubkeys) {
-        let message = PeerMessage::StoredBeside(DotSet::EMPTY);
-        return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
-    }
-    // The overwrite has siblings here, which its coordinator may not know of.
-    if let (true, true, Some(dot)) = (overwrites, live.others, dot) {
-        return check_uncovered(core, head.slot, key, dot, Coordinator::Member(from, head));
+    if overwrites && report_on_overwrite(core, (from, head), key, dot.filter(|_| live.others)) {
+        return;
     }
     // Only the acknowledgement of a client's write is a vote in a quorum. The sender of a hint
     // deletes its own copy, so it always waits for the fsync.
@@ -68,6 +54,33 @@ pub(super) fn on_store<D: Disk>(core: &mut Core<D>, from: MemberNumber, head: He
     } else {
         AfterFsync::Stored(from, head)
     });
+}
+
+/// Answers an overwrite that has been applied, if a plain acknowledgement would not tell all. Returns
+/// whether it does. `beside_others` is the overwrite's dot if the key has other values here.
+pub(super) fn report_on_overwrite<D: Disk>(
+    core: &mut Core<D>,
+    (from, head): (MemberNumber, Head),
+    key: Key,
+    beside_others: Option<Dot>,
+) -> bool {
+    if core.is_still_copying(head.slot, head.scope) {
+        // By the time this replica counts, it will have copied values that it cannot report now. So
+        // the coordinator must ask again.
+        let message = PeerMessage::Declined(Decline::Unsettled);
+        core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
+    } else if core.has_subkeys_to_overwrite(head.token, &key) && holds(Rule::ReportSubkeys) {
+        // An empty set of uncovered values says that the key has more than this replica can name. The
+        // coordinator then repeats the overwrite as a command.
+        let message = PeerMessage::StoredBeside(DotSet::EMPTY);
+        core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
+    } else if let Some(dot) = beside_others {
+        // The overwrite has siblings here, which its coordinator may not know of.
+        check_uncovered(core, head.slot, key, dot, Coordinator::Member(from, head));
+    } else {
+        return false;
+    }
+    true
 }
 
 /// Applies a write of one value, or a delete, on the fast path. Returns `false`, and changes nothing, if the
@@ -97,7 +110,10 @@ pub(super) fn store_fast<D: Disk>(
     let replaces = |found: &FoundKey| found.value.is_none_or(|(old, _)| seen.names(old));
     let Some(found) = found.filter(replaces) else { return false };
     match value {
-        Some(value) => core.store.stage_value((slot, token, key), found, dot, value),
+        Some(value) => {
+            core.observe(value.stamp());
+            core.store.stage_value((slot, token, key), found, dot, value);
+        }
         // Renewals that the delete has not seen may be owed to a concurrent value.
         None if found.renewed || !holds(Rule::DeleteLog) => return false,
         None => core.store.stage_delete((slot, token, key), dot),

@@ -185,6 +185,7 @@ impl<D: Disk> Shard<D> {
             Payload::WriteBatch(batch) => self.coordinator().on_batch(from, head, batch),
             // The server delivers messages to subscribers, and gives none to a shard.
             Payload::Publish(_) => {}
+            Payload::Time(time) => self.core.observe(time.0),
             Payload::Relay(relay) => {
                 let store = relay::pass_on(&mut self.core, from, head, relay);
                 self.on_peer_frame(from, store);
@@ -300,6 +301,7 @@ impl<D: Disk> Shard<D> {
         self.update_waits(&view, before.as_ref());
         self.run_ready();
         let Some(before) = before else {
+            self.core.resume_clock();
             self.look_for_actors_to_retire();
             return self.hints.deliver_all(&mut self.core);
         };
@@ -489,6 +491,7 @@ impl<D: Disk> Shard<D> {
         self.anti_entropy.pull_more(&mut self.core);
         self.coordinator().sweep();
         self.coordinator().sweep_marks();
+        self.coordinator().sweep_history();
         let gets = &self.gets;
         let corrupt = self.compactor.step(&mut self.core, |victims| gets.needs_segments(victims));
         if let Some(hint) = corrupt {

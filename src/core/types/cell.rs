@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Amount, Content, DataType, Decimal, Run, Score};
-use crate::causality::{Dot, RetiredActors, Value};
+use super::{Amount, Content, DataType, Decimal, Run, Score, TtlRecords};
+use crate::causality::{Dot, Meta, RetiredActors, Value, later};
 use crate::rules::{Rule, holds};
 
 /// Which of several concurrent scores a member shows.
@@ -82,6 +82,32 @@ impl Cell {
         self.runs.iter().any(|run| run.latest.is_some())
     }
 
+    /// The cell without what has expired at `now_ms`, and its latest deadline. `None` if nothing is
+    /// left. `plain` has the key's plain values as they are shown, on which a counter counts.
+    pub fn unexpired(
+        mut self,
+        records: &TtlRecords,
+        plain: &[(Dot, Value)],
+        now_ms: u64,
+    ) -> Option<(Cell, Option<u64>)> {
+        let mut deadlines = Vec::new();
+        let mut keep = |deadline: Option<u64>| {
+            let is_kept = deadline.is_none_or(|at| at > now_ms);
+            deadlines.extend(is_kept.then_some(deadline));
+            is_kept
+        };
+        let of = |dot, meta: &Meta| records.deadline_of(dot, Some(meta), meta.expires_at());
+        self.values.retain(|(dot, value)| keep(of(*dot, &value.meta)));
+        for run in &mut self.runs {
+            run.latest.take_if(|(dot, meta)| !keep(of(*dot, meta)));
+        }
+        if self.data_type == DataType::String && self.has_increments() {
+            let plain = plain.iter().filter(|(_, value)| keep(value.meta.expires_at()));
+            self.values = plain.cloned().collect();
+        }
+        Some((self, deadlines.into_iter().reduce(later)?))
+    }
+
     /// The number of first retired actors whose runs have been inherited.
     pub fn inherited_actors(&self) -> u32 {
         self.runs.iter().map(|run| run.state.inherited_actors).max().unwrap_or(0)
@@ -152,7 +178,7 @@ impl Cell {
 
     /// The writes that the content comes from: the values, then the runs.
     pub fn contributions(&self, retired: &RetiredActors) -> Vec<Contribution> {
-        let of = |dot: Dot, meta: &crate::causality::Meta| Contribution {
+        let of = |dot: Dot, meta: &Meta| Contribution {
             dot,
             writer: meta.writer.clone(),
             written_at: meta.stamp,

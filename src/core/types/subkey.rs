@@ -4,12 +4,13 @@
 //! |---|---|
 //! | 128 + the length of the bucket's name, then the name | u8, bytes |
 //! | the key | u16 big-endian length, bytes |
-//! | section | u8: 0 TTL record, 1 string, 2 hash, 3 set, 4 sorted set, 5 marks |
+//! | section | u8: 0 TTL record, 1 string, 2 hash, 3 set, 4 sorted set, 5 marks, 6 versions |
 //! | the member's hash | u64 big-endian: see [`member_hash`] |
 //! | the member | u16 big-endian length, bytes; empty for a TTL record and a string |
 //! | only for a run: its first dot | actor and counter, u64 big-endian each |
 //!
-//! The marks of a slot have an empty bucket name, and the slot's number as their key.
+//! The marks of a slot have an empty bucket name, and the slot's number as their key. Versions are the
+//! only subkeys of a key's [history](Key::history), and `version` says what their hash and member are.
 //!
 //! The first byte of a client's key is at most 64, so no subkey equals one. In the order of their
 //! bytes, the subkeys of a key are adjacent, and so are those of a section and of a cell.
@@ -28,12 +29,18 @@ use crate::ring::Slot;
 pub const MEMBER_BYTES_MAX: usize = 4 * 1024;
 /// The number of [`Section::Marks`].
 const MARKS: u8 = 5;
+/// The number of [`Section::Versions`].
+const VERSIONS: u8 = 6;
+/// The bits of a [`member_hash`].
+pub(super) const HASH_BITS: u32 = 53;
+/// What follows the member in the name of a version: a run, a stamp, a dot and a flag.
+pub(super) const VERSION_TAIL_BYTES: usize = 16 + 8 + 16 + 1;
 const HASH_KEY: [u8; 16] = *b"ringdove member1";
 
 /// The position of a member in its collection, which is also the cursor of a scan. It has 53 bits,
 /// because JavaScript clients keep cursors in doubles.
 pub fn member_hash(member: &[u8]) -> u64 {
-    SipHasher13::new_with_key(&HASH_KEY).hash(member) >> 11
+    SipHasher13::new_with_key(&HASH_KEY).hash(member) >> (u64::BITS - HASH_BITS)
 }
 
 /// A range of a key's subkeys.
@@ -45,6 +52,8 @@ pub enum Section {
     Cells(DataType),
     /// The marks of serial operations. They belong to a slot, and to none of its keys.
     Marks,
+    /// The versions in the history of a key.
+    Versions,
 }
 
 impl Section {
@@ -53,6 +62,7 @@ impl Section {
             Section::TtlRecord => 0,
             Section::Cells(data_type) => 1 + data_type as u8,
             Section::Marks => MARKS,
+            Section::Versions => VERSIONS,
         }
     }
 }
@@ -121,6 +131,7 @@ impl<'a> Subkey<'a> {
         let section = match section.checked_sub(1) {
             None => Section::TtlRecord,
             Some(_) if section == MARKS => Section::Marks,
+            Some(_) if section == VERSIONS => Section::Versions,
             Some(number) => Section::Cells(*DataType::ALL.get(usize::from(number))?),
         };
         let is_slot =
@@ -133,7 +144,13 @@ impl<'a> Subkey<'a> {
                     && member.is_empty()
                     && run.is_none()
             }
-            _ if bucket.is_empty() => false,
+            Section::Versions => {
+                let hash = u64::from_be_bytes(*hash);
+                let is_valid = bucket.len() > 1 && key::is_history(bytes) && run.is_none();
+                let subkey = Subkey { section, hash, member, run };
+                return (is_valid && is_version_name(hash, member)).then_some(subkey);
+            }
+            _ if bucket.is_empty() || key::is_history(bytes) => false,
             Section::TtlRecord => member.is_empty() && run.is_none(),
             Section::Cells(DataType::String) => member.is_empty() && run.is_some(),
             Section::Cells(DataType::Set) => run.is_none(),
@@ -146,8 +163,9 @@ impl<'a> Subkey<'a> {
     /// Checks the bytes of any key that a store may hold: a client's key or a subkey.
     #[inline]
     pub fn check_stored(bytes: &[u8]) -> Result<(), KeyError> {
-        let is_valid =
-            |(bucket, key, _): (&[u8], _, _)| bucket.is_empty() || key::check(bucket, key).is_ok();
+        let is_valid = |(bucket, key, _): (&[u8], _, _)| {
+            bucket.is_empty() || key::check(key::without_history_mark(bucket), key).is_ok()
+        };
         Key::check_bytes(bytes).or_else(|error| {
             let is_subkey = key::split_subkey(bytes).is_some_and(is_valid);
             if is_subkey && Subkey::parse(bytes).is_some() { Ok(()) } else { Err(error) }
@@ -184,7 +202,7 @@ impl<'a> Subkey<'a> {
 
     /// A position after all subkeys of a key.
     pub(crate) fn last_position(parent: &Key) -> Key {
-        Subkey::position(parent, Section::Marks, u64::MAX)
+        Subkey::position(parent, Section::Versions, u64::MAX)
     }
 
     /// Whether both subkeys of one key belong to the same cell.
@@ -198,6 +216,22 @@ impl<'a> Subkey<'a> {
         matches!(self.section, Section::Cells(_))
             && self.run.is_none_or(|run| run.actor == dot.actor)
     }
+}
+
+/// Whether the hash and the member of a subkey name a version of an entry that can exist.
+fn is_version_name(hash: u64, name: &[u8]) -> bool {
+    let Some((member, tail)) = name.split_last_chunk::<VERSION_TAIL_BYTES>() else { return false };
+    let has_run = tail[8..16] != [0; 8];
+    let fits_part = match hash >> HASH_BITS {
+        0 | 2 => member.is_empty() && !has_run,
+        // Only the marker of a purge names no renewed value.
+        1 => member.is_empty() && (has_run || tail[VERSION_TAIL_BYTES - 1] == 1),
+        3 => member.is_empty() && has_run,
+        4 | 6 => true,
+        5 => !has_run,
+        _ => false,
+    };
+    fits_part && member.len() <= MEMBER_BYTES_MAX && tail[VERSION_TAIL_BYTES - 1] <= 1
 }
 
 /// The fields up to the hash, with room for `more` bytes.

@@ -1,8 +1,8 @@
 //! A write batch: all deltas that the commands of one request have made, for one key and its
-//! subkeys. Since protocol 7.
+//! subkeys, or a plain write with its version. Since protocol 7.
 //!
-//! Invariant: every delta of a batch belongs to its key, or to the marks of that key's slot. Not
-//! here: its bytes (`body`).
+//! Invariant: every delta of a batch belongs to its key, to that key's history, or to the marks of its
+//! slot. Not here: its bytes (`body`).
 
 use crate::causality::{Delta, DotSet, Value};
 use crate::key::Key;
@@ -19,6 +19,8 @@ pub struct WriteBatch {
     pub owed_to: Option<MemberNumber>,
     /// Whether the write counts only the replicas in its coordinator's zone.
     pub local: bool,
+    /// Whether the last delta is a plain overwrite, as in [`Store::overwrites`](super::Store::overwrites).
+    pub overwrites: bool,
     /// The coordinator's clock before the batch. A replica acknowledges only when it has all of
     /// that, too, because the commands depend on it.
     pub needs: DotSet,
@@ -42,7 +44,20 @@ fn bytes_of(deltas: &[(Key, Delta<Value>)]) -> u64 {
 impl WriteBatch {
     /// A step of a serial operation.
     pub fn serial(key: Key, needs: DotSet, deltas: Vec<(Key, Delta<Value>)>, turn: u64) -> Self {
-        WriteBatch { key, owed_to: None, local: false, needs, deltas, turn: Some(turn) }
+        WriteBatch {
+            key,
+            owed_to: None,
+            local: false,
+            overwrites: false,
+            needs,
+            deltas,
+            turn: Some(turn),
+        }
+    }
+
+    /// A batch of ordinary writes for a replica.
+    pub fn new(key: Key, needs: DotSet, deltas: Vec<(Key, Delta<Value>)>) -> Self {
+        WriteBatch { turn: None, ..WriteBatch::serial(key, needs, deltas, 0) }
     }
 
     /// The bytes of the keys and values.
@@ -55,8 +70,8 @@ impl WriteBatch {
         bytes_of(deltas) + RECORD_BYTES * deltas.len() as u64
     }
 
-    /// Whether the batch adds a value or a member. The floors that a delete leaves do not count, so
-    /// that a full node can still delete.
+    /// Whether the batch adds a value or a member. The floors and markers that a delete leaves do not
+    /// count, so that a full node can still delete.
     pub fn adds(&self) -> bool {
         self.deltas.iter().any(|(key, delta)| {
             let subkey = Subkey::of(key);

@@ -46,6 +46,9 @@ pub enum ClusterRequest {
     },
     /// Shows the node's key cache. The response is a [`ClusterAnswer::KeyCache`]. Since protocol 8.
     KeyCache,
+    /// Asks for the size of the versions on the node. The response is a
+    /// [`ClusterAnswer::HistoryBytes`]. Since protocol 8.
+    HistoryBytes,
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -61,6 +64,8 @@ pub enum ClusterAnswer {
     Changes(ChangePage),
     /// The answer to [`ClusterRequest::KeyCache`].
     KeyCache(KeyCacheInfo),
+    /// The answer to [`ClusterRequest::HistoryBytes`].
+    HistoryBytes(u64),
 }
 
 /// The key cache of one node, with its counts since the node started.

@@ -203,6 +203,9 @@ impl Content for Payload {
             Payload::WriteBatch(batch) => {
                 fixed::write(protocol, Header { kind: Kind::WriteBatch, ..header }, batch, out)
             }
+            Payload::Time(time) => {
+                packed::write(protocol, Header { kind: Kind::Time, ..header }, time, out)
+            }
             Payload::Publish(publish) => {
                 fixed::write(protocol, Header { kind: Kind::Publish, ..header }, publish, out)
             }
@@ -220,6 +223,7 @@ impl Content for Payload {
                 Kind::Relay => fixed::read(header, body).map(Payload::Relay),
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
                 Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
+                Kind::Time => packed::read(header, body).map(Payload::Time),
                 Kind::Publish => fixed::read(header, body).map(Payload::Publish),
                 Kind::ReadJournal | Kind::JournalPage | Kind::EndWait => {
                     WaitMessage::read(header, body).map(Payload::Wait)

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{
-    Conditions, FailureReason, KeyState, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX, Receipt,
-    Script, Version,
+    Conditions, FailureReason, HistoryCommand, HistoryError, HistoryResult, KeyState, LeaseCommand,
+    LeaseInfo, Level, NAME_BYTES_MAX, Receipt, Script, Version,
 };
 use crate::fields::Malformed;
 use crate::key::VALUE_BYTES_MAX;
@@ -231,6 +231,8 @@ pub enum Command {
     Read { bytes: bool },
     /// Acquires, renews, releases or inspects the lease that the key is: `Lease`.
     Lease(LeaseCommand),
+    /// Reads or changes the key's history: `History`. It must be the only command of its request.
+    History(HistoryCommand),
 }
 
 /// A key's type, size and deadline.
@@ -281,6 +283,9 @@ pub enum CommandError {
     /// The key has another value that was written with the request's operation ID.
     #[error("the operation ID was already used for another value")]
     OperationReused,
+    /// The key's history cannot serve the command.
+    #[error(transparent)]
+    History(HistoryError),
 }
 
 /// The result of one command.
@@ -317,6 +322,8 @@ pub enum CommandResult {
     /// Whether the command `is_done`, and the `lease` afterwards. It is not done if another holds
     /// the lease, or if the lease to renew or to release has ended.
     Lease { is_done: bool, lease: Option<LeaseInfo> },
+    /// The result of a command on the key's history.
+    History(Box<HistoryResult>),
     /// The command was not done.
     Error(CommandError),
 }
@@ -365,7 +372,17 @@ impl Commands {
     /// Whether the commands may be sent again after an unknown outcome. Most may not: a total, for
     /// example, does not tell which increments are in it.
     pub fn is_repeatable(&self) -> bool {
-        self.commands.iter().all(|it| matches!(it, Command::Lease(_)) || !it.writes())
+        self.commands
+            .iter()
+            .all(|it| matches!(it, Command::Lease(_) | Command::History(_)) || !it.writes())
+    }
+
+    /// The command on the key's history, if the request has one.
+    pub fn history(&self) -> Option<&HistoryCommand> {
+        match &self.commands[..] {
+            [Command::History(command)] => Some(command),
+            _ => None,
+        }
     }
 
     /// An upper bound of the commands' bytes in a frame.
@@ -385,6 +402,10 @@ impl Commands {
             return Err(Malformed(
                 "a command that needs exclusion, in a request that is not serial",
             ));
+        }
+        let is_alone = self.commands.len() == 1 && !self.is_serial && !self.is_transaction;
+        if !is_alone && self.commands.iter().any(|it| matches!(it, Command::History(_))) {
+            return Err(Malformed("a command on history that is not a request of its own"));
         }
         for command in &self.commands {
             if let Command::Lease(lease) = command {
@@ -442,6 +463,7 @@ impl Command {
     pub fn writes(&self) -> bool {
         match self {
             Command::Get { expiry } => *expiry != Expiry::Kept,
+            Command::History(command) => command.writes(),
             Command::Delete
             | Command::DeleteSeen { .. }
             | Command::DeleteIf { .. }
@@ -458,6 +480,9 @@ impl Command {
     pub fn adds(&self) -> bool {
         if let Command::Script(script) = self {
             return !script.is_read_only;
+        }
+        if let Command::History(command) = self {
+            return command.adds();
         }
         matches!(
             self,
@@ -507,6 +532,7 @@ impl Command {
         let (one, many, written): (Option<&Bytes>, &[Bytes], &[Member]) = match self {
             Command::Increment { member, .. }
             | Command::Rank { member, .. }
+            | Command::History(HistoryCommand::Past { after: Some((_, member)), .. })
             | Command::PutIfAbsent { field: member, .. }
             | Command::Explain { member, .. } => (Some(member), &[], &[]),
             Command::Remove { members, .. } | Command::Lookup { members, .. } => {
@@ -602,6 +628,7 @@ impl CommandResult {
             }
             CommandResult::Script(reply) => reply.len(),
             CommandResult::State(state) => state.size(),
+            CommandResult::History(result) => result.size(),
             CommandResult::Lease { .. } => NAME_BYTES_MAX,
             CommandResult::Contributions(all) => all.len() * 1024,
             _ => 0,

@@ -23,6 +23,10 @@ pub struct KeyBounds {
     /// The lowest key above the range; empty if there is no upper bound.
     #[serde(with = "serde_bytes_vec")]
     pub end: Vec<u8>,
+    /// Whether the keys that have versions are listed, and not those that exist. The list may then
+    /// have keys too many, and tells nothing about them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_history: bool,
 }
 
 impl KeyBounds {
@@ -33,7 +37,13 @@ impl KeyBounds {
             bound.truncate(KEY_BYTES_MAX + 1);
             bound
         };
-        KeyBounds { start: shortened(start.into()), end: shortened(end.into()) }
+        KeyBounds { start: shortened(start.into()), end: shortened(end.into()), has_history: false }
+    }
+
+    /// The same range of the keys that have a history, or of those that exist.
+    #[must_use]
+    pub fn with_history(self, has_history: bool) -> Self {
+        KeyBounds { has_history, ..self }
     }
 
     /// Whether a key is within the bounds.

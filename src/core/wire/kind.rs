@@ -8,7 +8,7 @@ use super::{FLAG_LOCAL, Options, WireError};
 /// The flag of a request that a node has forwarded. Such a request is not forwarded again.
 pub const FLAG_FORWARDED: u8 = 1;
 /// The flag of a `Store` whose answer must name the live values that it did not cover. Since
-/// protocol 5.
+/// protocol 5, and for a `WriteBatch` since protocol 8.
 pub const FLAG_OVERWRITES: u8 = 2;
 /// The flag of a `Fetch` whose answer lists large values without their bytes. Since protocol 7.
 pub const FLAG_DIGEST: u8 = 16;
@@ -159,7 +159,7 @@ kinds! {
     /// A write that a relay has passed on. Since protocol 7.
     Relayed = 41, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
     /// The deltas of commands, for a replica or a fallback.
-    WriteBatch = 42, Lane, Brings, FLAG_LOCAL;
+    WriteBatch = 42, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
 
     /// Starts a round of anti-entropy with the fingerprints of partitions.
     Summary = 48, Lane, Asks, 0;
@@ -199,6 +199,8 @@ kinds! {
     JournalPage = 74, Lane, Answers, 0;
     /// Ends the wait of a watch or of a `ReadJournal`. It has no answer itself. Since protocol 7.
     EndWait = 75, Lane, Asks, 0;
+    /// The sender's hybrid logical clock. It has no answer. Since protocol 8.
+    Time = 76, Lane, Asks, 0;
 
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].
     Control = 80, Control, Brings, 0;

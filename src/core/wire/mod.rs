@@ -33,6 +33,7 @@ mod frame;
 pub mod gossip;
 mod handshake;
 mod heartbeat;
+mod history;
 mod journal;
 mod key_range;
 mod keys;
@@ -87,6 +88,11 @@ pub use frame::{
 };
 pub use handshake::*;
 pub use heartbeat::HEARTBEAT_ID;
+pub(crate) use history::HISTORY_ITEM_OVERHEAD;
+pub use history::{
+    Ancestry, HistoryCommand, HistoryError, HistoryResult, KeyVersion, PastMember, PastPage,
+    RevertOutcome, Reverted, Time, VersionPage, VersionPlace, WriteKind,
+};
 pub use journal::{Gap, JournalPage, JournalPosition, JournalStart, ReadJournal, WaitMessage};
 pub(crate) use key_range::Place;
 pub use key_range::{KeyBounds, ListedNames, NameRange, Selection};

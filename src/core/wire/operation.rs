@@ -76,14 +76,23 @@ impl Operation {
         Operation { options, ..self }
     }
 
-    /// Gives a serial operation the terms that it needs: a strict quorum of all replicas. No option
-    /// and no policy can weaken them.
-    pub(crate) fn set_serial_terms(&mut self) {
+    /// Gives a serial operation, or one that needs the past, its terms: a strict quorum of all
+    /// replicas. No option and no policy can weaken them.
+    pub(crate) fn set_majority_terms(&mut self) {
         match &mut self.action {
             Action::Commands(commands) if commands.is_serial => {
                 (commands.read, self.level) = (Level::Quorum, Level::Quorum);
                 (self.strict, self.options) =
                     (true, Options::NONE.with_routed(self.options.routed));
+            }
+            Action::Commands(commands)
+                if commands.history().is_some_and(|it| it.needs_majority()) =>
+            {
+                commands.read =
+                    if commands.read == Level::All { Level::All } else { Level::Quorum };
+                self.level = if self.level == Level::All { Level::All } else { Level::Quorum };
+                self.strict = true;
+                self.options = Options::NONE.with_routed(self.options.routed);
             }
             Action::Commands(_) | Action::Renew(_) | Action::Watch(_) => {}
         }

@@ -9,7 +9,7 @@
 use super::{
     Action, Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind,
     Message, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question, Read,
-    Relay, Relayed, Results, WAIT_MS_MAX, WaitMessage, Watched, WireError, Write, WriteBatch,
+    Relay, Relayed, Results, Time, WAIT_MS_MAX, WaitMessage, Watched, WireError, Write, WriteBatch,
     legacy,
 };
 
@@ -70,6 +70,8 @@ pub enum Payload {
     Publish(Publish),
     /// A message about a watch or the feed.
     Wait(WaitMessage),
+    /// The sender's hybrid logical clock.
+    Time(Time),
 }
 
 impl Payload {
@@ -83,6 +85,7 @@ impl Payload {
             Payload::Relayed(_) => Kind::Relayed,
             Payload::WriteBatch(_) => Kind::WriteBatch,
             Payload::Publish(_) => Kind::Publish,
+            Payload::Time(_) => Kind::Time,
             Payload::Wait(message) => message.kind(),
         }
     }

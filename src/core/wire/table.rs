@@ -191,6 +191,9 @@ impl Request {
                 write.ttl.map(|_| protocol(PROTOCOL_TTLS, "delete expired values"))
             }
             Request::Operation(operation) => match &operation.action {
+                Action::Commands(commands) if commands.history().is_some() => {
+                    Some(switch(Feature::History, "read or change the history of a key"))
+                }
                 Action::Commands(commands) if commands.is_serial => {
                     Some(switch(Feature::Serial, "run conditional writes and serial reads"))
                 }
@@ -209,17 +212,28 @@ impl Request {
             Request::Cluster(ClusterRequest::Keys(_)) => {
                 Some(protocol(Feature::Types.protocol(), "list keys with their types"))
             }
+            Request::Cluster(ClusterRequest::SortedKeys { bounds, .. }) if bounds.has_history => {
+                Some(switch(Feature::History, "list the keys that have a history"))
+            }
             Request::Cluster(ClusterRequest::SortedKeys { .. }) => {
                 Some(switch(Feature::SortedKeys, "list keys in byte order"))
             }
             Request::Cluster(ClusterRequest::KeyCache) => {
                 Some(protocol(Feature::SortedKeys.protocol(), "show its key cache"))
             }
+            Request::Cluster(ClusterRequest::HistoryBytes) => {
+                Some(protocol(Feature::History.protocol(), "show the size of its history"))
+            }
             Request::Cluster(ClusterRequest::Changes(_)) => {
                 Some(switch(Feature::Serial, "report the changes of keys"))
             }
             Request::Cluster(ClusterRequest::Placement) => {
                 Some(protocol(Feature::Copies.protocol(), "show the copies by zone"))
+            }
+            Request::Cluster(ClusterRequest::Change(SettingChange::SetPolicy {
+                policy, ..
+            })) if policy.history_ms.is_some() => {
+                Some(switch(Feature::History, "keep the history of a bucket"))
             }
             Request::Cluster(ClusterRequest::Change(SettingChange::SetPolicy {
                 policy, ..
@@ -303,8 +317,9 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
             if commands.writes() {
                 let repeatable = commands.is_repeatable();
                 let effect = SideEffect::Write { operation: 0, repeatable, strict };
+                let erases = commands.history().is_some_and(|it| it.erases());
                 return RequestSpec {
-                    role: RequiredRole::Write,
+                    role: if erases { RequiredRole::Admin } else { RequiredRole::Write },
                     scope,
                     effect,
                     bytes,
@@ -361,9 +376,10 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
         ClusterRequest::Policies | ClusterRequest::Plan(ChangeSet { copies: Some(_), .. }) => {
             (RequiredRole::Read, Scope::AllBuckets, SideEffect::None)
         }
-        ClusterRequest::Plan(_) | ClusterRequest::Placement | ClusterRequest::KeyCache => {
-            (RequiredRole::Read, Scope::Cluster, SideEffect::None)
-        }
+        ClusterRequest::Plan(_)
+        | ClusterRequest::Placement
+        | ClusterRequest::KeyCache
+        | ClusterRequest::HistoryBytes => (RequiredRole::Read, Scope::Cluster, SideEffect::None),
         ClusterRequest::Keys(query) | ClusterRequest::SortedKeys { query, .. } => {
             let scope = query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);
             (RequiredRole::Read, scope, SideEffect::None)
@@ -466,6 +482,7 @@ impl HeaderSpec {
             | Kind::ReadJournal
             | Kind::JournalPage
             | Kind::EndWait
+            | Kind::Time
             | Kind::Control => None,
         }
     }
@@ -616,7 +633,9 @@ impl Payload {
                     if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
                 LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
             }
-            Payload::Wait(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::Requests),
+            Payload::Wait(_) | Payload::Time(_) => {
+                LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
+            }
             Payload::Publish(_) => LaneSpec {
                 is_bulk: true,
                 ..LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)

@@ -356,6 +356,6 @@ fn a_forced_ring_without_any_zone_with_copies_can_be_given_copies_again() {
     apply(&mut net, 3, "west=2");
     finish(&mut net, 3);
     assert_copies(ring(&net, 3), "west=2");
-    let detached = net.nodes[3].disk.clone().detached(&mut net.rng.0);
+    let detached = net.nodes[3].disk.clone().detached(0, &mut net.rng.0);
     assert_eq!(detached.ring.map(|ring| ring.copies()), Some(Copies::Total(2)));
 }

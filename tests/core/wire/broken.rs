@@ -38,6 +38,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Watched
         | Kind::ReadJournal
         | Kind::JournalPage
+        | Kind::Time
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -295,6 +296,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::ReadJournal,
                         Kind::JournalPage,
                         Kind::EndWait,
+                        Kind::Time,
                         Kind::WriteBatch,
                         Kind::Publish,
                         Kind::Relay,

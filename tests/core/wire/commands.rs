@@ -255,6 +255,7 @@ fn write_batch() -> impl Strategy<Value = WriteBatch> {
         .prop_flat_map(|key| (Just(key.clone()), vec((stored_key(key), delta(value())), 1..4)));
     (deltas, any::<(Option<u16>, bool)>(), set(), option::of(0..1u64 << 62)).prop_map(
         |((key, deltas), (owed_to, local), needs, turn)| WriteBatch {
+            overwrites: false,
             turn: turn.filter(|_| owed_to.is_none()),
             key,
             owed_to: owed_to.map(MemberNumber),

@@ -78,6 +78,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         | Kind::Publish
         | Kind::ReadJournal
         | Kind::JournalPage
+        | Kind::Time
         | Kind::EndWait => Frame::decode(header, &body).map(Spoken::Payload),
         _ => wire::decode(header, body).map(Spoken::Message),
     }

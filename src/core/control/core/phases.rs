@@ -181,6 +181,9 @@ pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
         (true, true) if new.restores != old.restores => {
             format!("epoch {}: replicas that have lost data vote again", new.epoch)
         }
+        (true, true) if new.policies != old.policies => {
+            format!("epoch {}: the policies or the history of buckets changed", new.epoch)
+        }
         (true, true) => format!("epoch {}: partitions changed", new.epoch),
         (false, true) => format!("epoch {}: {come} joins", new.epoch),
         (true, false) => format!("epoch {}: {gone} leaves", new.epoch),

@@ -160,6 +160,20 @@ impl Diagnosis<'_> {
         Problem::VotesLost { name: self.name(number), way }.of_member(number)
     }
 
+    /// What holds back the preparation or the pruning of history.
+    pub fn history(&self) -> Option<Found> {
+        let members = self.all_down();
+        let down = self.names(&members);
+        let problem = match self.ring.policies.preparation() {
+            Some(_) => Problem::PreparesHistory { down },
+            None if self.ring.policies.has_history() && !down.is_empty() => {
+                Problem::HistoryNotPruned { down }
+            }
+            None => return None,
+        };
+        Some(problem.of(if members.is_empty() { Subject::Node } else { Subject::Members(members) }))
+    }
+
     /// Partitions with fewer replicas than they should have, in all or in each zone.
     pub fn few_replicas(&self) -> Vec<Found> {
         let groups = wanted_by_group(self.ring).into_iter();

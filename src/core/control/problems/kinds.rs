@@ -42,6 +42,10 @@ pub(in crate::control) enum Problem {
     NoLeaderYet,
     /// An operator paused rebalancing, and nothing waits for that.
     Paused,
+    /// A new or longer history cannot be read yet. It may wait for these members, which are down.
+    PreparesHistory { down: Vec<String> },
+    /// These members are down, so the versions of their keys are not pruned.
+    HistoryNotPruned { down: Vec<String> },
 
     /// This node needs no secret, and listens on an address other than loopback.
     Open { addr: SocketAddr },
@@ -222,6 +226,8 @@ impl Problem {
             Problem::QuorumReplaced { .. } => "quorum-replaced",
             Problem::NoLeaderYet => "no-leader-yet",
             Problem::Paused => "paused",
+            Problem::PreparesHistory { .. } => "preparing-history",
+            Problem::HistoryNotPruned { .. } => "history-not-pruned",
             Problem::Open { .. } => "no-secret",
             Problem::HalfOpen { .. } | Problem::HalfOpenElsewhere { .. } => "plain-accepted",
             Problem::TwoSecrets { .. } => "two-secrets",
@@ -301,6 +307,8 @@ impl Problem {
                 Severity::Waits
             }
             Problem::NotAMember { .. }
+            | Problem::PreparesHistory { .. }
+            | Problem::HistoryNotPruned { .. }
             | Problem::SwitchWaits { .. }
             | Problem::SameName { .. }
             | Problem::Staged { .. }

@@ -10,6 +10,8 @@ use crate::control::member_names::listed;
 use crate::control::membership::two_rings;
 use crate::wire::gossip::DiskState;
 
+const ALL_MEMBERS_NEEDED: &str = "Start the members that are down, or remove them from the ring.";
+
 /// A problem in words. Each part is one or two sentences, or empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Words {
@@ -132,6 +134,20 @@ impl Problem {
             }
             Problem::Paused => {
                 Words::fact("Rebalancing is paused.").remedy("To continue: `ringdove resume`.")
+            }
+            Problem::PreparesHistory { down } if down.is_empty() => {
+                Words::fact("The members are giving a version to each value of a bucket with history.")
+                    .effect("The new period can be read when they are done.")
+            }
+            Problem::PreparesHistory { down } => {
+                Words::fact(format!("A bucket's new or longer history waits for {}.", listed(down)))
+                    .effect("Versions are kept already, but the new period cannot be read.")
+                    .remedy(ALL_MEMBERS_NEEDED)
+            }
+            Problem::HistoryNotPruned { down } => {
+                Words::fact(format!("The history of the keys on {} is not pruned.", listed(down)))
+                    .effect("It grows beyond its period on the other replicas.")
+                    .remedy(ALL_MEMBERS_NEEDED)
             }
             _ => match super::member_messages::words(self).or_else(|| super::zone_messages::words(self)) {
                 Some([fact, effect, remedy]) => Words { fact, effect, remedy },

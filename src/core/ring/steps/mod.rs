@@ -12,6 +12,7 @@
 mod advance;
 mod change;
 mod follows;
+mod preparation;
 mod refusal;
 mod restores;
 mod setting;
@@ -27,6 +28,7 @@ use super::{Cover, Epoch, Feature, MemberNumber, Partition, Ring, Slot};
 pub use advance::{Limits, advance};
 pub use change::{Newcomer, RingChange, apply_changes, plan_around, retire_actors, set_goals};
 pub use follows::replica_sets_follow;
+pub use preparation::advance_preparation;
 pub use refusal::Refused;
 pub use restores::record_restores;
 pub use setting::SettingChange;
@@ -51,6 +53,9 @@ pub enum Stage {
     /// epoch of all its partitions. It recognizes that ring by this random number. The report names
     /// no particular partition or step.
     Restored(u64),
+    /// The member has done the step of a [`Preparation`](super::Preparation) that began in this
+    /// epoch. The report names no particular partition. Since protocol 8.
+    Prepared(Epoch),
 }
 
 /// A member's report on a partition. It is valid until the partition takes its next step.
@@ -82,6 +87,10 @@ impl Report {
                 return ring.has(Feature::Serial)
                     && ring.member(self.by).is_some()
                     && !ring.restores.contains(&nonce);
+            }
+            Stage::Prepared(epoch) => {
+                return ring.member(self.by).is_some()
+                    && ring.policies.preparation().is_some_and(|it| it.epoch == epoch);
             }
         };
         awaited && (at.first, at.since) == (self.first, self.since)

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::refusal::{Refused, refused};
+use crate::ring::policy::RETENTIONS_MAX;
 use crate::ring::{BucketPattern, BucketPolicy, Copies, Level, Member, POLICIES_MAX, Ring};
 
 /// A requested change of a setting. Unlike the released
@@ -29,6 +30,7 @@ pub enum SettingChange {
 }
 
 pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refused> {
+    let retentions = next.policies.retentions().to_vec();
     match change {
         SettingChange::SetPolicy { pattern, policy } => {
             check_policy(next, policy)?;
@@ -45,6 +47,15 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
             }
         }
     }
+    if next.policies.retentions() != retentions {
+        next.policies.begin_preparation(next.epoch);
+    }
+    if next.policies.retentions().len() > RETENTIONS_MAX {
+        return refused(
+            format!("at most {RETENTIONS_MAX} patterns can have a history of their own"),
+            "those of removed policies count until three periods have passed, or their history is removed",
+        );
+    }
     if next.policies.len() > POLICIES_MAX {
         return refused(
             format!("a cluster has at most {POLICIES_MAX} bucket policies"),
@@ -56,7 +67,7 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
 
 fn check_policy(ring: &Ring, policy: &BucketPolicy) -> Result<(), Refused> {
     if !policy.is_valid() {
-        return refused("the policy has a level or a TTL of 0", "use at least 1");
+        return refused("the policy has a level, a TTL or a history of 0", "use at least 1");
     }
     check_policy_under(&ring.copies(), policy)?;
     // An abort must never be refused, and would bring the previous copies back.

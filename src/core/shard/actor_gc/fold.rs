@@ -104,6 +104,11 @@ impl Folding {
         newest
     }
 
+    /// Whether any member has sent a frame under a later epoch than this.
+    pub(in crate::shard) fn knows_newer_ring(&self, epoch: Epoch) -> bool {
+        self.epochs.values().any(|newest| *newest > epoch)
+    }
+
     fn look_up_newest(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
         if !self.epochs.contains_key(&(from, class)) {
             let others = self.epochs.range((from, 0)..=(from, u16::MAX)).map(|(_, newest)| *newest);

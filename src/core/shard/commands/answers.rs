@@ -103,6 +103,7 @@ impl<D: Disk> Coordinator<'_, D> {
     fn respond(&mut self, reply_to: ReplyTo, token: Token, response: Response) {
         match reply_to {
             ReplyTo::Sweeper => self.state.sweeper.on_finished(token),
+            ReplyTo::HistorySweep => self.state.history.on_finished(token, response.spec().wrote),
             _ => self.core.reply(reply_to, token, response),
         }
     }

@@ -136,7 +136,8 @@ impl<D: Disk> Coordinator<'_, D> {
     pub(super) fn queue_group(&mut self, id: u64, mut group: Group) -> Option<Group> {
         let token = group.token;
         let is_owned = self.state.key_queues.get(&token).is_some_and(|queue| queue.owner != id);
-        let Some((level, _)) = group.terms.write.filter(|_| is_owned && !group.is_under_way()) else {
+        let Some((level, _)) = group.terms.write.filter(|_| is_owned && !group.is_under_way())
+        else {
             group.waits_until = None;
             return Some(group);
         };

@@ -23,6 +23,7 @@
 mod answers;
 mod catch_up;
 mod group;
+mod history_pass;
 mod key_queue;
 mod paxos;
 mod replica;
@@ -62,6 +63,7 @@ pub(super) struct State {
     /// For some slots, a clock that all replicas of the set with this epoch have on their disks.
     stable: BTreeMap<Slot, (Epoch, DotSet)>,
     sweeper: Sweeper,
+    history: history_pass::HistoryPass,
     /// The groups of serial requests in each slot. Only the first one runs.
     queues: BTreeMap<Slot, VecDeque<u64>>,
     next_sweep_of_marks: Duration,
@@ -84,7 +86,12 @@ pub(super) struct Coordinator<'a, D: Disk> {
 impl State {
     /// When the next background work is due. Requests have their own timers.
     pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
-        self.sweeper.next_deadline(core).into_iter().chain(self.next_sweep_of_marks(core)).min()
+        let sweeps = [
+            self.sweeper.next_deadline(core),
+            self.next_sweep_of_marks(core),
+            self.history.next_deadline(core),
+        ];
+        sweeps.into_iter().flatten().min()
     }
 
     /// A clock of a slot that all replicas of the set with this epoch have, if one is known.

@@ -14,6 +14,7 @@ use crate::causality::{Delta, DotSet, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Scope, Token};
 use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::replica_write::report_on_overwrite;
 use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{BatchRef, Decline, PeerMessage, StoreReason, WriteBatch};
@@ -54,7 +55,16 @@ impl<D: Disk> Coordinator<'_, D> {
             }
             None => {
                 // The frame's own token is not verified.
+                let last = batch.deltas.last().and_then(|(_, delta)| delta.dots().next());
                 self.apply_batch(Token::of(&batch.key), batch.deltas);
+                if batch.overwrites {
+                    self.on_clock_grown(head.slot);
+                    let entry = self.core.local_entry(head.slot, &batch.key);
+                    let beside_others = last.filter(|last| entry.dots().any(|dot| dot != *last));
+                    if report_on_overwrite(self.core, (from, head), batch.key, beside_others) {
+                        return;
+                    }
+                }
                 AfterFsync::Voted(from, head)
             }
         };

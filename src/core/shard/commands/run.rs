@@ -17,8 +17,8 @@ use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
 use crate::wire::{
-    Command, Expiry, FailureCode, FailureReason, Level, Options, Outcome, RECORD_BYTES, Response,
-    WriteBatch,
+    Command, Expiry, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome,
+    RECORD_BYTES, Response, WriteBatch,
 };
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
@@ -151,16 +151,9 @@ impl<D: Disk> Coordinator<'_, D> {
         // Like a plain write, the change of a plain value says in its context what it depends on.
         // So a replica that is full and behind can still acknowledge a delete.
         let is_plain = group.terms.is_read_and_write
-            && round.draft.deltas.iter().all(|(key, _)| !key.is_subkey());
+            && round.draft.deltas.iter().all(|(key, _)| !key.is_subkey() || key.is_history());
         let needs = if holds(Rule::BatchInOrder) && !is_plain { needs } else { DotSet::EMPTY };
-        let batch = WriteBatch {
-            key: group.key.clone(),
-            owed_to: None,
-            local: false,
-            needs,
-            deltas: round.draft.deltas,
-            turn: None,
-        };
+        let batch = WriteBatch::new(group.key.clone(), needs, round.draft.deltas);
         group.stage = Stage::Writing;
         self.state.groups.rearm(id, self.timer_after(&group));
         self.state.groups.restore(id, group);
@@ -212,7 +205,8 @@ impl<D: Disk> Coordinator<'_, D> {
         if adds && !job.has_begun {
             self.core.check_member_memory()?;
         }
-        self.core.store.keep_together(bytes);
+        let copies = 1 + u64::from(self.core.retention(group.key.as_bytes()).is_some());
+        self.core.store.keep_together(copies * bytes);
         Ok(())
     }
 
@@ -226,6 +220,13 @@ impl<D: Disk> Coordinator<'_, D> {
                 needed,
                 catching_up: 0,
             });
+        }
+        // A node that is restored from a backup may have a ring with a shorter period, or with none.
+        if job.request.commands.history() == Some(&HistoryCommand::Sweep)
+            && self.anti_entropy.folding.knows_newer_ring(self.core.epoch())
+            && holds(Rule::PruneByNewestRing)
+        {
+            return Ending::Failed(FailureReason::NotAReplicaAfterRead);
         }
         let (key, now_ms) = ((group.token, &group.key), group.survey.began_ms);
         let epoch = self.core.replica_set_epoch(group.token.slot());

@@ -12,7 +12,7 @@ use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
-use crate::wire::{Get, Level, Options, Read};
+use crate::wire::{Get, HistoryCommand, Level, Options, Read};
 
 /// The longest wait for the previous survey of a key. A slow one must not delay all that follow.
 const GATHER_MAX: Duration = Duration::from_millis(5);
@@ -94,8 +94,11 @@ impl<D: Disk> Coordinator<'_, D> {
             timeout_ms,
             forwarded: false,
         };
-        let is_sweep = |job: &Job| matches!(job.request.form, ReplyForm::Sweep(_));
-        if level == Level::All && group.jobs.front().is_some_and(is_sweep) {
+        let is_sweep = |job: &Job| {
+            matches!(job.request.form, ReplyForm::Sweep(_))
+                || job.request.commands.history() == Some(&HistoryCommand::Sweep)
+        };
+        if level == Level::All && group.jobs.iter().any(is_sweep) {
             group.stabilises = Some(self.core.store.clock(token.slot()).clone());
         }
         let floor = group.stabilises.clone().unwrap_or_default();

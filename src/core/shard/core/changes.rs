@@ -47,6 +47,9 @@ impl<D: Disk> Core<D> {
 
     #[inline(never)]
     fn tell_listeners(&mut self, token: Token, key: &[u8]) {
+        if key::is_history(key) {
+            return;
+        }
         if holds(Rule::WatchWakes) {
             self.wake_watchers(token);
         }

@@ -9,6 +9,7 @@
 pub(super) mod changes;
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
+pub(super) mod hybrid_clock;
 pub(super) mod journal;
 pub(super) mod orders;
 pub(super) mod recovery;
@@ -60,6 +61,9 @@ pub(super) struct Core<D: Disk> {
     pub(super) config: ShardConfig,
     pub(super) rng: ChaCha8Rng,
     pub(super) now: Now,
+    pub(super) clock: hybrid_clock::HybridClock,
+    /// The stamp of the last version that this shard has made.
+    pub(super) last_version_stamp: u64,
     /// The cluster as this shard knows it. `None` before the first view.
     pub(super) view: Option<View>,
     /// The random part of the actor ID. It is the one in `config` until that actor is given up.
@@ -133,6 +137,8 @@ impl<D: Disk> Core<D> {
         let mut rng = ChaCha8Rng::seed_from_u64(config.seed ^ config.actor_nonce.rotate_left(16));
         Core {
             now: Now::default(),
+            clock: hybrid_clock::HybridClock::default(),
+            last_version_stamp: 0,
             view: None,
             actor_nonce: config.actor_nonce,
             counters: DotCounters::of(store.minted_by(config.actor_nonce)),

@@ -9,7 +9,7 @@ use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::Key;
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{Cell, Content, DataType, Run, Section, Subkey};
+use crate::types::{Authorship, Cell, Content, DataType, Run, Section, Subkey, versions_of};
 use crate::wire::CommandError;
 
 /// Reading this many bytes counts as one more step.
@@ -230,7 +230,10 @@ impl<D: Disk> Execution<'_, D> {
     pub(super) fn meta(&self, deadline: Option<u64>, context: DotSet) -> Meta {
         // The stamp is from after the read, or a slow command could date its write back into a
         // TTL record that has ended. It is no later than the deadline, which a TTL of 0 would move.
-        let stamp = self.core.now.wall_ms.min(deadline.unwrap_or(u64::MAX));
+        let stamp = self
+            .version_stamp
+            .unwrap_or_else(|| self.core.stamp())
+            .min(deadline.unwrap_or(u64::MAX));
         let ttl_ms = deadline.map(|at| at.saturating_sub(stamp));
         Meta { operation: 0, stamp, writer: self.request.writer.clone(), ttl_ms, context }
     }
@@ -256,10 +259,30 @@ impl<D: Disk> Execution<'_, D> {
         }
     }
 
-    /// Applies a delta here, and adds it to the batch.
+    /// Applies a delta here and adds it to the batch, after its versions if it gets any.
     pub(super) fn apply(&mut self, key: Key, delta: Delta<Value>) {
+        if let Some(stamp) = self.version_stamp {
+            self.core.stamp_of_version();
+            let author = Authorship { stamp, writer: &self.request.writer };
+            let reserved = |dot: Dot| Dot::new(dot.actor, dot.counter - 1);
+            for (name, version) in versions_of(&key, &delta, author, reserved) {
+                self.apply_one(name, version);
+            }
+            // A frame has the bytes that a value shares with its version only once.
+            self.draft.bytes -=
+                delta.values.iter().map(|(_, it)| it.bytes.len() as u64).sum::<u64>();
+        }
+        self.apply_one(key, delta);
+    }
+
+    pub(super) fn apply_one(&mut self, key: Key, delta: Delta<Value>) {
         let value = |(_, it): &(Dot, Value)| (it.bytes.len() + it.meta.writer.len()) as u64;
-        let contexts = 2 * set_bytes(&delta.context) + delta.renewals.bytes() + 4 * DOT_BYTES;
+        let context = delta
+            .values
+            .first()
+            .filter(|_| key.is_history())
+            .map_or(&delta.context, |it| &it.1.meta.context);
+        let contexts = 2 * set_bytes(context) + delta.renewals.bytes() + 4 * DOT_BYTES;
         self.draft.bytes +=
             key.as_bytes().len() as u64 + contexts + delta.values.iter().map(value).sum::<u64>();
         let at = (self.token, key);

@@ -95,7 +95,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Adds to this actor's run in a cell, and updates `cell`.
-    fn add(
+    pub(super) fn add(
         &mut self,
         cell: &mut Cell,
         (member, stored): (&[u8], &StoredCell),

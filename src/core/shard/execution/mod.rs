@@ -14,6 +14,7 @@ mod cold_values;
 mod counters;
 mod exclusive;
 mod expiry;
+mod history;
 mod keys;
 mod lease;
 mod members;
@@ -84,6 +85,8 @@ pub(super) struct Progress {
     seen: Option<DotSet>,
     /// The source of the TTL that the command keeps.
     kept: Option<KeptTtl>,
+    /// The state of a command on the key's history.
+    history: Option<Box<history::Progress>>,
 }
 
 /// The deltas that commands have made, which are replicated together.
@@ -135,6 +138,8 @@ pub(super) struct Execution<'a, D: Disk> {
     /// The time by which expiry is judged, in milliseconds since 1970.
     now_ms: u64,
     draft: &'a mut Draft,
+    /// The stamp of the versions that the writes get, if the key's bucket keeps history.
+    version_stamp: Option<u64>,
     /// How many more members may be visited before a pause.
     steps: usize,
     /// How many steps there were at first.
@@ -170,6 +175,7 @@ impl<'a, D: Disk> Execution<'a, D> {
         Execution {
             restart: Restart::Before(draft.deltas.len()),
             done: Done::default(),
+            version_stamp: core.retention(key.as_bytes()).map(|_| core.stamp()),
             core,
             key,
             token,
@@ -213,10 +219,12 @@ impl<'a, D: Disk> Execution<'a, D> {
         self.done = Done { commands: results.len(), members: progress.done };
         self.check_named_values()?;
         self.restart = Restart::Before(self.draft.deltas.len());
+        let history = progress.history.take();
         let before = progress.clone();
+        progress.history = history;
         let ended = self.run_rest(results, progress);
-        // Results that are read together must be of one moment.
-        if ended == Err(Stop::Cold) {
+        // Results that are read together must be of one moment. Those of the past always are.
+        if ended == Err(Stop::Cold) && progress.history.is_none() {
             results.truncate(self.done.commands);
             *progress = before;
         }
@@ -348,6 +356,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             Command::Script(ref script) => self.script(script),
             Command::Read { bytes } => Ok(CommandResult::State(Box::new(self.key_state(bytes)?))),
             Command::Lease(ref command) => self.lease(command),
+            Command::History(ref command) => self.history(command, &mut progress.history),
             Command::Version => self.version_with_ttl().map(CommandResult::Version),
             Command::Require { version } => Ok(match self.version_with_ttl()? == version {
                 true => CommandResult::Version(version),

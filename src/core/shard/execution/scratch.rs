@@ -173,10 +173,20 @@ impl<D: Disk> Execution<'_, D> {
 
     /// The dot of the next write.
     pub(super) fn next_dot(&self) -> Dot {
-        self.scratch().map_or_else(|| self.core.next_dot(self.token.slot()), |it| it.next)
+        let next =
+            self.scratch().map_or_else(|| self.core.next_dot(self.token.slot()), |it| it.next);
+        Dot::new(next.actor, next.counter + u64::from(self.version_stamp.is_some()))
     }
 
+    /// Mints the dot of a write. In a bucket with history the one before it is for its version.
     pub(super) fn mint(&mut self) -> Dot {
+        if self.version_stamp.is_some() {
+            self.mint_one();
+        }
+        self.mint_one()
+    }
+
+    pub(super) fn mint_one(&mut self) -> Dot {
         let Some(scratch) = &mut self.draft.scratch else {
             return self.core.mint(self.token.slot());
         };
@@ -184,16 +194,20 @@ impl<D: Disk> Execution<'_, D> {
         Dot::new(scratch.next.actor, scratch.next.counter - 1)
     }
 
-    /// Makes changes again that an earlier scratch copy had.
+    /// Makes changes again that an earlier scratch copy had, with any versions among them.
     pub(in crate::shard) fn replay(&mut self, deltas: Vec<(Key, Delta<Value>)>) {
         for (key, delta) in deltas {
-            delta.dots().for_each(|_| _ = self.mint());
-            self.apply(key, delta);
+            delta.dots().for_each(|_| _ = self.mint_one());
+            self.apply_one(key, delta);
         }
     }
 
     /// Applies a delta to the scratch copy.
     pub(super) fn apply_to_scratch(&mut self, key: &Key, delta: Delta<Value>) {
+        // No later command reads a version.
+        if let Some(scratch) = self.draft.scratch.as_mut().filter(|_| key.is_history()) {
+            return delta.dots().for_each(|dot| scratch.clock.insert(dot));
+        }
         let before = self.entry(key);
         let subkey = Subkey::of(key);
         let was_live = subkey.is_some_and(|it| self.has_live_cell(&it));
@@ -230,7 +244,7 @@ impl<D: Disk> Execution<'_, D> {
                 changes.cells[data_type as usize] += i64::from(is_live) - i64::from(was_live);
             }
             Section::TtlRecord => changes.has_ttl_record = Some(!entry.values().is_empty()),
-            Section::Marks => unreachable!("commands write no marks"),
+            Section::Marks | Section::Versions => unreachable!("they are no part of a key"),
         }
         for (deadlines, change) in [(live_before, -1), (live, 1)] {
             for at in deadlines.into_iter().flatten() {

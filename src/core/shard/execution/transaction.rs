@@ -42,7 +42,9 @@ impl<D: Disk> Execution<'_, D> {
         let Cost { entries, bytes } = self.cost()?;
         let names = (self.key.as_bytes().len() + self.request.writer.len()) as u64;
         let contexts = 2 * set_bytes(self.clock()) + 4 * DOT_BYTES;
-        let mut bytes = bytes + entries * (names + SUBKEY_OVERHEAD + contexts);
+        // The estimate cannot tell the names of members, which their versions repeat, from their values.
+        let copies = 1 + u64::from(self.version_stamp.is_some());
+        let mut bytes = copies * (bytes + entries * (names + SUBKEY_OVERHEAD + contexts));
         let bytes_max = self.core.config.frame_values_max;
         if entries > self.core.config.members_per_transaction as u64 || bytes > bytes_max {
             if writes == 1 {
@@ -103,7 +105,8 @@ impl<D: Disk> Execution<'_, D> {
                 Err(stop) => return Err(stop),
             }
             let subkeys = self.draft.deltas[before..].iter().filter_map(|(key, _)| Subkey::of(key));
-            let mut cells = Vec::from_iter(subkeys.filter(|it| it.section != Section::TtlRecord));
+            let mut cells =
+                Vec::from_iter(subkeys.filter(|it| matches!(it.section, Section::Cells(_))));
             cells.dedup_by(|one, other| one.is_in_cell_of(other));
             // A member that is only named still takes time without a pause.
             let members = cells.len().max(command.names().count());

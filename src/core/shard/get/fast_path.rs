@@ -16,7 +16,7 @@ use super::expired::ExpiryState;
 use super::short::Patience;
 use super::{GetRequest, Gets, Purpose};
 use crate::causality::{
-    Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_sealed_context,
+    Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_stamped_context,
 };
 use crate::fields::{Reader, WriteFields};
 use crate::key::Key;
@@ -322,7 +322,12 @@ fn answer<D: Disk>(
     }
     let mut context = std::mem::take(&mut core.scratch);
     context.clear();
-    let whole = put_sealed_context(core.secret(), key, &mut context, put_seen);
+    let whole = put_stamped_context(
+        (core.secret(), core.stamp_of_context(key)),
+        key,
+        &mut context,
+        put_seen,
+    );
     let (to, header) = core.reply_header(read.reply_to, read.token, Kind::GetReply);
     let frame = core.send_buffer.write(header, |out| {
         // The fields of `GetReply`: replicas that answered, replicas needed, no omitted values (two

@@ -53,4 +53,6 @@ pub(in crate::shard) enum ReplyTo {
     Watch(u64),
     /// Nobody: the request cleans up a counter or a collection in the background.
     Sweeper,
+    /// The background pass that prunes and repairs histories.
+    HistorySweep,
 }

@@ -106,7 +106,7 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
     for ((token, key), entries) in keys {
         if let Some(marker) = Subkey::of(key) {
             let data_type = match marker.section {
-                Section::TtlRecord | Section::Marks => DataType::String,
+                Section::TtlRecord | Section::Marks | Section::Versions => DataType::String,
                 Section::Cells(data_type) => data_type,
             };
             if token <= through && is_collection_live(copies, &entries) {
@@ -162,7 +162,7 @@ fn may_get_missed_ttl(
         && holds(Rule::KeptTtlFollows)
 }
 
-fn line(key: &Key, siblings: u16, types: KeyTypes) -> TypedKey {
+pub(super) fn line(key: &Key, siblings: u16, types: KeyTypes) -> TypedKey {
     let info = KeyInfo { bucket: key.bucket().to_owned(), key: key.key().to_vec(), siblings };
     TypedKey { info, types }
 }

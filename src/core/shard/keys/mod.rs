@@ -127,7 +127,7 @@ impl Lists {
                 limit,
                 sorted: None,
             }),
-            Some(KeyBounds { start, end }) => {
+            Some(KeyBounds { start, end, has_history }) => {
                 KeyBounds::first_name(&after).map(|from| PageRequest {
                     wanted,
                     from: Token(0),
@@ -135,7 +135,7 @@ impl Lists {
                     is_sparse: false,
                     sorted: Some(SortedPage::new(NameRange {
                         from,
-                        bounds: KeyBounds::new(start, end),
+                        bounds: KeyBounds::new(start, end).with_history(has_history),
                     })),
                 })
             }

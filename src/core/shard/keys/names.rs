@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::causality::DotSet;
-use crate::key::Key;
+use crate::key::{HISTORY_MARK, Key};
 use crate::ring::{SLOTS, Scope, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
@@ -66,7 +66,18 @@ fn indexed<D: Disk>(core: &Core<D>, list: &List, range: &NameRange) -> FirstName
                 .is_some_and(|it| Token::of(&it).slot().shard(list.classes) == list.class)
     };
     let mut names = FirstNames::default();
-    let mut rows = core.store.names_from(&range.first(&list.wanted));
+    // The names of histories follow all others, and differ from those of their keys by a mark.
+    let mark = if range.bounds.has_history { &[HISTORY_MARK][..] } else { &[] };
+    let names_from = |from: &[u8]| {
+        let rows = core.store.names_from(&[mark, from].concat());
+        let rows =
+            rows.take_while(|(name, _)| name.starts_with(&[HISTORY_MARK]) != mark.is_empty());
+        rows.map(|(mut name, exists)| {
+            name.drain(..mark.len());
+            (name, exists)
+        })
+    };
+    let mut rows = names_from(&range.first(&list.wanted));
     let mut steps = 0;
     while names.next.is_none()
         && let Some((name, exists)) = rows.next()
@@ -75,7 +86,7 @@ fn indexed<D: Disk>(core: &Core<D>, list: &List, range: &NameRange) -> FirstName
             Place::Beyond => break,
             _ if steps > 0 && steps >= core.config.list_steps => names.next = Some(name),
             Place::Before(later) => {
-                rows = core.store.names_from(&later);
+                rows = names_from(&later);
                 steps += SEEK_STEPS;
             }
             Place::Inside if exists && is_in_class(&name) => names.add(name, list),

@@ -11,10 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReplicaList;
+use super::join::line;
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
-use crate::wire::{KeyBounds, KeyPage, NameRange, Selection, TypedKey, TypedKeyPage};
+use crate::wire::{KeyBounds, KeyPage, KeyTypes, NameRange, Selection, TypedKey, TypedKeyPage};
 
 /// The most keys in one shard's part of a page. Each may cost a lookup in the runs.
 const CANDIDATES_MAX: u32 = 2_000;
@@ -74,6 +75,12 @@ impl SortedPage {
     ) -> bool {
         self.missing.extend(missing);
         let left = match &mut self.selection {
+            // Only a read at a time can tell more about a key that has a history.
+            Selection::Names(range) if range.bounds.has_history => {
+                let candidates = self.choose_candidates(parts, limit);
+                self.page.keys.extend(candidates.iter().map(|key| line(key, 0, KeyTypes::PLAIN)));
+                Vec::new()
+            }
             Selection::Names(_) => self.choose_candidates(parts, limit),
             Selection::Keys(keys) => {
                 self.page.keys.extend(joined.keys);

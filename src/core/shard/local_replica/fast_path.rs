@@ -61,6 +61,7 @@ impl<D: Disk> Core<D> {
     ) -> bool {
         let is_staged = self.store.try_stage_subkey(at, value, replaces);
         if is_staged {
+            self.observe_value(&at.1, value.1.stamp());
             self.orders.note_stored_change(&at.1, &self.store);
             self.staged();
             if !Subkey::is_marks(&at.1) {

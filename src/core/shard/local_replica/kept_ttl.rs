@@ -13,7 +13,7 @@ use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, Disk, ValuePointer};
-use crate::types::{KeptTtl, TtlChange, missed_renewal};
+use crate::types::{Authorship, KeptTtl, TtlChange, missed_renewal, versions_of};
 
 /// Anti-entropy gets this long to bring the writes of a member that was down.
 const CATCH_UP_TIME: Duration = Duration::from_secs(30);
@@ -96,8 +96,14 @@ impl<D: Disk> Core<D> {
             let slot = Token::of(&key).slot();
             let is_replica = self.view.as_ref().is_some_and(|view| view.is_replica(slot));
             if is_replica && self.check_disk(key.as_bytes().len() as u64, false).is_ok() {
-                let dot = self.mint(slot);
-                self.apply(slot, &key, Delta::renew([(dot, renewal)].into_iter().collect()));
+                let delta = Delta::renew([(self.mint(slot), renewal)].into_iter().collect());
+                if self.retention(key.as_bytes()).is_some() {
+                    let author = Authorship { stamp: self.stamp_of_version(), writer: "" };
+                    for (name, version) in versions_of(&key, &delta, author, |_| self.mint(slot)) {
+                        self.apply(slot, &name, version);
+                    }
+                }
+                self.apply(slot, &key, delta);
             }
         }
     }

@@ -17,6 +17,7 @@ mod kept_ttl;
 mod recovery;
 mod turns;
 mod unreadable;
+mod versions;
 pub(super) mod written;
 
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
@@ -143,6 +144,11 @@ impl<D: Disk> Core<D> {
         mut entry: Entry<Body>,
     ) {
         let (after, is_marks) = (entry.values().len(), Subkey::is_marks(key));
+        for (_, body) in entry.values() {
+            if let Body::New(value) = body {
+                self.observe_value(key, value.meta.stamp);
+            }
+        }
         // Contexts get the turns of serial operations from the clock. Only the marks need them, and
         // turns that a majority has lost would keep the entry of a deleted key alive.
         if !is_marks {

@@ -140,8 +140,8 @@ fn store<D: Disk>(
     let flags = flags | options.to_peer_flags();
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
     let Some(bytes) = put.value else { return store_delete(core, header, put.key, (seen, *dot)) };
-    let (mut value_at, mut expires_at, stamp) = (0, None, core.now.wall_ms);
-    let ttl_ms = put.ttl.map(|ttl| ttl.ms_from(stamp));
+    let (mut value_at, mut expires_at) = (0, None);
+    let (stamp, ttl_ms) = core.stamp_with(put.ttl);
     let frame = core.send_buffer.write(header, |out| {
         StoreRef::put_head(out, put.key, seen, *dot);
         value_at = out.len();
@@ -513,6 +513,7 @@ impl Puts {
         let bytes = (key.as_bytes().len() + super::delta_bytes(&delta)) as u64;
         let bytes = batch.as_ref().map_or(bytes, |batch| batch.bytes());
         let request = PutRequest {
+            versions: Vec::new(),
             reply_to: Some(put.reply_to),
             token: put.token,
             key,

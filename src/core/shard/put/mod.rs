@@ -37,6 +37,7 @@ mod routes;
 mod send;
 mod short;
 mod uncovered;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -53,9 +54,9 @@ use super::local_replica::written::is_second_write;
 use super::quorum::Acks;
 use super::replies::ReplyTo;
 use super::zones;
-use crate::causality::{Delta, Dot, DotSet, Meta, Renewal, Value, seal_context};
+use crate::causality::{Delta, Dot, DotSet, Meta, Renewal, Value};
 use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
+use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
@@ -143,6 +144,8 @@ pub(super) struct PutRequest {
     routes: Option<Box<Routes>>,
     /// The deltas of commands, which are sent instead of `delta`.
     batch: Option<Box<WriteBatch>>,
+    /// The versions of `delta`, in a bucket with history.
+    versions: versions::Versions,
     /// Whether a replica has answered an overwrite by reporting subkeys of the key.
     met_subkeys: bool,
     /// The clocks with which replicas have acknowledged the batch of a serial operation.
@@ -168,6 +171,11 @@ impl PutRequest {
     /// The slot of the write's key.
     pub(super) fn slot(&self) -> Slot {
         self.token.slot()
+    }
+
+    /// How a replica sends a plain write. A relay passes on only single deltas.
+    fn fanout(&self) -> Fanout {
+        if self.versions.is_empty() { Fanout::Relayed } else { Fanout::Direct }
     }
 
     /// Whether no acknowledgement can arrive any more.
@@ -286,11 +294,13 @@ impl Puts {
         let timeout = core.config.timeout(put.timeout_ms);
         let strict = put.strict;
         let operation = put.operation;
+        let reserved = earlier.is_none().then(|| versions::reserve_dot(core, &put.key)).flatten();
+        let mut writer = put.writer;
         let delta = match (earlier, put.value) {
             (Some(delta), _) => delta,
             (None, Some(bytes)) => {
-                let (stamp, writer) = (core.now.wall_ms, put.writer);
-                let ttl_ms = ttl.map(|ttl| ttl.ms_from(stamp));
+                let (stamp, ttl_ms) = core.stamp_with(ttl);
+                let writer = std::mem::take(&mut writer);
                 // The context is stored with the value, so that read repair and retries can rebuild
                 // this exact delta.
                 let meta = Meta { operation, stamp, writer, ttl_ms, context: seen.clone() };
@@ -304,14 +314,22 @@ impl Puts {
         self.dedup_cache.insert(operation, &put.key, &delta, room);
         let view = core.view.clone().expect("admitted only with a ring");
         let replica = view.is_replica(slot);
+        let versions = match batch {
+            Some(_) => Vec::new(),
+            None => versions::make(core, (&put.key, &delta), &writer, reserved),
+        };
         let live = if batch.is_some() {
             LiveValues { values: 0, others: false }
         } else if replica {
+            versions::apply(core, token, &versions);
             core.apply(slot, &put.key, delta.clone())
         } else {
             // This node is a fallback, so it must not apply the write. No replica is sent the write
             // directly, so each of them needs a hint.
             for replica in view.ring.replica_set(slot) {
+                for (key, version) in &versions {
+                    hints.keep(core, *replica, slot, key, version.clone());
+                }
                 hints.keep(core, *replica, slot, &put.key, delta.clone());
             }
             LiveValues { values: hints.joined(core, &put.key).values.len(), others: false }
@@ -345,7 +363,7 @@ impl Puts {
             hedge_at,
             context: match batch {
                 Some(_) => Bytes::new(),
-                None => context_after(core, &view, &put.key, token, &seen, dot),
+                None => context_after(core, &put.key, token, &seen, dot),
             },
             key: put.key,
             delta,
@@ -360,6 +378,7 @@ impl Puts {
             pending_hints: BTreeMap::new(),
             routes: None,
             batch,
+            versions,
             met_subkeys: false,
             clocks: Vec::new(),
         };
@@ -367,7 +386,7 @@ impl Puts {
         // The delta leaves before the local fsync, so that all replicas write in parallel.
         let fanout = match request.batch {
             Some(_) => Fanout::Direct,
-            None if replica => Fanout::Relayed,
+            None if replica => request.fanout(),
             None => Fanout::Hints,
         };
         replicate(core, &view, id, &mut request, fanout);
@@ -592,7 +611,6 @@ impl Puts {
 /// dot, but no sibling that the client was not shown.
 fn context_after<D: Disk>(
     core: &Core<D>,
-    view: &View,
     key: &Key,
     token: Token,
     seen: &DotSet,
@@ -600,7 +618,7 @@ fn context_after<D: Disk>(
 ) -> Bytes {
     let clock = core.store.clock(token.slot());
     let context = core.local_entry(token.slot(), key).context_after_put(clock, seen, dot);
-    seal_context(&view.ring.secret, key, &context).into()
+    core.seal_context(key, &context)
 }
 
 /// Counts this node for a write that is durable here. Like any replica, it counts only after it has

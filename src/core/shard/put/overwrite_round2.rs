@@ -17,8 +17,8 @@
 
 use std::time::Duration;
 
-use super::send::{Fanout, replicate};
-use super::{PutRequest, Puts, context_after};
+use super::send::replicate;
+use super::{PutRequest, Puts, context_after, versions};
 use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::ring::View;
 use crate::rules::{Rule, holds};
@@ -87,14 +87,23 @@ impl Puts {
         let uncovered = std::mem::take(&mut put.uncovered);
         // The second write needs a new dot: anti-entropy sends nothing for a dot that a replica
         // already has.
+        let reserved = versions::reserve_dot(core, &put.key);
         let dot = if holds(Rule::SecondHasDot) { core.mint(slot) } else { put.dot };
-        let delta = second_delta(&put.delta, dot, &uncovered);
+        let mut delta = second_delta(&put.delta, dot, &uncovered);
+        if reserved.is_some() {
+            // The values that it replaces may have later stamps than the first write.
+            delta.values.iter_mut().for_each(|(_, value)| value.meta.restamp(core.stamp()));
+        }
+        let marker = put.versions.first().and_then(|(_, it)| it.values.first());
+        let writer = marker.map(|(_, it)| it.meta.writer.clone()).unwrap_or_default();
+        put.versions = versions::make(core, (&put.key, &delta), &writer, reserved);
+        versions::apply(core, put.token, &put.versions);
         // From now on a retry must resend the second write instead of the first.
         self.dedup_cache.insert_second((put.operation, put.dot), &delta, core.store.retired());
         let live = core.apply(slot, &put.key, delta.clone());
         // The client's next write must replace the second write, not only the first.
         if holds(Rule::LastContext) {
-            put.context = context_after(core, &view, &put.key, put.token, &delta.context, dot);
+            put.context = context_after(core, &put.key, put.token, &delta.context, dot);
         }
         // With `overwrites` off, replicas report nothing more, so there is no third write.
         (put.dot, put.delta, put.overwrites) = (dot, delta, false);
@@ -106,7 +115,8 @@ impl Puts {
             if holds(Rule::CountSecond) { self.waiting.change_id(id, core.ids.draw()) } else { id };
         let timeout = put.deadline.saturating_sub(put.began);
         reset_acks(core, &view, &mut put, timeout);
-        replicate(core, &view, id, &mut put, Fanout::Relayed);
+        let fanout = put.fanout();
+        replicate(core, &view, id, &mut put, fanout);
         self.rearm(core, id, &put);
         if !holds(Rule::AwaitSecond) {
             return self.finish(core, id, put, Outcome::Ok);

@@ -71,8 +71,8 @@ pub(super) fn replicate<D: Disk>(
 
 /// Sends the write's delta to one member, under the request ID `id`.
 pub(super) fn send_delta<D: Disk>(core: &mut Core<D>, id: u64, put: &PutRequest, to: MemberNumber) {
-    let message = match &put.batch {
-        Some(batch) => Payload::WriteBatch((**batch).clone()),
+    let message = match put.as_batch() {
+        Some(batch) => Payload::WriteBatch(batch),
         None => PeerMessage::Store(store_of(put)).into(),
     };
     core.send(to, Head::key(put.token, id), message);
@@ -104,10 +104,8 @@ pub(super) fn send_hint<D: Disk>(
             view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
         };
         if core.view.as_ref().is_some_and(fits) {
-            let hint = match &put.batch {
-                Some(batch) => {
-                    Payload::WriteBatch(WriteBatch { owed_to: Some(owed_to), ..(**batch).clone() })
-                }
+            let hint = match put.as_batch() {
+                Some(batch) => Payload::WriteBatch(WriteBatch { owed_to: Some(owed_to), ..batch }),
                 None => PeerMessage::KeepHint(KeepHint {
                     owed_to,
                     key: put.key.clone(),

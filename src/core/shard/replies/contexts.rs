@@ -3,7 +3,7 @@
 //! Invariant: a sealed context is valid for one key in one cluster. Not here: what a write or a
 //! read does with the dots.
 
-use crate::causality::{DotSet, Secret, open_context, seal_context};
+use crate::causality::{DotSet, Secret, open_context, seal_stamped_context, stamp_of_context};
 use crate::key::Key;
 use crate::ring::View;
 use crate::shard::core::Core;
@@ -11,15 +11,16 @@ use crate::storage::Disk;
 use crate::wire::FailureReason;
 
 impl<D: Disk> Core<D> {
-    /// Verifies a client's sealed context, and returns the dots that it covers.
+    /// Verifies a client's sealed context, follows its stamp, and returns the dots that it covers.
     pub(in crate::shard) fn open_context(
         &self,
         view: &View,
         key: &Key,
         token: &[u8],
     ) -> Result<DotSet, FailureReason> {
-        open_context(&view.ring.secret, self.store.retired(), key, token)
-            .map_err(FailureReason::from)
+        let context = open_context(&view.ring.secret, self.store.retired(), key, token)?;
+        stamp_of_context(token).into_iter().for_each(|stamp| self.observe(stamp));
+        Ok(context)
     }
 
     /// Returns the dots of a read's floor, which are none if the read has no floor.
@@ -40,6 +41,7 @@ impl<D: Disk> Core<D> {
 
     /// Encodes and authenticates a context for a client.
     pub(in crate::shard) fn seal_context(&self, key: &Key, context: &DotSet) -> bytes::Bytes {
-        seal_context(self.secret(), key, context).into()
+        let stamp = self.stamp_of_context(key.as_bytes());
+        seal_stamped_context(self.secret(), key, context, stamp).into()
     }
 }

@@ -27,7 +27,11 @@ impl<D: Disk> Core<D> {
         let (to, request) = match reply_to {
             ReplyTo::Client(origin) => (To::Client(origin), origin.request),
             ReplyTo::Member(member, request) => (To::Member(member), request),
-            ReplyTo::Shard(_) | ReplyTo::Group(_) | ReplyTo::Watch(_) | ReplyTo::Sweeper => {
+            ReplyTo::Shard(_)
+            | ReplyTo::Group(_)
+            | ReplyTo::Watch(_)
+            | ReplyTo::Sweeper
+            | ReplyTo::HistorySweep => {
                 unreachable!("the shard's own requests never take the fast path")
             }
         };

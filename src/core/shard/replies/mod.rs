@@ -40,6 +40,9 @@ impl<D: Disk> Core<D> {
             EpochRule::ReplicaSet | EpochRule::Fenced => self.replica_set_epoch(slot),
         };
         let frame = Frame { slot, epoch, request, token, message };
+        if self.has_history() {
+            self.send_time_before(to, &frame);
+        }
         self.effects.push(Effect::Send(to, frame));
     }
 
@@ -65,7 +68,7 @@ impl<D: Disk> Core<D> {
             }
             ReplyTo::Group(id) => self.ready.push_back(Ready::GroupAnswered(id, Box::new(message))),
             ReplyTo::Watch(id) => self.ready.push_back(Ready::WatchRead(id, Box::new(message))),
-            ReplyTo::Sweeper => {}
+            ReplyTo::Sweeper | ReplyTo::HistorySweep => {}
             // The shard's own requests serve expiry, which only needs to know whether a
             // delete has met its level.
             ReplyTo::Shard(id) => {

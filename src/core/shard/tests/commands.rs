@@ -1,15 +1,21 @@
 //! The commands on counters and sets that scripts can send, and their results in words.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 
 use bytes::Bytes;
 
 use crate::types::{Content, DataType};
-use crate::wire::{Command, CommandResult, Condition, Conditions, Expiry, Increment, LeaseCommand};
+use crate::wire::{
+    Command, CommandResult, Condition, Conditions, Expiry, HistoryCommand, HistoryResult,
+    Increment, LeaseCommand, PastMember, ShownValue,
+};
 
 /// Parses `get`, `getex MS`, `setnx V`, `setxx V`, `keepttl V`, `incr N`, `del`, `expire MS`,
-/// `persist`, `ttl`, `sadd M …`, `srem M`, `smembers`, `scard` or `acquire HOLDER`.
-pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
+/// `persist`, `ttl`, `sadd M …`, `srem M`, `smembers`, `scard`, `acquire HOLDER`, `past @TIME`,
+/// `revert @TIME @UNTIL`, `ancestry`, `purge` or `sweep`.
+pub(super) fn parse(text: &str, times: &BTreeMap<String, u64>) -> Result<Command, Box<dyn Error>> {
+    let time = |name: &str| times.get(name.trim_start_matches('@')).copied().ok_or("no such time");
     let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
     let member = Bytes::from(argument.to_owned());
     Ok(match name {
@@ -42,6 +48,18 @@ pub(super) fn parse(text: &str) -> Result<Command, Box<dyn Error>> {
             let holder = argument.to_owned();
             Command::Lease(LeaseCommand::Acquire { holder, ttl_ms: 600_000, id: 0 })
         }
+        "past" => Command::History(HistoryCommand::Past { at: time(argument)?, after: None }),
+        "revert" => {
+            let (to, until) = argument.split_once(' ').ok_or("two times")?;
+            Command::History(HistoryCommand::Revert {
+                to: time(to)?,
+                until: time(until)?,
+                dry_run: false,
+            })
+        }
+        "ancestry" => Command::History(HistoryCommand::Ancestry),
+        "purge" => Command::History(HistoryCommand::Purge),
+        "sweep" => Command::History(HistoryCommand::Sweep),
         other => return Err(format!("no such command for a key: {other}").into()),
     })
 }
@@ -65,6 +83,37 @@ pub(super) fn describe(result: &CommandResult) -> String {
         CommandResult::Lease { lease: Some(lease), .. } => {
             format!("{} holds it with fence {}", lease.holder, lease.fence)
         }
+        CommandResult::History(result) => describe_history(result),
+        other => format!("{other:?}"),
+    }
+}
+
+fn describe_history(result: &HistoryResult) -> String {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let values = |all: &[ShownValue]| {
+        format!("[{}]", Vec::from_iter(all.iter().map(|it| text(&it.bytes))).join(" "))
+    };
+    match result {
+        HistoryResult::Past(page) => {
+            let member = |it: &PastMember| text(&it.name) + &text(&it.content.clone().into_bytes());
+            let mut members = Vec::from_iter(page.members.iter().map(member));
+            members.sort();
+            format!(
+                "had the values {} and the members [{}]",
+                values(&page.values),
+                members.join(" ")
+            )
+        }
+        HistoryResult::Ancestry(ancestry) => {
+            let found = [&ancestry.ancestors].into_iter().chain(&ancestry.merge_bases);
+            let found = found.map(|it| it.as_deref().map_or("unknown".to_owned(), values));
+            format!(
+                "{} descend from {}",
+                values(&ancestry.siblings),
+                Vec::from_iter(found).join(", ")
+            )
+        }
+        HistoryResult::Reverted(reverted) => reverted.outcome.name().to_owned(),
         other => format!("{other:?}"),
     }
 }

@@ -197,6 +197,20 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::NoProposalsListed, "an_actor_is_listed_when_its_decisions_are_committed"),
     (Rule::SerialNoGap, "a_serial_read_shows_no_turn_without_the_one_before"),
     (Rule::SerialConfirm, "a_serial_read_leaves_what_it_saw_with_a_majority"),
+    (Rule::HybridClock, "a_write_is_not_dated_before_one_that_it_replaces"),
+    (Rule::ClockBound, "a_clock_that_is_far_ahead_is_not_followed"),
+    (Rule::DeleteMarkers, "the_past_has_a_value_until_its_delete"),
+    (Rule::PastByContexts, "the_past_has_the_siblings_of_its_time"),
+    (Rule::SnapshotWaits, "a_time_is_read_when_every_clock_has_passed_it"),
+    (Rule::PruneFromReplacement, "an_old_value_is_kept_for_a_period_from_its_replacement"),
+    (Rule::PruneStable, "a_version_stays_while_a_replica_lacks_its_replacement"),
+    (Rule::PruneByNewestRing, "a_node_with_an_old_ring_prunes_nothing"),
+    (Rule::MarkerLast, "a_delete_marker_is_pruned_after_its_value"),
+    (Rule::MarkerWaits, "a_delete_marker_waits_for_a_write_in_a_hint"),
+    (Rule::AdoptValues, "a_new_history_has_the_values_from_before_it"),
+    (Rule::CloseValues, "a_value_that_has_gone_without_a_marker_gets_one"),
+    (Rule::RevertSpares, "a_revert_spares_a_later_write"),
+    (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
 ];
 
 /// The scripts share two threads, because in unoptimised code one would take longer than all other

@@ -5,6 +5,7 @@
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
 //!         [zones=a,a,b,…] [unswitched] [step=N] [transaction=N]
 //!         [routing]                commands go to their preferred replica
+//!         [history=MS]             the same, and the bucket keeps history
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
 //!         [routed]                 as a Redis client sends it
 //! delete n1 k …                    takes the options of put
@@ -49,10 +50,13 @@
 //!   zone n1 a                      a member changes its zone at once
 //!   apply-zone n1 a                an operator asks for that
 //!   restores                       the restores that were reported get their new epoch
+//!   history MS · history off       changes the period of the bucket's history
+//!   prepare-history                advances its preparation if the leader would
 //!   give-up n1                     an operator gives up the data of a member
 //!
 //! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1
-//! diverted n1 · explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
+//! mark NAME                        notes the time, which commands name as @NAME, and lets 10 ms pass
+//! versions k · diverted n1 · explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
 //! ```
 
 use std::collections::BTreeMap;
@@ -62,13 +66,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::cluster::{Cluster, Plan};
+use super::cluster::{Cluster, Plan, keep_history};
 use super::steps::member;
 use super::{commands, trace};
 use crate::causality::Actor;
 use crate::key::Key;
 use crate::ring::{Epoch, Token};
 use crate::storage::{DiskCall, Options, Store};
+use crate::types::{Subkey, VersionName};
 use crate::wire::{
     Action, Answer, Basis, Commands, Conditions, Frame, Get, Level, Operation, Put, Question,
     Renew, Request, Response, Ttl, Write,
@@ -81,6 +86,8 @@ pub(super) struct ScriptRunner {
     /// The requests whose returned context will be kept, and the name for each context.
     wanted: BTreeMap<u64, String>,
     requests: u64,
+    /// The times that `mark` has noted.
+    times: BTreeMap<String, u64>,
 }
 
 struct Args {
@@ -154,7 +161,12 @@ impl ScriptRunner {
             plan.zones = zones.split(',').map(str::to_owned).collect();
         }
         plan.is_switched = !args.has("unswitched");
-        plan.is_routing = args.has("routing");
+        let history_ms = args.number("history")?;
+        plan.is_routing = args.has("routing") || history_ms.is_some();
+        if history_ms.is_some() {
+            keep_history(&mut plan.policies, history_ms);
+            plan.policies.end_preparation(0);
+        }
         if args.has("scrub") {
             plan.config.scrub_interval = Duration::from_secs(3);
         }
@@ -207,9 +219,13 @@ impl ScriptRunner {
             !["strict", "local", "available", "multi", "serial", "begin", "plain"]
                 .contains(&word.as_str())
         };
-        let parsed = args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it));
+        let parsed =
+            args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it, &self.times));
         let Put { key, level, strict, writer, timeout_ms, .. } = self.put_of(args, None)?;
         let mut commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
+        if commands.history().is_some() {
+            "admin".clone_into(&mut commands.writer);
+        }
         commands.is_transaction = args.has("multi");
         commands.is_read_and_write = args.has("plain");
         commands.is_serial |= args.has("serial");
@@ -315,6 +331,25 @@ impl ScriptRunner {
             };
             let (dots, clock) = (dots.join(" "), trace::set(clock));
             writeln!(out, "n{node} holds [{dots}] clock={clock}{residual}{log}{mark}")?;
+        }
+        Ok(out)
+    }
+
+    /// Shows the versions that each node has of a key.
+    fn versions(&mut self, key: &Key) -> Result<String, Box<dyn Error>> {
+        let mut out = String::new();
+        let token = Token::of(key);
+        let cluster = self.cluster();
+        for node in cluster.ring.replica_set(token.slot()) {
+            let store = cluster.shard(node.0, token.slot()).store();
+            let rows = store.subkeys(token, &Subkey::first_position(&key.history()));
+            let names = rows
+                .filter(|(_, entry)| !entry.values().is_empty())
+                .filter_map(|(it, _)| VersionName::of(&it));
+            let text = |it: VersionName| {
+                format!("{} at {}", if it.is_marker { "marker" } else { "value" }, it.stamp)
+            };
+            writeln!(out, "n{node} has [{}]", Vec::from_iter(names.map(text)).join(", "))?;
         }
         Ok(out)
     }
@@ -521,6 +556,12 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "ring" => self.cluster().step_ring(&args.plain, &args.late()?)?,
             "show" => shown = self.show(&args.key(0)?)?,
+            "versions" => shown = self.versions(&args.key(0)?)?,
+            "mark" => {
+                let now_ms = self.cluster().now(1).wall_ms;
+                self.times.insert(args.plain.first().ok_or("a name is missing")?.clone(), now_ms);
+                self.cluster().wait(Duration::from_millis(10));
+            }
             "live" => shown = self.live(&args.key(0)?)?,
             "hints" => shown = self.hints(args.node(0)?)?,
             "short" => {

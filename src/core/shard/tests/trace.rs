@@ -91,6 +91,7 @@ pub(super) fn describe(message: &Payload) -> String {
         }
         Payload::Wait(message) => message.kind().to_string(),
         Payload::Publish(_) => unreachable!("shards publish nothing"),
+        Payload::Time(_) => "Time".to_owned(),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
             let dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots()).map(dot);

@@ -98,7 +98,8 @@ impl StoredKey {
     fn values_at<D: Disk>(&self, store: &Store<D>, now_ms: u64) -> Vec<TypedValue> {
         let mut values: Vec<TypedValue> = Vec::new();
         for (name, cell) in &self.cells {
-            let Some((cell, expires_at)) = self.unexpired(cell.clone(), now_ms) else { continue };
+            let unexpired = cell.clone().unexpired(&self.ttl_records, &self.plain, now_ms);
+            let Some((cell, expires_at)) = unexpired else { continue };
             let Some(content) = cell.content(store.retired()) else { continue };
             let (data_type, member) = (cell.data_type, (name.clone(), content));
             match values.last_mut().filter(|last| last.data_type == data_type) {
@@ -110,28 +111,6 @@ impl StoredKey {
             }
         }
         values
-    }
-
-    /// A cell without what has expired, and its latest deadline. `None` if nothing is left.
-    fn unexpired(&self, mut cell: Cell, now_ms: u64) -> Option<(Cell, Option<u64>)> {
-        let mut deadlines = Vec::new();
-        let mut keep = |deadline: Option<u64>| {
-            let is_kept = deadline.is_none_or(|at| at > now_ms);
-            deadlines.extend(is_kept.then_some(deadline));
-            is_kept
-        };
-        let of = |dot, meta: &crate::causality::Meta| {
-            self.ttl_records.deadline_of(dot, Some(meta), meta.expires_at())
-        };
-        cell.values.retain(|(dot, value)| keep(of(*dot, &value.meta)));
-        for run in &mut cell.runs {
-            run.latest.take_if(|(dot, meta)| !keep(of(*dot, meta)));
-        }
-        if cell.data_type == DataType::String && cell.has_increments() {
-            let plain = self.plain.iter().filter(|(_, value)| keep(value.meta.expires_at()));
-            cell.values = plain.cloned().collect();
-        }
-        Some((cell, deadlines.into_iter().reduce(later)?))
     }
 }
 

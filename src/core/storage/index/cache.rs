@@ -78,9 +78,13 @@ impl Index {
 
     fn load_whole(&mut self, token: Token, key: &[u8], may_wait: bool) -> Result<(), Cold> {
         let slot = self.partial_slot(token);
-        let mut entries =
-            self.stored_entries(slot, Span::of_token(token, &[]), true).all(may_wait)?;
+        let (bucket, name) = key::parts(key);
+        let parent = Key::of_parts(bucket, name);
+        let mut rows = self.stored_entries_of(slot, (token, &parent), true);
+        let mut entries = rows.all(may_wait)?;
         if entries.is_empty()
+            && !rows.has_stopped()
+            && !parent.is_history()
             && let Some(stored) = &self.stored
         {
             // A removal hides rows only until the next run, which ends this note too.
@@ -93,8 +97,6 @@ impl Index {
         let slot =
             self.slots[usize::from(token.slot().number())].as_deref_mut().expect("it has rows");
         if let Some(summary) = builder.finish() {
-            let (bucket, name) = key::parts(key);
-            let parent = Key::of_parts(bucket, name);
             self.memory += summary_memory(&parent);
             summary.is_used.set(true);
             slot.collections.get_or_insert_default().summaries.insert((token, parent), summary);
@@ -113,8 +115,7 @@ impl Index {
         let mut entries = Loaded::new();
         let needs_plain = !summary.has_loaded_plain && slot.plain_of(token, key).is_none();
         if has_shrunk || needs_plain {
-            let span = Span::of_token(token, &[]);
-            entries = self.stored_entries(slot, span, has_shrunk).all(may_wait)?;
+            entries = self.stored_entries_of(slot, (token, &parent.1), has_shrunk).all(may_wait)?;
             entries.retain(|(at, _)| at.1.parts() == parent.1.parts());
         }
         let subkey = Subkey::parse(key).filter(|_| !has_shrunk);

@@ -30,7 +30,7 @@ use crate::storage::runs::{damaged, small_varint};
 use crate::storage::{Body, Counters, HintHead, HintId, LogEnd, MetaFiles};
 use crate::types::Subkey;
 
-const FORMAT: u16 = 2;
+const FORMAT: u16 = 3;
 /// No count is believed to be larger, so that their sums cannot overflow.
 const COUNT_MAX: u64 = 1 << 48;
 
@@ -149,8 +149,10 @@ impl SlotIndex {
         out.put_u16_le(slot.number());
         self.clock.encode(out);
         self.mark.encode(out);
-        let Counts { keys, bytes, entries, subkeys, irregular } = self.counts;
-        [keys, bytes, entries, subkeys, irregular].into_iter().for_each(|it| out.put_varint(it));
+        let Counts { keys, bytes, version_bytes, entries, subkeys, irregular } = self.counts;
+        for count in [keys, bytes, version_bytes, entries, subkeys, irregular] {
+            out.put_varint(count);
+        }
         put_list(out, self.deletes.iter(), |out, (dot, delete)| {
             put_dot(out, *dot);
             out.put_varint(delete.recorded.into());
@@ -174,6 +176,7 @@ impl Index {
         put_list(out, self.retired.actors().iter(), |out, actor| out.put_u64_le(actor.bits()));
         put_list(out, self.refused.iter(), |out, actor| out.put_u64_le(actor.bits()));
         out.put_byte(self.recovering.into());
+        out.put_varint(self.latest_stamp);
         out.put_varint(self.next_hint.0);
         let mut record = Vec::new();
         put_list(out, self.hints.iter(), |out, (id, (recorded, head))| {
@@ -240,6 +243,7 @@ impl Index {
         self.retired = RetiredActors::NONE.and(retired).map_err(|_| Malformed("an actor twice"))?;
         self.refused = read_list(reader, read_actor)?;
         self.recovering = reader.byte()? != 0;
+        self.latest_stamp = reader.varint()?;
         self.next_hint = HintId(read_count(reader)?);
         self.hints = read_list(reader, |it| read_hint(it, &self.retired))?;
         self.space = SpaceUsage::decode(reader)?;
@@ -265,6 +269,7 @@ impl Index {
         let counts = Counts {
             keys: read_count(reader)?,
             bytes: read_count(reader)?,
+            version_bytes: read_count(reader)?,
             entries: read_count(reader)?,
             subkeys: read_count(reader)?,
             irregular: read_count(reader)?,

@@ -48,8 +48,10 @@ impl LoggedDelete {
 pub(in crate::storage) struct Counts {
     /// The keys that have a value.
     pub(in crate::storage) keys: u64,
-    /// The size of all values as stored.
+    /// The size of all values as stored, apart from versions.
     pub(in crate::storage) bytes: u64,
+    /// The size of all versions with their names.
+    pub(in crate::storage) version_bytes: u64,
     pub(in crate::storage) entries: u64,
     /// The entries under subkeys.
     pub(in crate::storage) subkeys: u64,
@@ -68,6 +70,7 @@ impl Counts {
         entry.map_or_else(Counts::default, |it| Counts {
             keys: it.has_values().into(),
             bytes: it.bytes(),
+            version_bytes: 0,
             entries: 1,
             subkeys: 0,
             irregular: it.is_irregular().into(),
@@ -75,14 +78,19 @@ impl Counts {
     }
 
     /// The key of a subkey is counted by its summary.
-    pub(super) fn of_subkey(entry: Option<&IndexEntry>) -> Self {
-        Counts { keys: 0, subkeys: entry.is_some().into(), ..Counts::of_plain(entry) }
+    pub(super) fn of_subkey(key: &[u8], entry: Option<&IndexEntry>) -> Self {
+        let counts = Counts { keys: 0, subkeys: entry.is_some().into(), ..Counts::of_plain(entry) };
+        match entry.is_some() && crate::key::is_history(key) {
+            true => Counts { bytes: 0, version_bytes: counts.bytes + key.len() as u64, ..counts },
+            false => counts,
+        }
     }
 
     #[inline]
     pub(super) fn replace(&mut self, before: Counts, now: Counts) {
         self.keys = self.keys + now.keys - before.keys;
         self.bytes = self.bytes + now.bytes - before.bytes;
+        self.version_bytes = self.version_bytes + now.version_bytes - before.version_bytes;
         self.entries = self.entries + now.entries - before.entries;
         self.subkeys = self.subkeys + now.subkeys - before.subkeys;
         self.irregular = self.irregular + now.irregular - before.irregular;
@@ -182,6 +190,8 @@ pub(in crate::storage) struct Index {
     pub(super) names: NameChanges,
     /// The subkeys of the runs that have only floors.
     pub(super) void_runs: BTreeSet<Position>,
+    /// The highest stamp of any version that the index has had.
+    pub(in crate::storage) latest_stamp: u64,
     pub(in crate::storage) options: IndexOptions,
     /// The runs, if the index is on the disk.
     pub(in crate::storage) stored: Option<Stored>,
@@ -209,6 +219,7 @@ impl Index {
             space: SpaceUsage::default(),
             with_deletes: BTreeSet::new(),
             delete_count: 0,
+            latest_stamp: 0,
             recovering: false,
             retired: RetiredActors::NONE,
             refused: BTreeSet::new(),

@@ -13,7 +13,7 @@ use crate::key::{self, Key};
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Position;
-use crate::types::{Section, Subkey};
+use crate::types::{Section, Subkey, VersionName};
 
 /// What the index's totals depend on in a summary.
 #[derive(Clone, Copy, Default)]
@@ -55,6 +55,9 @@ impl Index {
         now: Option<IndexEntry>,
     ) {
         let (slot, token, key) = (at.0.slot(), at.0, at.1.as_bytes());
+        if let Some(version) = key::is_history(key).then(|| VersionName::of(&at.1)).flatten() {
+            self.latest_stamp = self.latest_stamp.max(version.stamp);
+        }
         self.slot_mut(slot);
         let Index { slots, space, fingerprints, void_runs, unsaved, .. } = self;
         let index = slots[usize::from(slot.number())].as_deref_mut().expect("it was made just now");
@@ -68,7 +71,10 @@ impl Index {
         let mut now = now.map(|it| it.stamped(unsaved.stamp()));
         // Most writes replace one live value by another with the same deadline, which changes no
         // summary.
-        if let Some(single) = now.take_if(|it| matches!(it, IndexEntry::Single { .. })) {
+        let is_counted_as_value = subkey.section != Section::Versions;
+        if let Some(single) =
+            now.take_if(|it| is_counted_as_value && matches!(it, IndexEntry::Single { .. }))
+        {
             let is_member = |dot| subkey.section != Section::TtlRecord && subkey.is_live(dot);
             match collections.replace_single(at, single.clone(), is_member) {
                 Ok(before) => {
@@ -89,7 +95,7 @@ impl Index {
         let memory_of =
             |entry: &Option<IndexEntry>| entry.as_ref().map_or(0, |it| entry_memory(&at.1, it));
         let memory_now = memory_of(&now);
-        let counts_now = Counts::of_subkey(now.as_ref());
+        let counts_now = Counts::of_subkey(key, now.as_ref());
         account_replacement(space, key, collections.get(at), now.as_ref());
 
         let totals_before = Totals::of(collections.summary_mut(&parent));
@@ -109,7 +115,7 @@ impl Index {
             u64::from(totals.exists && !totals_before.exists) * summary_memory(&parent.1);
         unsaved.count(before.as_ref(), memory_now + summary_bytes);
         self.memory = self.memory + memory_now - memory_of(&before);
-        self.recount(slot, Counts::of_subkey(before.as_ref()), counts_now);
+        self.recount(slot, Counts::of_subkey(key, before.as_ref()), counts_now);
         if before.is_some() && counts_now.entries == 0 {
             self.note_removal(slot, || at.clone());
         }

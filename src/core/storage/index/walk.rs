@@ -73,6 +73,8 @@ pub(super) struct StoredEntries<'a> {
     /// What has not been read yet; `None` at the end.
     span: Option<Span>,
     with_subkeys: bool,
+    /// The entries end before this key, and whether the span has a row beyond it.
+    until: Option<(Key, bool)>,
     read: VecDeque<(Position, IndexEntry)>,
     /// How many rows are read next.
     batch: usize,
@@ -85,6 +87,10 @@ impl StoredEntries<'_> {
         let has_ended = self.stored.scan(&mut span, may_wait, &mut |row, value| {
             let Some(value) = value else { return Ok(ControlFlow::Continue(())) };
             let (token, key) = (token_of(row), &row[TOKEN_BYTES..]);
+            if let Some((_, has_more)) = self.until.as_mut().filter(|it| key >= it.0.as_bytes()) {
+                *has_more = true;
+                return Ok(ControlFlow::Break(()));
+            }
             if !self.with_subkeys && key::is_subkey(key) {
                 skipped = (token, if skipped.0 == token { skipped.1 + 1 } else { 1 });
                 return Ok(break_if(skipped.1 >= SKIPPED_MAX));
@@ -101,14 +107,19 @@ impl StoredEntries<'_> {
             span.from = row_key(skipped.0, &[u8::MAX]);
         }
         self.batch = ROWS_MAX.min(2 * self.batch);
-        self.span = (!has_ended).then_some(span);
+        self.span = (!has_ended && !self.has_stopped()).then_some(span);
         Ok(())
     }
 
     /// All entries at once.
-    pub(super) fn all(mut self, may_wait: bool) -> Result<VecDeque<(Position, IndexEntry)>, Cold> {
+    pub(super) fn all(&mut self, may_wait: bool) -> Result<VecDeque<(Position, IndexEntry)>, Cold> {
         self.batch = usize::MAX / 2;
-        self.read_more(may_wait).map(|()| self.read)
+        self.read_more(may_wait).map(|()| std::mem::take(&mut self.read))
+    }
+
+    /// Whether the span goes on after the last of these entries.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.until.as_ref().is_some_and(|(_, has_more)| *has_more)
     }
 
     fn peek(&mut self) -> Option<&Position> {
@@ -256,7 +267,30 @@ impl Index {
         let stored = self.stored.as_ref().expect("only an index with runs evicts");
         let read = VecDeque::new();
         let span = Some(span);
-        StoredEntries { index: self, stored, slot, span, with_subkeys, read, batch: FIRST_ROWS }
+        StoredEntries {
+            index: self,
+            stored,
+            slot,
+            span,
+            with_subkeys,
+            until: None,
+            read,
+            batch: FIRST_ROWS,
+        }
+    }
+
+    /// The stored entries of one key, and perhaps of others with its token. Those of a key and of its
+    /// history are read apart, because either may have very many.
+    pub(super) fn stored_entries_of<'a>(
+        &'a self,
+        slot: &'a SlotIndex,
+        (token, key): (Token, &Key),
+        with_subkeys: bool,
+    ) -> StoredEntries<'a> {
+        let first = if key.is_history() { Subkey::first_position(key) } else { Key::FIRST };
+        let entries =
+            self.stored_entries(slot, Span::of_token(token, first.as_bytes()), with_subkeys);
+        StoredEntries { until: Some((Subkey::last_position(key), false)), ..entries }
     }
 
     /// Whether the runs may have an entry under this stored key that the cache lacks.

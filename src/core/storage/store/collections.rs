@@ -41,8 +41,9 @@ impl<D: Disk> Store<D> {
         slot: Slot,
         from: Token,
     ) -> impl Iterator<Item = (Position, Cow<'_, Collection>)> {
-        // The marks of the slot belong to no key.
-        self.index.summaries(slot, from).filter(|(at, _)| !at.1.parts().0.is_empty())
+        // The marks of the slot belong to no key, and a history is no key of a client.
+        let is_key = |key: &Key| !key.parts().0.is_empty() && !key.is_history();
+        self.index.summaries(slot, from).filter(move |(at, _)| is_key(&at.1))
     }
 
     /// The subkeys of one key with their entries, in order, from a subkey or a position on.

@@ -7,9 +7,11 @@
 use std::ops::{Range, RangeInclusive};
 
 use super::Store;
+use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::index::stored::Span;
 use crate::storage::{Disk, DiskRead, FileName, Position, ReadTicket};
+use crate::types::Subkey;
 
 /// How many bytes of each run are read ahead for one key, and for one step of a scan.
 const KEY_BYTES: u64 = 128 << 10;
@@ -49,9 +51,10 @@ impl<D: Disk> Store<D> {
     }
 
     /// Begins to read the first rows of a key that [`Store::load_at_once`] could not load.
-    pub fn warm_key(&mut self, token: Token) -> Vec<ReadTicket> {
+    pub fn warm_key(&mut self, token: Token, key: &Key) -> Vec<ReadTicket> {
         self.index.stored.iter_mut().for_each(|it| it.stats.get_mut().misses += 1);
-        self.warm(&Span::of_token(token, &[]), KEY_BYTES)
+        let first = if key.is_history() { Subkey::first_position(key) } else { Key::FIRST };
+        self.warm(&Span::of_token(token, first.as_bytes()), KEY_BYTES)
     }
 
     /// Begins to read the rows at a subkey of a large key, unless they are in the page cache.

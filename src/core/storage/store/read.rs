@@ -219,6 +219,16 @@ impl<D: Disk> Store<D> {
         self.index.key_of(token, dot)
     }
 
+    /// The stored size of all versions with their names, in bytes.
+    pub fn version_bytes(&self) -> u64 {
+        self.index.counts.version_bytes
+    }
+
+    /// The highest stamp of any version that this store has had, or 0.
+    pub fn latest_stamp(&self) -> u64 {
+        self.index.latest_stamp
+    }
+
     /// The stored size of a slot's current values, in bytes.
     pub fn bytes(&self, slot: Slot) -> u64 {
         self.index.counts_of(slot).bytes

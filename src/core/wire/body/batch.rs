@@ -6,36 +6,70 @@ use super::parts::WriteParts;
 use super::{Body, BodyReader};
 use crate::causality::{Actor, Delta, Dot, Value};
 use crate::fields::{Malformed, WriteFields};
-use crate::key::Key;
+use crate::key::{Key, without_history_mark};
 use crate::ring::{MemberNumber, Token};
 use crate::types::Subkey;
-use crate::wire::{Ballot, FLAG_LOCAL, Mark, WriteBatch};
+use crate::wire::{Ballot, FLAG_LOCAL, FLAG_OVERWRITES, Mark, WriteBatch};
 
 /// The fewest bytes of a key and its delta.
 const DELTA_BYTES: usize = 4 + 4;
 
-fn put_deltas(out: &mut Vec<u8>, deltas: &[(Key, Delta<Value>)]) {
-    out.put_varint(deltas.len() as u64);
-    for (key, delta) in deltas {
-        out.put_key(key);
-        out.put_delta(delta);
+/// The bytes of a delta's only value.
+fn only_bytes(delta: &Delta<Value>) -> Option<&Bytes> {
+    match &delta.values[..] {
+        [(_, value)] => Some(&value.bytes),
+        _ => None,
     }
 }
 
-/// Reads deltas, each of which must belong to `key` or be for the entry `also`.
+/// A version is followed by a flag. If that is set, its bytes are left out because they are those of
+/// the next delta. So a value of any size fits into a frame together with its version.
+fn put_deltas(out: &mut Vec<u8>, deltas: &[(Key, Delta<Value>)]) {
+    out.put_varint(deltas.len() as u64);
+    for (at, (key, delta)) in deltas.iter().enumerate() {
+        out.put_key(key);
+        if !key.is_history() {
+            out.put_delta(delta);
+            continue;
+        }
+        let write = deltas.get(at + 1).filter(|(key, _)| !key.is_history());
+        let is_shared = write
+            .and_then(|(_, it)| only_bytes(it))
+            .is_some_and(|it| only_bytes(delta) == Some(it));
+        out.put_delta(&delta.clone().map(|_, value| match is_shared {
+            true => Value { bytes: Bytes::new(), ..value },
+            false => value,
+        }));
+        out.put_flag(is_shared);
+    }
+}
+
+/// Reads deltas, each of which must belong to `key` or its history, or be for the entry `also`.
 fn take_deltas(
     fields: &mut BodyReader<'_>,
     key: &Key,
     also: Option<Key>,
 ) -> Result<Vec<(Key, Delta<Value>)>, Malformed> {
     let count = fields.reader.count(DELTA_BYTES)?;
-    let deltas: Vec<_> = (0..count)
-        .map(|_| Ok((fields.key()?, fields.delta()?)))
-        .collect::<Result<_, Malformed>>()?;
-    match deltas.iter().all(|(it, _)| it.parts() == key.parts() || Some(it) == also.as_ref()) {
-        true => Ok(deltas),
-        false => Err(Malformed("a delta of another key")),
+    let mut deltas: Vec<(Key, Delta<Value>)> = Vec::new();
+    let mut is_shared = false;
+    for _ in 0..count {
+        let stored = fields.key()?;
+        let delta = fields.delta()?;
+        let (bucket, name) = stored.parts();
+        if (without_history_mark(bucket), name) != key.parts() && Some(&stored) != also.as_ref() {
+            return Err(Malformed("a delta of another key"));
+        }
+        if let Some((_, version)) = deltas.last_mut().filter(|_| is_shared) {
+            match (&mut version.values[..], only_bytes(&delta).filter(|_| !stored.is_history())) {
+                ([(_, value)], Some(bytes)) => value.bytes = bytes.clone(),
+                _ => return Err(Malformed("a version without its value")),
+            }
+        }
+        is_shared = stored.is_history() && fields.flag()?;
+        deltas.push((stored, delta));
     }
+    if is_shared { Err(Malformed("a version without its value")) } else { Ok(deltas) }
 }
 
 impl WriteBatch {
@@ -53,11 +87,12 @@ impl WriteBatch {
 /// | deltas | count, at least 1 without a `turn`; for each its key or subkey, and the delta |
 impl Body for WriteBatch {
     fn flags(&self) -> u8 {
-        if self.local { FLAG_LOCAL } else { 0 }
+        (u8::from(self.local) * FLAG_LOCAL) | (u8::from(self.overwrites) * FLAG_OVERWRITES)
     }
 
     fn set_flags(&mut self, flags: u8) {
         self.local = flags & FLAG_LOCAL != 0;
+        self.overwrites = flags & FLAG_OVERWRITES != 0;
     }
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -91,7 +126,7 @@ impl Body for WriteBatch {
         if deltas.is_empty() && turn.is_none() {
             return Err(Malformed("a batch without deltas"));
         }
-        Ok(WriteBatch { key, owed_to, local: false, needs, deltas, turn })
+        Ok(WriteBatch { key, owed_to, local: false, overwrites: false, needs, deltas, turn })
     }
 }
 

@@ -148,7 +148,7 @@ fn a_batch_is_read_in_place_only_as_the_decoder_reads_it() {
     let meta = Meta { context: needs.clone(), ..Meta::default() };
     let delta = Delta::put(Dot::new(actor, 2), Value { meta, bytes: "tea".into() }, needs.clone());
     let (deltas, mut body) = (vec![(subkey, delta)], Vec::new());
-    WriteBatch { key, owed_to: None, local: false, needs, deltas, turn: None }.put_body(&mut body);
+    WriteBatch::new(key, needs, deltas).put_body(&mut body);
     assert!(BatchRef::read(&body).is_some());
     let changed = |at: usize, byte| [&body[..at], &[byte], &body[at + 1..]].concat();
     let changed = (0..body.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| changed(at, byte)));

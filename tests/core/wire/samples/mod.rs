@@ -72,6 +72,10 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::ReadJournal => watches::read_journal(),
         Kind::JournalPage => watches::journal_page(),
         Kind::EndWait => watches::between_members(WaitMessage::EndWait),
+        Kind::Time => Sample {
+            spoken: Spoken::Payload(framed(Payload::Time(ringdove::wire::Time(1_700_000_000_000)))),
+            fields: Vec::new(),
+        },
         Kind::WriteBatch => write_batch(None),
         Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
         Kind::Question => pack(Message::Question(Question::Explain {

@@ -166,7 +166,7 @@ pub(super) fn write_batch(owed_to: Option<MemberNumber>) -> Sample {
         (run, Delta::delete(dot(2, 5), set(&[dot(1, 2)]))),
     ];
     let (local, needs) = (owed_to.is_some(), set(&[dot(1, 1), dot(1, 2)]));
-    let batch = WriteBatch { key: key(), owed_to, local, needs, deltas, turn: None };
+    let batch = WriteBatch { owed_to, local, ..WriteBatch::new(key(), needs, deltas) };
     let subkey = |section| {
         [
             ("length of the subkey", 1),

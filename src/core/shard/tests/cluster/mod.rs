@@ -27,6 +27,7 @@ use crate::storage::{Batch, Body, IndexOptions, MemoryDisk, MemorySync, Options,
 use crate::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
 
 pub(in crate::shard) use link::ZoneLink;
+pub(in crate::shard) use reconfiguration::keep_history;
 
 /// A small segment, so that making one costs little.
 const SEGMENT_BYTES: u32 = 16 << 10;

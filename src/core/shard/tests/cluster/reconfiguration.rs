@@ -9,9 +9,17 @@ use std::sync::Arc;
 use super::super::steps::{member, step};
 use super::Cluster;
 use crate::causality::{Actor, RetiredActors};
-use crate::ring::steps::{Report, RingChange, Verdict, apply_changes, record_restores};
-use crate::ring::{Copies, Epoch, Ring};
+use crate::ring::steps::{
+    Report, RingChange, Verdict, advance_preparation, apply_changes, record_restores,
+};
+use crate::ring::{BucketPolicy, Copies, Epoch, Policies, Ring};
 use crate::shard::Event;
+
+/// Sets the period for which the bucket of the tests keeps history.
+pub(in crate::shard) fn keep_history(policies: &mut Policies, history_ms: Option<u64>) {
+    let policy = BucketPolicy { history_ms, ..BucketPolicy::default() };
+    policies.set(&"default".parse().expect("a pattern"), Some(policy));
+}
 
 impl Cluster {
     /// Tells all running nodes that the ring is going to list an actor as retired.
@@ -97,6 +105,19 @@ impl Cluster {
             ["restores"] => {
                 let reports = Vec::from_iter(self.reports.iter().copied());
                 next = record_restores(&next, &reports).ok_or("no restore was reported")?;
+            }
+            ["history", period] => {
+                keep_history(&mut next.policies, period.parse().ok());
+                next.policies.begin_preparation(epoch);
+            }
+            ["prepare-history"] => {
+                match advance_preparation(&next, &self.reports, self.now(1).wall_ms) {
+                    Some(advanced) => next = advanced,
+                    None => {
+                        self.trace.push("the step is not done".to_owned());
+                        return Ok(());
+                    }
+                }
             }
             ["give-up", name] => next.lost.push(member(name)?),
             _ => next

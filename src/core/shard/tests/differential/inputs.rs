@@ -417,6 +417,7 @@ impl ClusterModel {
             | Payload::Peer(PeerMessage::Inspected(_)) => {}
             Payload::Wait(_) => unreachable!("the model's clients watch nothing"),
             Payload::Publish(_) => unreachable!("shards publish nothing"),
+            Payload::Time(_) => unreachable!("the model keeps no history"),
             Payload::WriteBatch(_) => unreachable!("the model's clients send no commands"),
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
             Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}

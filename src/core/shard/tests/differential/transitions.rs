@@ -301,7 +301,11 @@ impl TransitionModel {
         node.durable.iter().try_for_each(|(slot, clock)| match report.stage {
             Stage::Settled => self.check_settled(at, partition, *slot, clock),
             Stage::Dropped => check(clock.is_empty(), || format!("{clock:?} is still here")),
-            Stage::Copied | Stage::Covered | Stage::Delivered | Stage::Restored(_) => Ok(()),
+            Stage::Copied
+            | Stage::Covered
+            | Stage::Delivered
+            | Stage::Restored(_)
+            | Stage::Prepared(_) => Ok(()),
         })
     }
 

@@ -1,0 +1,298 @@
+//! The background pass that finds the keys whose history must be pruned or repaired.
+//!
+//! It scans the index in short steps, and reads no value. The first live replica of a key that needs
+//! it then runs a [`HistoryCommand::Sweep`]. The pass also does this shard's part in the
+//! [`Preparation`] of a new history, and reports it.
+//!
+//! Invariant: the backfill is reported only after a whole pass in which every value had a version.
+//! Not here: what a sweep changes (`execution::history`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Coordinator;
+use crate::causality::Entry;
+use crate::key::Key;
+use crate::ring::steps::{Report, Stage};
+use crate::ring::{
+    BucketPattern, CLOCK_SKEW_MAX_MS, Epoch, Policies, Preparation, PreparationStep, Retention,
+    Slot, Token,
+};
+use crate::shard::core::Core;
+use crate::shard::event::Effect;
+use crate::shard::expiry::has_turn;
+use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
+use crate::shard::replies::ReplyTo;
+use crate::storage::{Disk, Position, ValuePointer};
+use crate::types::{Part, Subject, Subkey, VersionName};
+use crate::wire::{Command, HistoryCommand, Level, Options};
+
+/// The most entries that one step looks at.
+const ENTRIES_PER_STEP: usize = 512;
+/// The most keys that are being swept at a time.
+const SWEEPS_IN_FLIGHT_MAX: usize = 128;
+/// The pause between two steps, and the shorter one while a policy is being applied.
+const STEP_PAUSE: Duration = Duration::from_millis(10);
+const URGENT_STEP_PAUSE: Duration = Duration::from_millis(2);
+/// The pause before the next pass, or the next look at the hints, during a preparation.
+const PREPARATION_PAUSE: Duration = Duration::from_millis(200);
+/// The pause between two passes is the shortest period divided by this, within these bounds.
+const PASSES_PER_PERIOD: u64 = 16;
+const PASS_PAUSE_MIN: Duration = Duration::from_secs(1);
+const PASS_PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
+
+/// What the history of a key needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// A version or a marker is missing.
+    Repair,
+    /// Versions may have outlived their period.
+    Pruning,
+}
+
+/// The state of the pass.
+#[derive(Debug, Default)]
+pub(super) struct HistoryPass {
+    /// The policies under which the current or the last pass began.
+    retentions: Vec<(BucketPattern, Retention)>,
+    preparation: Option<Preparation>,
+    /// The slot, and the last entry that was looked at there; `None` between two passes.
+    cursor: Option<(Slot, Option<Position>)>,
+    next_step: Duration,
+    /// Whether this pass is the first under its policies.
+    is_first: bool,
+    /// Whether this pass has met anything that holds back the report of the backfill.
+    needs_repair: bool,
+    /// Whether this pass has left anything that it should have pruned.
+    has_left_work: bool,
+    /// The step of a preparation that was reported last.
+    reported: Option<Epoch>,
+    /// The keys that are being swept, each with whether this is its first sweep in the pass.
+    in_flight: BTreeMap<Token, (Key, bool)>,
+    /// The keys whose first sweep has changed something. Their markers can go only in a second one.
+    repeated: Vec<(Token, Key)>,
+}
+
+impl HistoryPass {
+    fn is_current(&self, policies: &Policies) -> bool {
+        self.retentions == policies.retentions() && self.preparation == policies.preparation()
+    }
+
+    /// When the next step is due, if there is any work.
+    pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
+        let policies = &core.view.as_ref()?.ring.policies;
+        // The end of a sweep makes room for the next.
+        let has_room =
+            self.in_flight.len() < SWEEPS_IN_FLIGHT_MAX && core.store.poisoned().is_none();
+        if !has_room || !policies.has_history() && core.store.version_bytes() == 0 {
+            return None;
+        }
+        let is_due = !self.is_current(policies) || !self.repeated.is_empty();
+        Some(if is_due { core.now.elapsed } else { self.next_step })
+    }
+
+    /// Notes that the sweep of a key has ended, whatever its outcome.
+    pub(super) fn on_finished(&mut self, token: Token, has_written: bool) {
+        if let Some((key, true)) = self.in_flight.remove(&token).filter(|_| has_written) {
+            self.repeated.push((token, key));
+        }
+    }
+
+    /// The step of the preparation that this shard has yet to report.
+    fn open_step(&self) -> Option<Preparation> {
+        self.preparation.filter(|it| self.reported != Some(it.epoch))
+    }
+
+    fn pause_between_passes(&self) -> Duration {
+        if self.open_step().is_some() {
+            return PREPARATION_PAUSE;
+        }
+        let periods = self.retentions.iter().map(|(_, it)| it.period_ms).filter(|ms| *ms > 0);
+        let pause = Duration::from_millis(periods.min().unwrap_or(0) / PASSES_PER_PERIOD);
+        // A change of the policy may be meant to free space, so it must not wait for hours.
+        let most =
+            if self.is_first && self.has_left_work { 60 * PASS_PAUSE_MIN } else { PASS_PAUSE_MAX };
+        pause.clamp(PASS_PAUSE_MIN, most)
+    }
+}
+
+impl<D: Disk> Coordinator<'_, D> {
+    /// Takes the next step of the pass, if one is due.
+    pub(in crate::shard) fn sweep_history(&mut self) {
+        let now = self.core.now.elapsed;
+        if self.state.history.next_deadline(self.core).is_none_or(|due| due > now) {
+            return;
+        }
+        for (token, key) in std::mem::take(&mut self.state.history.repeated) {
+            self.begin_history_sweep((token, key), false);
+        }
+        let policies = &self.core.view.as_ref().expect("it has a deadline").ring.policies;
+        let pass = &mut self.state.history;
+        if !pass.is_current(policies) {
+            pass.retentions = policies.retentions().to_vec();
+            pass.preparation = policies.preparation();
+            pass.cursor = None;
+            pass.is_first = true;
+        } else if pass.next_step > now {
+            return;
+        }
+        if let Some(preparation) =
+            pass.open_step().filter(|it| it.step == PreparationStep::Announce)
+        {
+            let keeps_history = |key: &Key| {
+                !key.is_history() && self.core.retention(key.owner().as_bytes()).is_some()
+            };
+            if !self.core.store.hints().any(|(_, hint)| keeps_history(&hint.key)) {
+                self.report_step(preparation);
+            }
+        }
+        let pass = &mut self.state.history;
+        let cursor = pass.cursor.take().unwrap_or_else(|| {
+            pass.needs_repair = false;
+            pass.has_left_work = false;
+            (Slot::FIRST, None)
+        });
+        let cursor = self.scan_histories(cursor);
+        let pass = &mut self.state.history;
+        let backfill = pass.open_step().filter(|it| it.step == PreparationStep::Backfill);
+        // A replica that is catching up may yet get values without versions.
+        pass.needs_repair |=
+            self.core.is_recovering() || !self.core.transitions.incoming.is_empty();
+        if let Some(preparation) = backfill.filter(|_| cursor.is_none() && !pass.needs_repair) {
+            self.report_step(preparation);
+        }
+        let pass = &mut self.state.history;
+        pass.next_step = now
+            + match cursor {
+                Some(_) if pass.is_first || pass.open_step().is_some() => URGENT_STEP_PAUSE,
+                Some(_) => STEP_PAUSE,
+                None => pass.pause_between_passes(),
+            };
+        pass.is_first &= cursor.is_some() || pass.has_left_work;
+        pass.cursor = cursor;
+    }
+
+    fn report_step(&mut self, preparation: Preparation) {
+        self.state.history.reported = Some(preparation.epoch);
+        let stage = Stage::Prepared(preparation.epoch);
+        let report = Report { first: Slot::FIRST, since: Epoch(0), by: self.core.me(), stage };
+        self.core.effects.push(Effect::Report(report));
+    }
+
+    /// Looks at the next entries. Returns where the pass goes on, or `None` at its end.
+    fn scan_histories(
+        &mut self,
+        (mut slot, mut after): (Slot, Option<Position>),
+    ) -> Option<(Slot, Option<Position>)> {
+        let is_backfill =
+            self.state.history.open_step().is_some_and(|it| it.step == PreparationStep::Backfill);
+        let mut left = ENTRIES_PER_STEP.min(8 * self.core.config.members_per_step);
+        while left > 0 && self.state.history.in_flight.len() < SWEEPS_IN_FLIGHT_MAX {
+            let occupied = self.core.store.occupied_from(slot).next()?;
+            if occupied != slot {
+                slot = occupied;
+                after = None;
+            }
+            let is_mine = has_turn(self.core, self.core.now.wall_ms, slot.first_token());
+            let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(slot));
+            let mut need = None;
+            let mut has_ended = true;
+            if is_mine || is_backfill && is_replica {
+                if self.core.store.defers_scan(slot, after.as_ref()) {
+                    break;
+                }
+                for (at, entry) in self.core.store.walk(slot, after.as_ref()) {
+                    need = self
+                        .need_of((&at, &entry), after.as_ref())
+                        .map(|need| (need, at.0, at.1.owner()));
+                    after = Some(at);
+                    left -= 1;
+                    if left == 0 || need.is_some() {
+                        has_ended = false;
+                        break;
+                    }
+                }
+            }
+            if let Some((need, token, key)) = need {
+                let may_prune = self.reaches_all(slot);
+                self.state.history.needs_repair |= need == Need::Repair;
+                self.state.history.has_left_work = true;
+                if is_mine && (may_prune || need == Need::Repair) {
+                    self.begin_history_sweep((token, key), true);
+                    // The sweep deals with the whole key.
+                    after = Some((token, Key::unchecked(Bytes::from_static(&[u8::MAX]))));
+                }
+            }
+            if has_ended {
+                slot = Slot::new(slot.number() + 1)?;
+                after = None;
+                left = left.saturating_sub(1);
+            }
+        }
+        Some((slot, after))
+    }
+
+    /// What an entry shows about the history of its key. `previous` is the entry before it.
+    fn need_of(
+        &self,
+        ((token, stored), entry): (&Position, &Entry<ValuePointer>),
+        previous: Option<&Position>,
+    ) -> Option<Need> {
+        if Subkey::is_marks(stored) {
+            return None;
+        }
+        let key = stored.owner();
+        let retention = self.core.retention(key.as_bytes());
+        let Some(name) = VersionName::of(stored) else {
+            let history = retention.map(|_| key.history())?;
+            let subject = Subject::of(stored);
+            let values = entry.dots().map(|dot| (subject.clone(), dot));
+            let renewals = entry.renewals().all().iter();
+            let mut writes =
+                values.chain(renewals.map(|(dot, it)| (Subject::renewals_of(it.value), *dot)));
+            let has_version =
+                |(subject, dot)| self.core.has_version((*token, &history), &subject, dot);
+            return (!writes.all(has_version)).then_some(Need::Repair);
+        };
+        if entry.values().is_empty() {
+            return None;
+        }
+        let Some(retention) = retention else { return Some(Need::Pruning) };
+        let horizon = self
+            .core
+            .now
+            .wall_ms
+            .saturating_sub(retention.period_ms.saturating_add(CLOCK_SKEW_MAX_MS));
+        let newer = previous
+            .filter(|(other, it)| other == token && it.parts() == stored.parts())
+            .and_then(|(_, it)| VersionName::of(it));
+        let newer = newer.filter(|it| it.subject == name.subject);
+        let is_live = || self.core.is_live((*token, &key), &name);
+        let is_value = !name.is_marker && name.subject.part != Part::Renewals;
+        if newer.is_none() && is_value {
+            // No later write has a version, so this value should still be there.
+            let has_gone = self.core.store.clock(token.slot()).contains(name.dot) && !is_live();
+            return has_gone.then_some(Need::Repair);
+        }
+        // The newest value from before the horizon is the one that a read there shows.
+        let is_needed = is_value && newer.is_some_and(|it| it.stamp > horizon);
+        (name.stamp <= horizon && !is_needed && !is_live()).then_some(Need::Pruning)
+    }
+
+    fn begin_history_sweep(&mut self, (token, key): Position, is_first: bool) {
+        if self.state.history.in_flight.contains_key(&token) {
+            return;
+        }
+        self.state.history.in_flight.insert(token, (key.clone(), is_first));
+        let level = if self.reaches_all(token.slot()) { Level::All } else { Level::Quorum };
+        let deadline = self.core.now.elapsed + self.core.config.timeout_default;
+        let to = (ReplyTo::HistorySweep, ReplyForm::Sweep(Vec::new()));
+        let commands = vec![Command::History(HistoryCommand::Sweep)];
+        let mut request =
+            TypedRequest::reading(to, key, commands, (level, Options::NONE), deadline);
+        request.terms.write = Some((Level::Quorum, true));
+        self.begin_typed(request, None);
+    }
+}

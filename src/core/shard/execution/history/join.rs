@@ -1,0 +1,159 @@
+//! Reads the versions of a key, and joins those of one subject by their contexts.
+//!
+//! A join goes from the newest version to the oldest. Contexts are causally closed, so a version
+//! that a newer one covers has nothing to add, and is not read from the disk.
+
+use bytes::Bytes;
+
+use crate::causality::{Dot, DotSet, Entry, Value};
+use crate::key::Key;
+use crate::ring::Retention;
+use crate::rules::{Rule, holds};
+use crate::shard::execution::{Execution, Stop};
+use crate::storage::{Disk, ValuePointer};
+use crate::types::{Subject, VersionName};
+use crate::wire::HistoryError;
+
+/// The most rows that are taken from the index at a time.
+const ROWS_MAX: usize = 256;
+
+/// A version in the index.
+#[derive(Debug, Clone)]
+pub(super) struct Row {
+    pub(super) name: VersionName,
+    pub(super) key: Key,
+    /// It has several equal values if the write was repeated, and none if the version is deleted.
+    pub(super) entry: Entry<ValuePointer>,
+}
+
+/// The versions of one subject that were read.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ReadVersions {
+    pub(super) all: Vec<(VersionName, Value)>,
+    /// The union of their contexts.
+    pub(super) covered: DotSet,
+}
+
+impl ReadVersions {
+    pub(super) fn add(&mut self, name: VersionName, value: Value) {
+        self.covered.union(&value.meta.context);
+        self.all.push((name, value));
+    }
+
+    /// Whether another of the versions that `count` covers this one. The second write of an overwrite
+    /// covers its own dot, which means nothing.
+    pub(super) fn is_replaced(&self, dot: Dot, count: impl Fn(&VersionName) -> bool) -> bool {
+        self.all
+            .iter()
+            .any(|(name, it)| name.dot != dot && count(name) && it.meta.context.contains(dot))
+    }
+
+    /// The values that no write has replaced, by ascending dot.
+    pub(super) fn survivors(&self) -> Vec<(Dot, Value)> {
+        let values = self
+            .all
+            .iter()
+            .filter(|(name, _)| !name.is_marker && !self.is_replaced(name.dot, |_| true));
+        let mut values = Vec::from_iter(values.map(|(name, value)| (name.dot, value.clone())));
+        if !holds(Rule::PastByContexts) {
+            values.truncate(1);
+        }
+        values.sort_by_key(|(dot, _)| *dot);
+        values.dedup_by_key(|(dot, _)| *dot);
+        values
+    }
+}
+
+/// A join in progress.
+#[derive(Debug, Clone)]
+pub(in crate::shard::execution) struct Join {
+    pub(super) subject: Subject,
+    history: Key,
+    /// The position of the next version.
+    next: Key,
+    pub(super) read: ReadVersions,
+    bytes: u64,
+}
+
+impl Join {
+    /// The join of a subject's versions up to a time.
+    pub(super) fn new(history: &Key, subject: Subject, at: u64) -> Self {
+        let next = subject.position(history, at);
+        Join { subject, history: history.clone(), next, read: ReadVersions::default(), bytes: 0 }
+    }
+}
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn retention(&self) -> Result<Retention, HistoryError> {
+        self.core.retention(self.key.as_bytes()).ok_or(HistoryError::NotKept)
+    }
+
+    fn rows_from<'s>(&'s self, from: &Key) -> impl Iterator<Item = Row> + use<'s, D> {
+        self.core.store.subkeys(self.token, from).map(|(key, entry)| Row {
+            name: VersionName::of(&key).expect("a history has only versions"),
+            key: key.into_owned(),
+            entry,
+        })
+    }
+
+    /// The first version from a position on, whatever its subject.
+    pub(super) fn first_row(&self, from: &Key) -> Option<Row> {
+        self.rows_from(from).next()
+    }
+
+    /// When the history was last purged, unless that is so long ago that the marker is pruned.
+    pub(super) fn purged_at(&self, history: &Key) -> Option<u64> {
+        let rows = self.rows_from(&Subject::PURGES.position(history, u64::MAX));
+        let mut markers = rows.take_while(|row| row.name.subject == Subject::PURGES);
+        markers.find(|row| !row.entry.values().is_empty()).map(|row| row.name.stamp)
+    }
+
+    /// The next versions of a subject from a position on. There are none only at its end.
+    pub(super) fn rows_of(&self, subject: &Subject, from: &Key) -> Vec<Row> {
+        let rows = self.rows_from(from).take_while(|row| row.name.subject == *subject);
+        rows.take(self.steps.clamp(1, ROWS_MAX)).collect()
+    }
+
+    /// The value of a version, unless that is deleted.
+    pub(super) fn read_version(&mut self, row: &Row) -> Result<Option<Value>, Stop> {
+        let first = row.entry.dots().next();
+        let mut values = self.read(&row.key, &row.entry, |_, dot| Some(dot) == first)?;
+        Ok(values.pop().map(|(_, value)| value))
+    }
+
+    /// Like [`Execution::read_version`], without the bytes.
+    pub(super) fn read_metadata(&mut self, row: &Row) -> Result<Option<Value>, Stop> {
+        Ok(self.read_version(row)?.map(|value| Value { bytes: Bytes::new(), ..value }))
+    }
+
+    /// Continues a join to its end, with the versions of those writes that `count`.
+    pub(super) fn finish_join(
+        &mut self,
+        join: &mut Join,
+        count: impl Fn(Dot) -> bool,
+    ) -> Result<(), Stop> {
+        loop {
+            let rows = self.rows_of(&join.subject, &join.next);
+            if rows.is_empty() {
+                return Ok(());
+            }
+            for row in rows {
+                self.step(0)?;
+                if count(row.name.dot)
+                    && !join.read.covered.contains(row.name.dot)
+                    && let Some(value) = self.read_version(&row)?
+                {
+                    join.bytes += value.bytes.len() as u64;
+                    // A single value may have any size.
+                    if join.bytes > self.core.config.frame_values_max
+                        && join.bytes > value.bytes.len() as u64
+                    {
+                        return Err(HistoryError::TooLarge.into());
+                    }
+                    join.read.add(row.name.clone(), value);
+                }
+                join.next = row.name.successor(&join.history);
+            }
+        }
+    }
+}

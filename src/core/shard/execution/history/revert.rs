@@ -1,0 +1,206 @@
+//! Writes the state that a key had at a time again, as new writes.
+//!
+//! A first walk compares each cell with its past and decides. A second one writes the cells that
+//! differ. Members that are as they were are not written.
+//!
+//! Invariant: a revert replaces only values that it has seen, and none that was written after its
+//! `until`. So a concurrent write survives, and a repeated revert finishes an interrupted one.
+
+use super::past::{Header, PastCell, Shown, Walk};
+use crate::causality::Meta;
+use crate::key::Key;
+use crate::rules::{Rule, holds};
+use crate::shard::execution::{Execution, Stop};
+use crate::storage::Disk;
+use crate::types::{Amount, DataType, Precedence, Subkey, TtlRecords, encode_member};
+use crate::wire::{RevertOutcome, Reverted, StoredLease};
+
+/// A revert in progress.
+#[derive(Debug, Clone)]
+pub(in crate::shard::execution) struct Reverting {
+    walk: Walk,
+    /// The second walk, until the first has ended. A dry run has none.
+    writing_walk: Option<Walk>,
+    is_writing: bool,
+    until: u64,
+    /// The cell that is being compared.
+    cell: Option<PastCell>,
+    /// The key's present header, from when the walk has passed it.
+    header: Option<Header>,
+    /// Whether the key's TTL record is not the one that it had, and so is deleted in the end.
+    drops_ttl_record: bool,
+    found: Findings,
+}
+
+/// What the comparison has found so far.
+#[derive(Debug, Clone, Copy, Default)]
+struct Findings {
+    differs: bool,
+    /// Whether the key is to have anything.
+    remains: bool,
+    has_expired: bool,
+    is_changed_later: bool,
+    is_lease: bool,
+}
+
+impl Findings {
+    fn outcome(self) -> RevertOutcome {
+        match self {
+            Findings { differs: false, .. } => RevertOutcome::Unchanged,
+            Findings { is_lease: true, .. } if holds(Rule::RevertSkipsLeases) => {
+                RevertOutcome::Lease
+            }
+            Findings { is_changed_later: true, .. } => RevertOutcome::ChangedLater,
+            Findings { remains: true, .. } => RevertOutcome::Restored,
+            Findings { .. } => RevertOutcome::Deleted,
+        }
+    }
+}
+
+impl Reverting {
+    pub(super) fn new(history: Key, to: u64, until: u64, dry_run: bool) -> Self {
+        let until = if holds(Rule::RevertSpares) { until } else { u64::MAX };
+        let walk = Walk::new(history, to, until);
+        Reverting {
+            writing_walk: (!dry_run).then(|| walk.clone()),
+            walk,
+            is_writing: false,
+            until,
+            cell: None,
+            header: None,
+            drops_ttl_record: false,
+            found: Findings::default(),
+        }
+    }
+}
+
+impl Shown {
+    /// Removes what has expired by now. Returns whether there was anything.
+    fn drop_expired(&mut self, now_ms: u64) -> bool {
+        let is_past = |deadline: Option<u64>| deadline.is_some_and(|at| at <= now_ms);
+        let count = self.values.len();
+        self.values.retain(|(_, value)| !is_past(value.meta.expires_at()));
+        self.content.take_if(|(_, deadline)| is_past(*deadline)).is_some()
+            || self.values.len() < count
+    }
+
+    /// Whether a client would see the same in both, whoever has written it.
+    fn is_like(&self, other: &Shown) -> bool {
+        let sorted = |shown: &Shown| {
+            let values =
+                shown.values.iter().map(|(_, it)| (it.bytes.clone(), it.meta.expires_at()));
+            let mut values = Vec::from_iter(values);
+            values.sort_unstable();
+            values
+        };
+        self.content == other.content && sorted(self) == sorted(other)
+    }
+
+    fn is_lease(&self) -> bool {
+        self.values.iter().any(|(_, value)| StoredLease::decode(&value.bytes).is_some())
+    }
+}
+
+impl<D: Disk> Execution<'_, D> {
+    pub(super) fn revert(&mut self, reverting: &mut Reverting) -> Result<Reverted, Stop> {
+        self.revert_cells(reverting)?;
+        let writes =
+            matches!(reverting.found.outcome(), RevertOutcome::Restored | RevertOutcome::Deleted);
+        if let Some(walk) = reverting.writing_walk.take().filter(|_| writes) {
+            reverting.walk = walk;
+            reverting.header = None;
+            reverting.is_writing = true;
+            self.revert_cells(reverting)?;
+        }
+        if reverting.is_writing && !reverting.found.is_changed_later {
+            let record = Subkey::ttl_record().key(self.key);
+            match reverting.drops_ttl_record {
+                true => self.delete_entry(&record, &self.entry(&record)),
+                false => self.delete_unused_ttl_records(false)?,
+            }
+        }
+        Ok(Reverted {
+            outcome: reverting.found.outcome(),
+            has_expired: reverting.found.has_expired,
+        })
+    }
+
+    /// Compares the remaining cells of the walk with their past, and in the second walk writes them.
+    fn revert_cells(&mut self, reverting: &mut Reverting) -> Result<(), Stop> {
+        loop {
+            if reverting.cell.is_none() {
+                reverting.cell = self.next_past_cell(&mut reverting.walk)?;
+            }
+            let Some(past) = &mut reverting.cell else { return Ok(()) };
+            reverting.found.has_expired |= past.shown.drop_expired(self.core.now.wall_ms);
+            let values = past.shown.values.iter().map(|(_, it)| it.bytes.len());
+            self.step(values.chain(past.shown.content.iter().map(|it| it.0.size())).sum())?;
+            if past.data_type == DataType::String {
+                let mut header =
+                    Header { plain: self.shown_values()?, records: self.ttl_records()? };
+                reverting.drops_ttl_record =
+                    header.records.longest() != reverting.walk.header.records.longest();
+                // Once the record is gone, each member has the deadline that it carries.
+                if reverting.is_writing && reverting.drops_ttl_record {
+                    header.records = TtlRecords::default();
+                }
+                reverting.header = Some(header);
+            }
+            let cell = self.cell(past.data_type, &past.member)?;
+            // A value may have arrived without its version.
+            let is_later =
+                |meta: &Meta| meta.stamp > reverting.until && meta.writer != self.request.writer;
+            let increments = cell.runs.iter().filter_map(|run| Some(&run.latest.as_ref()?.1));
+            let mut metas = cell.values.iter().map(|(_, value)| &value.meta).chain(increments);
+            let is_changed_later = past.is_changed_later || metas.any(is_later);
+            let header = reverting.header.as_ref().expect("the string comes first");
+            let is_stored = cell.is_live();
+            let present = header.show(cell, self.core.store.retired(), self.now_ms);
+            let is_wanted = !past.shown.values.is_empty() || past.shown.content.is_some();
+            // A member that only the TTL record keeps alive would come back with the next one.
+            let differs =
+                !present.is_like(&past.shown) || reverting.is_writing && is_stored && !is_wanted;
+            let found = &mut reverting.found;
+            found.differs |= differs;
+            found.remains |= is_wanted;
+            found.is_lease |= past.shown.is_lease() || present.is_lease();
+            found.is_changed_later |= is_changed_later;
+            if reverting.is_writing && differs && !is_changed_later {
+                self.write_past(past)?;
+            }
+            reverting.cell = None;
+        }
+    }
+
+    /// Replaces all that a cell has by what it had.
+    fn write_past(
+        &mut self,
+        PastCell { data_type, member, shown, .. }: &PastCell,
+    ) -> Result<(), Stop> {
+        let stored = self.stored_cell(*data_type, member);
+        self.reset_runs(&stored)?;
+        let content = shown.content.iter().map(|(content, deadline)| match data_type {
+            DataType::String => (content.clone().into_bytes(), *deadline),
+            _ => (encode_member(content, Precedence::Newest), *deadline),
+        });
+        let values = shown.values.iter().map(|(_, it)| (it.bytes.clone(), it.meta.expires_at()));
+        let written = Vec::from_iter(values.chain(content));
+        if written.is_empty() {
+            self.delete_entry(&stored.key, &stored.entry);
+        }
+        // With one context for all, siblings stay siblings.
+        let context = self.context_of(&stored.key, &stored.entry);
+        for (bytes, deadline) in written {
+            self.write(stored.key.clone(), bytes, deadline, context.clone());
+        }
+        // A counter gets its sum as a value, because two reverts that miss each other would both add it.
+        if let Some((_, deadline)) =
+            shown.content.as_ref().filter(|_| *data_type == DataType::String)
+        {
+            let stored = self.stored_cell(*data_type, member);
+            let mut cell = self.read_cell(*data_type, &stored)?;
+            self.add(&mut cell, (member, &stored), Amount::ZERO, *deadline);
+        }
+        Ok(())
+    }
+}
