@@ -137,6 +137,20 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ResetHidesRows, "the_rows_of_a_slot_that_was_reset_stay_hidden"),
     (Rule::NamesHaveNoSlot, "the_names_outlast_a_reset_of_the_first_slot"),
     (Rule::OldKeysNamed, "keys_from_before_the_files_get_their_names"),
+    (Rule::HybridClock, "a_write_is_not_dated_before_one_that_it_replaces"),
+    (Rule::ClockBound, "a_clock_that_is_far_ahead_is_not_followed"),
+    (Rule::DeleteMarkers, "the_past_has_a_value_until_its_delete"),
+    (Rule::PastByContexts, "the_past_has_the_siblings_of_its_time"),
+    (Rule::SnapshotWaits, "a_time_is_read_when_every_clock_has_passed_it"),
+    (Rule::PruneFromReplacement, "an_old_value_is_kept_for_a_period_from_its_replacement"),
+    (Rule::PruneStable, "a_version_stays_while_a_replica_lacks_its_replacement"),
+    (Rule::PruneByNewestRing, "a_node_with_an_old_ring_prunes_nothing"),
+    (Rule::MarkerLast, "a_delete_marker_is_pruned_after_its_value"),
+    (Rule::MarkerWaits, "a_delete_marker_waits_for_a_write_in_a_hint"),
+    (Rule::AdoptValues, "a_new_history_has_the_values_from_before_it"),
+    (Rule::CloseValues, "a_value_that_has_gone_without_a_marker_gets_one"),
+    (Rule::RevertSpares, "a_revert_spares_a_later_write"),
+    (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
@@ -276,6 +290,24 @@ pub(crate) const INDEX: &[Rule] = &[
     Rule::OldKeysNamed,
 ];
 
+/// The rules of history.
+const HISTORY: &[Rule] = &[
+    Rule::HybridClock,
+    Rule::ClockBound,
+    Rule::DeleteMarkers,
+    Rule::PastByContexts,
+    Rule::SnapshotWaits,
+    Rule::PruneFromReplacement,
+    Rule::PruneStable,
+    Rule::PruneByNewestRing,
+    Rule::MarkerLast,
+    Rule::MarkerWaits,
+    Rule::AdoptValues,
+    Rule::CloseValues,
+    Rule::RevertSpares,
+    Rule::RevertSkipsLeases,
+];
+
 /// The rules of watches and of the feed.
 const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
 
@@ -360,6 +392,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if ALL_FEATURES.contains(&rule) || rule == Rule::NamesEndTogether => Profile::All,
         _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if WATCHES.contains(&rule) => Profile::Watches,
+        _ if HISTORY.contains(&rule) => Profile::History,
         _ if ZONES.contains(&rule) => Profile::Zones,
         _ if SITES.contains(&rule) => Profile::Sites,
         0 => Profile::Still,

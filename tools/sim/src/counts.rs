@@ -180,6 +180,12 @@ counts! {
     unknown_calls "unknown calls",
     /// Routed calls of a run without faults that were put in a serial order.
     exact_calls "routed calls in order",
+    /// Reads of the past that were compared with the calls.
+    snapshots "snapshots checked",
+    /// Those of them that were made during the faults.
+    early_snapshots "of these during faults",
+    /// Keys whose content a revert has changed.
+    reverts "keys reverted",
     /// Serial calls that were put in a linear order.
     ordered_calls "serial calls in order",
     /// Those of them in runs in which a disk has lost data.

@@ -48,6 +48,8 @@ pub(crate) enum SimEvent {
     Lease { holder: usize },
     /// The listing client asks for a page, if this is still its turn.
     List { turn: u64 },
+    /// The client that reads the past begins a snapshot.
+    Snapshot,
     /// A shard's deadline has come.
     Tick { node: usize, start: u64, shard: usize },
     /// A driver ends its round and appends what its shard has staged.
@@ -132,6 +134,7 @@ impl SimEvent {
             | SimEvent::Lease { .. }
             | SimEvent::Follow { .. }
             | SimEvent::List { .. }
+            | SimEvent::Snapshot
             | SimEvent::ShortPause { .. }
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound

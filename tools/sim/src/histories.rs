@@ -145,6 +145,16 @@ fn routed_commands_are_exact_without_faults_and_keep_every_promise_with_them() {
 }
 
 #[test]
+fn snapshots_show_what_a_read_at_their_time_could_have_shown() {
+    let counts = clean(0..600, profile(Profile::History)).counts;
+    let done = [counts.snapshots, counts.early_snapshots, counts.reverts];
+    assert!(
+        done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} snapshots, early ones, reverts"
+    );
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

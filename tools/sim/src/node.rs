@@ -13,7 +13,7 @@ use std::time::Duration;
 use ringdove::causality::{Actor, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
-use ringdove::shard::{Now, Shard, ShardConfig};
+use ringdove::shard::{HybridClock, Now, Shard, ShardConfig};
 use ringdove::storage::{
     LogEnd, MemoryDisk, MemorySync, NonceChoice, Options, PreviousRun, ReadResult, Store,
     StoreError, SyncJob, ValuePointer,
@@ -279,6 +279,7 @@ impl Node {
             NonceChoice::after(last, self.restore_file.as_ref(), &ends, || start.drawn);
         self.last_actor_nonce = Some(actor_nonce.actor_nonce());
         let mut running = Vec::new();
+        let clock = HybridClock::default();
         for (index, store) in stores.into_iter().enumerate() {
             let config = ShardConfig {
                 shard: index as u16,
@@ -287,8 +288,10 @@ impl Node {
                 seed: start.seed.wrapping_add(index as u64),
                 ..start.config.clone()
             };
+            let mut shard = Shard::new(store, config);
+            shard.share_clock(clock.clone());
             running.push(Running {
-                shard: Shard::new(store, config),
+                shard,
                 tick_at: None,
                 flush_due: false,
                 unsynced: None,

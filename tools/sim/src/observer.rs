@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
-use ringdove::types::{Subkey, TtlRecord};
+use ringdove::types::{Subkey, TtlRecord, VersionName};
 use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
 
 use crate::calls::TypedKey;
 use crate::checkers::Violation;
+use crate::checkers::snapshots::SeenVersion;
 use crate::counts::Counts;
 use crate::history::{History, OpId, RunKey};
 use crate::renewals::Observed;
@@ -46,6 +47,8 @@ pub(crate) struct Observer {
     pub(crate) overwrite_contexts: Vec<OverwriteContext>,
     /// The renewals that were minted.
     pub(crate) renewals: Observed,
+    /// The versions that were written.
+    pub(crate) versions: Vec<SeenVersion>,
     /// The keys that take commands. Their values name no operation.
     typed_keys: Vec<Key>,
     /// The violations found so far.
@@ -103,10 +106,19 @@ impl Observer {
         dot: Dot,
         value: &Value,
     ) {
+        let version = VersionName::of(key);
+        if let Some(name) = version.clone().filter(|_| !self.events.contains_key(&(slot, dot))) {
+            self.versions.push(SeenVersion {
+                key: key.clone(),
+                name,
+                context: value.meta.context.clone(),
+            });
+        }
         let mut bytes = Vec::new();
         value.encode(&mut bytes);
         self.event(slot, dot, Event::Value { key: key.clone(), crc: crc32c::crc32c(&bytes) });
         match history.by_operation(value.meta.operation) {
+            _ if version.is_some() => {}
             None if *key == Subkey::marks_of(slot) => {}
             None if self.is_typed(key) => {}
             // The ended renewal of a plain value is kept for a while.

@@ -24,7 +24,7 @@ use crate::calls::TypedKey;
 use crate::history::RunKey;
 use crate::mix::{KEYS_PER_SLOT_MAX, Mix, Workload};
 use crate::network::Network;
-use crate::node::Node;
+use crate::node::{Node, WALL_START_MS};
 use crate::nodes::Nodes;
 use crate::random::SimRng;
 
@@ -124,7 +124,19 @@ pub(crate) fn ring(mix: &Mix) -> Ring {
         }
         ring.policies.set(&all_buckets(), sites.policy);
     }
+    if let Some(history) = mix.history {
+        keep_history(&mut ring, Some(history.period_ms));
+        // The cluster is empty, so there is nothing to prepare.
+        ring.policies.end_preparation(WALL_START_MS as u64);
+    }
     ring
+}
+
+/// Sets the period for which all buckets keep history, and leaves the rest of their policy.
+pub(crate) fn keep_history(ring: &mut Ring, period_ms: Option<u64>) {
+    let mut policy = ring.policies.of(DEFAULT_BUCKET).copied().unwrap_or_default();
+    policy.history_ms = period_ms;
+    ring.policies.set(&all_buckets(), Some(policy));
 }
 
 /// The pattern of the only policy that a run has.

@@ -125,6 +125,7 @@ impl Brief for Payload {
             }
             Payload::Wait(message) => format!("{message:?}"),
             Payload::Publish(_) => unreachable!("shards publish nothing"),
+            Payload::Time(time) => format!("time {}", time.0),
             Payload::WriteBatch(batch) => {
                 let deltas =
                     batch.deltas.iter().map(|(key, it)| format!("{} {}", subkey(key), delta(it)));

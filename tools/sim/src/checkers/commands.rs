@@ -26,7 +26,7 @@ use crate::history::Outcome;
 use crate::mix::CommandMix;
 
 /// Wall clocks count whole milliseconds.
-const TICK: Duration = Duration::from_millis(1);
+pub(super) const TICK: Duration = Duration::from_millis(1);
 
 /// The circumstances of a run that its promises depend on.
 #[derive(Debug, Clone, Copy)]
@@ -63,18 +63,32 @@ pub(super) fn check_read(
     run: Circumstances<'_>,
     counts: &mut Counts,
 ) -> Result<(), Violation> {
-    let all = history.all.iter().filter(|call| call.key == read.key);
-    let calls = all.clone().filter(|call| !call.is_refused()).collect();
-    let of_key = OfKey { run, history, key: &history.keys[read.key], calls };
-    all.filter(|call| call.id != read.id)
-        .try_for_each(|added| of_key.check_pair(added, read, counts))
+    let of_key = OfKey::new(history, read.key, run);
+    let mut others = history.all.iter().filter(|call| call.key == read.key && call.id != read.id);
+    others.try_for_each(|added| of_key.check_pair(added, read, counts))
+}
+
+/// Checks what a read shows or lacks of one addition.
+pub(super) fn check_addition(
+    history: &Calls,
+    added: &Call,
+    read: &Call,
+    run: Circumstances<'_>,
+    counts: &mut Counts,
+) -> Result<(), Violation> {
+    OfKey::new(history, read.key, run).check_pair(added, read, counts)
 }
 
 fn is_increment(call: &Call) -> bool {
     matches!(call.deed, Deed::Increment { .. })
 }
 
-impl OfKey<'_> {
+impl<'a> OfKey<'a> {
+    fn new(history: &'a Calls, key: usize, run: Circumstances<'a>) -> Self {
+        let calls = history.all.iter().filter(|call| call.key == key && !call.is_refused());
+        OfKey { run, history, key: &history.keys[key], calls: calls.collect() }
+    }
+
     fn check_pair(&self, added: &Call, read: &Call, counts: &mut Counts) -> Result<(), Violation> {
         let cell = match added.deed {
             // Nothing shows whether it counts.

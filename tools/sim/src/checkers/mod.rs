@@ -49,6 +49,7 @@ mod residue;
 mod resurrection;
 pub(crate) mod serial;
 mod session;
+pub(crate) mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

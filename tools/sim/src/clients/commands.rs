@@ -319,7 +319,7 @@ fn as_from_redis(cluster: &Cluster, mut request: Request, id: usize) -> Request 
 }
 
 /// The name of a cell's member.
-pub(super) fn member(key: &TypedKey, cell: usize) -> Bytes {
+pub(crate) fn member(key: &TypedKey, cell: usize) -> Bytes {
     if key.types[cell] == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod listings;
 mod probes;
 mod requests;
 mod results;
+pub(crate) mod snapshots;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

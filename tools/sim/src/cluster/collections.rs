@@ -2,13 +2,15 @@
 //!
 //! Not here: when they are examined (`world::collections`).
 
+use std::collections::BTreeSet;
+
 use ringdove::causality::{Actor, Dot, Entry};
 use ringdove::key::Key;
 use ringdove::ring::Token;
 use ringdove::shard::Shard;
 use ringdove::storage::Position;
 use ringdove::storage::{MemoryDisk, ValuePointer};
-use ringdove::types::{Section, Subkey};
+use ringdove::types::{Section, Subkey, VersionName};
 
 use crate::calls::TypedKey;
 use crate::cluster::Cluster;
@@ -140,6 +142,25 @@ impl Cluster {
             let most = folded.chunk_by(Subkey::is_in_cell_of).map(<[_]>::len).max()?;
             let (name, number) = (&key.at.name, node.number);
             (most > FOLDED_RUNS_MAX).then(|| format!("{name} has {most} folded runs at n{number}"))
+        })
+    }
+
+    /// Describes a difference between the versions of a key and its live writes, if there is one.
+    /// Without a period no version may be left.
+    pub(crate) fn remains_of_history(&self) -> Option<String> {
+        self.typed_copies().find_map(|(key, node, shard)| {
+            let live = entries(shard, key).into_iter().filter(|_| self.ring.policies.has_history());
+            let live = BTreeSet::from_iter(live.flat_map(|(_, entry)| {
+                Vec::from_iter(entry.dots().chain(entry.renewals().dots()))
+            }));
+            let rows = shard.store().walk(key.at.slot, None).filter(|((_, it), entry)| {
+                it.key() == key.at.key.key() && !entry.values().is_empty()
+            });
+            let versions = Vec::from_iter(rows.filter_map(|((_, it), _)| VersionName::of(&it)));
+            let is_equal = BTreeSet::from_iter(versions.iter().map(|it| it.dot)) == live;
+            let name = &key.at.name;
+            (!is_equal)
+                .then(|| format!("n{} has {live:?} of {name}, and {versions:?}", node.number))
         })
     }
 

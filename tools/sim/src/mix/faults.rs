@@ -167,7 +167,8 @@ pub(super) fn draw_faults(
             | Profile::Serial
             | Profile::Watches
             | Profile::All
-            | Profile::Routed => older || some_more,
+            | Profile::Routed
+            | Profile::History => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),
             Profile::Crashes => !fault.of_network() && !fault.of_disks(),

@@ -8,6 +8,7 @@
 mod all;
 mod commands;
 mod faults;
+mod history;
 mod index;
 mod routed;
 mod sites;
@@ -28,6 +29,7 @@ use crate::random::SimRng;
 pub(crate) use all::ListMix;
 pub(crate) use commands::{CommandMix, KEYS_PER_SLOT_MAX};
 pub(crate) use faults::Fault;
+pub(crate) use history::HistoryMix;
 pub(crate) use index::IndexMix;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use stages::{Change, Stage, Target};
@@ -84,6 +86,8 @@ pub enum Profile {
     /// Like another profile, but commands go to their preferred replica. Every fifth history has no
     /// faults, and its writes must have a serial order.
     Routed,
+    /// Like `types`, `serial` or `all`, but the bucket keeps history, and a client reads its past.
+    History,
 }
 
 /// How the network behaves apart from splits.
@@ -135,6 +139,8 @@ pub(crate) struct Mix {
     pub(crate) watches: Option<WatchMix>,
     /// The client that lists keys, if the run has one.
     pub(crate) lists: Option<ListMix>,
+    /// The history that the bucket keeps, if any.
+    pub(crate) history: Option<HistoryMix>,
     /// The mean time between pauses that are too short for failure detection, if the run has any.
     pub(crate) short_pauses: Option<Duration>,
     /// The network during the safety phase.
@@ -179,6 +185,7 @@ impl Mix {
             Profile::Watches => return Mix::draw_with_watches(seed, nodes),
             Profile::All => return Mix::draw_with_all(seed, nodes),
             Profile::Routed => return Mix::draw_routed(seed, nodes),
+            Profile::History => return Mix::draw_with_history(seed, nodes),
             _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
@@ -216,6 +223,7 @@ impl Mix {
             commands: None,
             watches: None,
             lists: None,
+            history: None,
             short_pauses: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
@@ -304,7 +312,12 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let likely = match profile {
         Profile::Calm | Profile::Splits | Profile::Renewals => 0.0,
         Profile::Mixed | Profile::Still | Profile::Lanes => 0.3,
-        Profile::Types | Profile::Serial | Profile::Watches | Profile::All | Profile::Routed => 0.3,
+        Profile::Types
+        | Profile::Serial
+        | Profile::Watches
+        | Profile::All
+        | Profile::Routed
+        | Profile::History => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -324,9 +337,12 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         Profile::Mixed => nodes > COPIES && SimRng::new(seed, "moves or not").chance(MOVING),
         Profile::Zones => nodes > COPIES && SimRng::new(seed, "moves or not").chance(0.4),
         Profile::Still | Profile::Calm | Profile::Lanes | Profile::Splits => false,
-        Profile::Types | Profile::Serial | Profile::Watches | Profile::All | Profile::Routed => {
-            false
-        }
+        Profile::Types
+        | Profile::Serial
+        | Profile::Watches
+        | Profile::All
+        | Profile::Routed
+        | Profile::History => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -385,7 +401,8 @@ impl Conditions {
             | Profile::Serial
             | Profile::Watches
             | Profile::All
-            | Profile::Routed => rng.chance(0.6),
+            | Profile::Routed
+            | Profile::History => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

@@ -6,6 +6,7 @@
 //! Not here: the steps that follow (`planning`).
 
 use ringdove::causality::Actor;
+use ringdove::key::DEFAULT_BUCKET;
 use ringdove::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
 use ringdove::ring::{COPIES_MAX, Copies, Member, MemberNumber, Ring};
 
@@ -170,13 +171,17 @@ impl Moves {
             6 => RingChange::Rebalance,
             7 => RingChange::Pause,
             8 => RingChange::Abort,
-            _ => RingChange::Setting(match rng.chance(0.7) {
-                true => {
-                    let policy = draw_policy(rng, &ring.copies());
-                    SettingChange::SetPolicy { pattern: all_buckets(), policy }
+            _ => {
+                let mut policy = rng.chance(0.7).then(|| draw_policy(rng, &ring.copies()));
+                if let Some(retention) = ring.policies.retention(DEFAULT_BUCKET) {
+                    policy.get_or_insert_default().history_ms = Some(retention.period_ms);
                 }
-                false => SettingChange::UnsetPolicy { pattern: all_buckets() },
-            }),
+                let pattern = all_buckets();
+                RingChange::Setting(match policy {
+                    Some(policy) => SettingChange::SetPolicy { pattern, policy },
+                    None => SettingChange::UnsetPolicy { pattern },
+                })
+            }
         })
     }
 }

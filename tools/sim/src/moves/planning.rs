@@ -72,7 +72,7 @@ impl Moves {
             Stage::Settled => cluster.counts.settled += 1,
             Stage::Dropped => cluster.counts.dropped += 1,
             Stage::Delivered => cluster.counts.delivered += 1,
-            Stage::Restored(_) => unreachable!("a restore is no step"),
+            Stage::Restored(_) | Stage::Prepared(_) => unreachable!("it is no step of a partition"),
         }
     }
 

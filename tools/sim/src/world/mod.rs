@@ -13,6 +13,7 @@
 mod actor_gc;
 mod collections;
 mod export;
+mod history;
 mod index;
 mod listings;
 mod node_faults;
@@ -40,6 +41,7 @@ use crate::clients::commands::{Callers, DRIVER};
 use crate::clients::followers::{self, Followers};
 use crate::clients::leases::{self, Holders};
 use crate::clients::listings::{DRIVER as LIST_DRIVER, Lister};
+use crate::clients::snapshots::{self, Historian};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
 use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
@@ -68,6 +70,7 @@ pub(crate) struct World {
     pub(crate) holders: Holders,
     pub(crate) followers: Followers,
     pub(crate) lister: Lister,
+    pub(crate) historian: Historian,
     /// The parts of the pages that nodes collect for consumers of the feed.
     feed_parts: BTreeMap<Origin, Vec<FeedPart>>,
     /// In a run with followers, when each node has last changed each key.
@@ -126,6 +129,7 @@ impl World {
             callers: Callers::new(seed, cluster.mix.commands.as_ref().map_or(0, |it| it.calls)),
             followers: Followers::new(seed, &cluster),
             lister: Lister::new(seed, &cluster),
+            historian: Historian::new(seed),
             feed_parts: BTreeMap::new(),
             copies: Copies::default(),
             holders: Holders::new(seed, lease, &cluster.mix),
@@ -195,6 +199,7 @@ impl World {
                 self.step_all(node, |_| Event::Client(origin, (*frame).clone()));
             }
             SimEvent::List { turn } => self.lister.act(&mut self.cluster, turn),
+            SimEvent::Snapshot => self.historian.act(&mut self.cluster),
             SimEvent::ShortPause { .. } if self.cluster.healed => {}
             SimEvent::ShortPause { node } => {
                 self.faults.pause_briefly(&mut self.cluster, node);
@@ -383,6 +388,10 @@ impl World {
                 origin.connection as usize,
                 &frame.message,
             );
+        }
+        if origin.driver == snapshots::DRIVER {
+            let Some(frame) = self.cluster.round_trip(&frame) else { return };
+            return self.historian.hear(&mut self.cluster, origin.connection, frame.message);
         }
         if origin.driver == DRIVER {
             let Some(frame) = self.cluster.round_trip(&frame) else { return };

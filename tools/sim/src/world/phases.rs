@@ -79,7 +79,8 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     if world.cluster.has_no_violation() {
         world.tidy();
     }
-    if world.cluster.has_no_violation() {
+    // A cluster with history is idle only when it has nothing left to prune.
+    if world.cluster.has_no_violation() && world.cluster.mix.history.is_none() {
         world.listen();
     }
     let final_reads =
@@ -88,6 +89,9 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         world.finish_collections();
     }
     world.check_calls();
+    if world.cluster.has_no_violation() && world.cluster.mix.history.is_some() {
+        world.finish_history();
+    }
     for node in 0..world.cluster.nodes.len() {
         world.cluster.check_hint_accounting(node);
         world.cluster.check_index(node);
@@ -127,6 +131,7 @@ impl World {
         self.followers.begin(&mut self.cluster);
         self.holders.begin(&mut self.cluster);
         self.lister.think(&mut self.cluster);
+        self.historian.think(&mut self.cluster);
         self.faults.schedule_short_pause(&mut self.cluster);
         if self.cluster.mix.faults.iter().any(|weight| *weight > 0.0) {
             self.faults.schedule_next_fault(&mut self.cluster);
@@ -253,7 +258,7 @@ impl World {
     }
 
     /// Observes an idle cluster's traffic for long enough for a round with every peer.
-    fn listen(&mut self) {
+    pub(super) fn listen(&mut self) {
         self.cluster.idle = Some(Idle::new(&self.cluster.nodes));
         let cycle =
             self.cluster.mix.config.anti_entropy_interval * 3 / 2 * self.cluster.nodes.len() as u32;
