@@ -150,6 +150,10 @@ pub mod client;
 #[cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "text for the command"))]
 mod render;
 
+#[cfg(any(feature = "cli", feature = "http"))]
+#[cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "used by the command"))]
+mod merge;
+
 #[cfg(feature = "http")]
 mod http;
 

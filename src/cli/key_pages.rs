@@ -77,6 +77,12 @@ impl KeyPages {
             ));
         }
         let is_sorted = from.parse::<u64>().is_err();
+        if range.bounds.has_history && !is_sorted {
+            return Err(CliError::usage(
+                "the cursor is not that of a snapshot",
+                "leave out --from",
+            ));
+        }
         Ok(KeyPages {
             client: client.clone(),
             range,
@@ -119,7 +125,12 @@ impl KeyPages {
             let bounds = self.is_sorted.then_some(&self.range.bounds);
             match self.client.unchecked_key_page(&query, bounds).await {
                 Ok(page) => return Ok(page),
-                Err(error) if self.is_sorted && !self.has_begun && is_unsupported(&error) => {
+                Err(error)
+                    if self.is_sorted
+                        && !self.has_begun
+                        && !self.range.bounds.has_history
+                        && is_unsupported(&error) =>
+                {
                     self.is_sorted = false;
                     self.sorted_from = std::mem::take(&mut query.after);
                 }

@@ -1,21 +1,12 @@
 //! What commands and errors call the data types.
 
 use super::error::{CliError, explained};
+pub(crate) use super::render::family;
 use super::render::key_command;
 use crate::client::RequestError;
 use crate::key::Key;
 use crate::types::DataType;
 use crate::wire::{CommandError, FailureReason};
-
-/// The name of the command for a type.
-pub(crate) fn family(data_type: DataType) -> &'static str {
-    match data_type {
-        DataType::String => "counter",
-        DataType::Hash => "map",
-        DataType::Set => "set",
-        DataType::SortedSet => "sorted",
-    }
-}
 
 /// What messages call a counter or a collection.
 pub(crate) fn noun(data_type: DataType) -> &'static str {

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::invalid::InvalidRequest;
 use super::response::PutResponse;
-use crate::wire::{CommandError, FailureReason, legacy};
+use crate::wire::{CommandError, FailureReason, HistoryError, legacy};
 
 /// Words in the refusal of a node whose native front is off. The refusal has the same code as one
 /// of credentials.
@@ -230,6 +230,12 @@ impl RequestError {
             }
             Self::Command(CommandError::NotALease) => "use another key for the lease",
             Self::Command(CommandError::OperationReused) => "use a new operation ID for each write",
+            Self::Command(CommandError::History(error)) => match error {
+                HistoryError::NotKept => "give the bucket a policy with a history",
+                HistoryError::Preparing | HistoryError::TooRecent { .. } => "try again later",
+                HistoryError::TooLarge => "resolve some of the siblings, or choose another time",
+                _ => "choose a time that the history has",
+            },
             Self::Command(_) => "read the value, and replace it if it is wrong",
             Self::Invalid(_) => "change the request as the message says",
             Self::Unknown(unknown) if unknown.repeatable && unknown.operation == 0 => {

@@ -60,6 +60,11 @@
 //! [`Client::keys`] lists the keys of a bucket, as a stream or page by page. A page that lacks a
 //! quorum is an error. [`Client::status`] returns the health of the cluster.
 //!
+//! # History
+//!
+//! In a bucket that keeps history, [`Client::history`] lists a key's versions, reads it at an earlier
+//! time, reverts it, and finds the common ancestor of its siblings.
+//!
 //! # Waiting for changes
 //!
 //! [`Client::watch`] gives a stream of the states of one key, and [`Client::changes`] a stream of
@@ -135,6 +140,7 @@ mod direct;
 mod error;
 mod failover;
 mod heartbeat;
+mod history;
 mod invalid;
 mod keys;
 mod lease;
@@ -167,6 +173,7 @@ use bytes::Bytes;
 pub use client_error::{ClientError, EndpointError};
 pub use conditional::{ConditionalRequest, ConditionalResponse};
 pub use error::{DialFailure, NotStable, RequestError, Unknown};
+pub use history::{History, Snapshot};
 pub use invalid::InvalidRequest;
 pub use keys::{KeyStream, KeysRequest, ListError, ListedKey, ListedPage};
 pub use lease::{
@@ -199,13 +206,15 @@ pub use crate::security::Credentials;
 pub use crate::types::{Amount, Content, Contribution, DataType, Decimal, Score};
 #[doc(inline)]
 pub use crate::wire::{
-    Answer, BadFeedCursor, BadVersion, BadWriter, Basis, ChangeOutcome, ChangePlan, ChangeSet,
-    ChangedKey, CommandError, Condition, Denial, Description, Explanation, Failure, FailureCode,
-    FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo, KeyInfo, KeyPage, LeaseInfo,
-    Level, LogStats, MemberInfo, Message, OtherFailure, Outcome, PartitionInfo, PlacementInfo,
-    PlanInfo, PlanWarning, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question,
-    ReplicaInfo, RequiredRole, RingInfo, RingMember, RingRequest, SiblingInfo, SiblingList, Source,
-    Status, ValueInfo, Version, Welcome, ZoneChange, ZoneInfo,
+    Ancestry, Answer, BadFeedCursor, BadVersion, BadWriter, Basis, ChangeOutcome, ChangePlan,
+    ChangeSet, ChangedKey, CommandError, Condition, Denial, Description, Explanation, Failure,
+    FailureCode, FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo, HistoryError,
+    KeyInfo, KeyPage, KeyVersion, LeaseInfo, Level, LogStats, MemberInfo, Message, OtherFailure,
+    Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo, PlanWarning, PlannedLink,
+    PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole,
+    RevertOutcome, Reverted, RingInfo, RingMember, RingRequest, ShownValue, SiblingInfo,
+    SiblingList, Source, Status, ValueInfo, Version, VersionPage, VersionPlace, Welcome, WriteKind,
+    ZoneChange, ZoneInfo,
 };
 
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};

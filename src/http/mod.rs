@@ -20,6 +20,7 @@
 //! | `feed` | the feed of changes, as JSON pages and as server-sent events |
 //! | `renewals` | changes of a key's TTL |
 //! | `typed` | counters, maps, sets and sorted sets |
+//! | `history` | the versions of a key, its past, reverts and purges |
 //! | `batch_lines` | requests in a batch, one per line |
 //! | `ring_changes` | plans and changes of the ring |
 //! | `policies` | changes of bucket policies |
@@ -40,6 +41,7 @@ pub(crate) mod exposition;
 pub(crate) mod feed;
 pub(crate) mod guard;
 pub(crate) mod headers;
+pub(crate) mod history;
 pub(crate) mod leases;
 pub(crate) mod long_poll;
 pub(crate) mod negotiation;

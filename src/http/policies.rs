@@ -3,13 +3,15 @@
 //! Invariant: an item of the list of policies is a valid body for its own path, and sets the same
 //! policy. Not here: whether a policy suits the cluster (`ring::steps`).
 
+use std::time::Duration;
+
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::Number;
 
 use super::content::not_text;
 use super::problem::Problem;
-use crate::render::words::parse_ttl;
+use crate::render::words::{parse_period, parse_ttl};
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy, CoordinatorChoice, Level};
 use crate::text;
@@ -28,6 +30,7 @@ struct Body {
     available: bool,
     ttl_ms: Option<Number>,
     coordinator: Option<CoordinatorChoice>,
+    history_ms: Option<Number>,
 }
 
 /// Parses the body of a PUT into the change that replaces the policy for `pattern`.
@@ -43,7 +46,9 @@ pub(crate) fn set(pattern: BucketPattern, body: &[u8]) -> Result<SettingChange, 
     policy.read_level = level("read_level", body.read_level)?;
     policy.write_level = level("write_level", body.write_level)?;
     (policy.strict, policy.local, policy.available) = (body.strict, body.local, body.available);
-    policy.ttl_ms = body.ttl_ms.as_ref().map(ttl_ms).transpose()?;
+    policy.ttl_ms = body.ttl_ms.map(|it| milliseconds("ttl_ms", &it, parse_ttl)).transpose()?;
+    policy.history_ms =
+        body.history_ms.map(|it| milliseconds("history_ms", &it, parse_period)).transpose()?;
     policy.coordinator = body.coordinator.unwrap_or_default();
     if body.bucket.is_some_and(|bucket| bucket != pattern.as_str()) {
         let message = format!("the body is for other buckets than {pattern}; nothing was changed");
@@ -73,14 +78,18 @@ fn level(field: &str, text: Option<String>) -> Result<Level, Problem> {
     Ok(level.map_err(|why| invalid(&format!("invalid {field}: {why}")))?.unwrap_or_default())
 }
 
-/// A TTL within the limits of `--ttl`. Some languages write a whole number as `2.0`.
-fn ttl_ms(number: &Number) -> Result<u64, Problem> {
+/// A time within the limits of its flag, which `parse` checks. Some languages write a whole number as `2.0`.
+fn milliseconds(
+    field: &str,
+    number: &Number,
+    parse: fn(&str) -> Result<Duration, String>,
+) -> Result<u64, Problem> {
     let whole = || number.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64);
     let Some(ms) = number.as_u64().or_else(whole) else {
-        return Err(invalid("ttl_ms is not a whole number"));
+        return Err(invalid(&format!("{field} is not a whole number")));
     };
-    let parsed = parse_ttl(&format!("{}s {}ms", ms / 1_000, ms % 1_000));
-    parsed.map(|_| ms).map_err(|why| invalid(&format!("invalid ttl_ms: {why}")))
+    let parsed = parse(&format!("{}s {}ms", ms / 1_000, ms % 1_000));
+    parsed.map(|_| ms).map_err(|why| invalid(&format!("invalid {field}: {why}")))
 }
 
 fn invalid(problem: &str) -> Problem {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::percent;
 use super::problem::Problem;
 use crate::render::parse_conditions;
-use crate::render::words::parse_time_span;
+use crate::render::words::{parse_moment, parse_time_span};
 use crate::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
 
 /// The timeout of a request whose client names none.
@@ -132,6 +132,13 @@ impl Query {
         let time =
             time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or(DEFAULT_TIMEOUT);
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
+    }
+
+    /// Takes a time of the past, in milliseconds since 1970.
+    pub(crate) fn moment(&mut self, name: &str, now_ms: u64) -> Result<Option<u64>, Problem> {
+        self.take(name)
+            .map(|text| parse_moment(&text, now_ms).map_err(|why| wrong(name, &why)))
+            .transpose()
     }
 
     /// Takes how long the request may wait for a change, in milliseconds.

@@ -38,8 +38,12 @@ pub(crate) enum Route {
     Buckets,
     /// The rights of the client.
     Access,
-    /// The history of a key.
+    /// The copies of a key, and why its values conflict.
     Explain(Key),
+    /// The versions of a key.
+    History(Key),
+    /// A key as it was at a time.
+    Snapshot(Key),
     /// A question about the cluster.
     Cluster(View),
     /// The list of bucket policies.
@@ -128,6 +132,12 @@ impl Route {
         if let Some((bucket, key)) = path.strip_prefix("/v1/explain/").and_then(bucket_and_key) {
             return Ok(Route::Explain(key_of(bucket, key)?));
         }
+        if let Some((bucket, key)) = path.strip_prefix("/v1/history/").and_then(bucket_and_key) {
+            return Ok(Route::History(key_of(bucket, key)?));
+        }
+        if let Some((bucket, key)) = path.strip_prefix("/v1/snapshot/").and_then(bucket_and_key) {
+            return Ok(Route::Snapshot(key_of(bucket, key)?));
+        }
         if let Some((bucket, key)) = path.strip_prefix("/v1/ttl/").and_then(bucket_and_key) {
             return Ok(Route::Ttl(key_of(bucket, key)?));
         }
@@ -168,9 +178,11 @@ impl Route {
             Route::Ttl(_) | Route::Policy(_) => "PUT, DELETE",
             Route::Bucket(_) | Route::Typed(..) => "GET, HEAD, POST",
             Route::Plan | Route::Apply => "POST",
+            Route::History(_) => "GET, HEAD, POST, DELETE",
             Route::Front
             | Route::Console(_)
             | Route::Explain(_)
+            | Route::Snapshot(_)
             | Route::Type(_)
             | Route::Cluster(_)
             | Route::Policies

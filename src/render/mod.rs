@@ -5,11 +5,14 @@
 //! Invariant: nothing here waits, reads a clock or looks at the terminal, so golden tests show
 //! exactly the output that users see. Not here: sending requests.
 
+mod ancestors;
 mod backup;
 pub(crate) mod columns;
 mod conditional;
+mod data_types;
 mod doctor;
 mod explain;
+mod history;
 mod keys;
 mod leases;
 mod members;
@@ -27,15 +30,21 @@ mod values;
 mod watches;
 pub(crate) mod words;
 
+pub(crate) use ancestors::{ancestor_text, with_ancestor};
 pub(crate) use backup::{
     Detached, backed_up_json, backed_up_text, checked_json, checked_text, coverage_text,
     restored_json, restored_text,
 };
 pub(crate) use conditional::{applied_json, not_met_json, unknown_json};
+pub(crate) use data_types::{family, score_json};
 pub(crate) use doctor::doctor_text;
+pub(crate) use explain::{Remarks, explain_json, explain_text};
 #[cfg(feature = "http")]
-pub(crate) use explain::{Remarks, explain_json_with};
-pub(crate) use explain::{explain_json, explain_text};
+pub(crate) use history::past_json;
+pub(crate) use history::{
+    history_problem, parse_versions_cursor, revert_writer, versions_cursor, versions_json,
+    versions_text,
+};
 pub(crate) use keys::{key_json, key_page_json, key_text};
 #[cfg(feature = "http")]
 pub(crate) use leases::LeaseJson;

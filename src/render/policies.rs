@@ -21,7 +21,12 @@ fn coordinator(policy: &BucketPolicy) -> Option<String> {
     (!policy.coordinator.is_preferred()).then(|| format!("coordinator {}", policy.coordinator))
 }
 
-/// A TTL as one word that `--ttl` takes.
+/// The period of a policy's history with its name, if it keeps one.
+fn history(policy: &BucketPolicy) -> Option<String> {
+    policy.history_ms.map(|ms| format!("history {}", ttl(ms)))
+}
+
+/// A TTL or a period as one word that its flag takes.
 fn ttl(ms: u64) -> String {
     humantime::format_duration(Duration::from_millis(ms)).to_string().replace(' ', "")
 }
@@ -35,15 +40,20 @@ pub(crate) fn policies_text(policies: &[(BucketPattern, BucketPolicy)], paint: P
             policy.read_level.to_string(),
             policy.write_level.to_string(),
             policy.ttl_ms.map_or_else(|| "none".to_owned(), ttl),
-            Vec::from_iter(options(policy).map(str::to_owned).chain(coordinator(policy)))
-                .join(", "),
+            Vec::from_iter(
+                options(policy)
+                    .map(str::to_owned)
+                    .chain(coordinator(policy))
+                    .chain(history(policy)),
+            )
+            .join(", "),
         ]
     }));
     columns(&rows, &[], |row, _, cell| if row == 0 { paint.dim(cell) } else { cell.to_owned() })
 }
 
 /// The policies as `[{bucket, read_level, write_level, strict, local, available, ttl_ms,
-/// coordinator}]`.
+/// coordinator, history_ms}]`. The last is absent without a history.
 pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> String {
     #[derive(Serialize)]
     struct PolicyJson<'a> {
@@ -55,6 +65,8 @@ pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> Strin
         available: bool,
         ttl_ms: Option<u64>,
         coordinator: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        history_ms: Option<u64>,
     }
     json_line(&Vec::from_iter(policies.iter().map(|(pattern, policy)| PolicyJson {
         bucket: pattern.as_str(),
@@ -65,6 +77,7 @@ pub(crate) fn policies_json(policies: &[(BucketPattern, BucketPolicy)]) -> Strin
         available: policy.available,
         ttl_ms: policy.ttl_ms,
         coordinator: policy.coordinator.to_string(),
+        history_ms: policy.history_ms,
     })))
 }
 
@@ -76,7 +89,9 @@ pub(crate) fn policy_command(pattern: &BucketPattern, policy: &BucketPolicy) -> 
         String::from_iter(levels.map(|(name, level)| format!(" --{name}-level {level}")));
     flags.extend(options(policy).map(|name| format!(" --{name}")));
     flags.extend(policy.ttl_ms.map(|ms| format!(" --ttl {}", ttl(ms))));
-    flags.extend(coordinator(policy).map(|option| format!(" --{option}")));
+    flags.extend(
+        coordinator(policy).into_iter().chain(history(policy)).map(|it| format!(" --{it}")),
+    );
     let name = shell::quote(pattern.as_str());
     // The command would take a name that begins with a dash for a flag.
     match pattern.as_str().starts_with('-') {

@@ -11,29 +11,37 @@ use crate::wire::{KeyCacheInfo, LogStats, PlacementInfo, Status};
 /// The most entries of a rebalancing that are shown. There may be two for each member.
 const MOVES_SHOWN: usize = 4;
 
-/// What is shown with a status. Nodes of earlier releases tell neither.
+/// What is shown with a status. Nodes of earlier releases tell none of it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct StatusDetails<'a> {
     pub(crate) placement: Option<&'a PlacementInfo>,
     pub(crate) key_cache: Option<KeyCacheInfo>,
+    /// The size of the versions on the node.
+    pub(crate) history_bytes: Option<u64>,
 }
 
 /// The status as JSON.
 pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String {
     #[derive(Serialize)]
-    struct WithCache<'a> {
+    struct WithDetails<'a> {
         #[serde(flatten)]
         status: &'a Status,
         #[serde(skip_serializing_if = "Option::is_none")]
         key_cache: Option<KeyCacheInfo>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        node_history_bytes: Option<u64>,
     }
-    json_with_placement(&WithCache { status, key_cache: details.key_cache }, details.placement)
+    let StatusDetails { placement, key_cache, history_bytes } = details;
+    json_with_placement(
+        &WithDetails { status, key_cache, node_history_bytes: history_bytes },
+        placement,
+    )
 }
 
 /// The state of the cluster in sentences, and a small table of figures.
 pub(crate) fn status_text(
     status: &Status,
-    StatusDetails { placement, key_cache }: StatusDetails<'_>,
+    StatusDetails { placement, key_cache, history_bytes }: StatusDetails<'_>,
     width: usize,
     paint: Paint,
 ) -> String {
@@ -60,6 +68,9 @@ pub(crate) fn status_text(
         }
         if let Some(text) = key_cache.and_then(cache) {
             say("cache", text);
+        }
+        if let Some(bytes) = history_bytes.filter(|bytes| *bytes > 0) {
+            say("history", format!("{} of versions on this node", size(bytes)));
         }
     }
     say("asked", asked(status));

@@ -11,7 +11,7 @@ use super::{JsonBytes, json_line};
 use crate::client::{GetResponse, PutResponse, Versioned};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::shell;
-use crate::wire::{Outcome, Source, Version};
+use crate::wire::{Outcome, ShownValue, Source, Version};
 
 /// A key's live values in the order of their displayed numbers: by timestamp, then by dot.
 #[derive(Debug, Clone)]
@@ -28,6 +28,19 @@ pub(crate) struct LiveValue {
     pub written_at_ms: u64,
     pub expires_at_ms: Option<u64>,
     pub bytes: Bytes,
+}
+
+impl From<&ShownValue> for LiveValue {
+    fn from(value: &ShownValue) -> Self {
+        LiveValue {
+            dot: value.dot.to_string(),
+            member: value.dot.actor.member(),
+            written_by: value.writer.clone(),
+            written_at_ms: value.written_at,
+            expires_at_ms: value.expires_at,
+            bytes: value.bytes.clone(),
+        }
+    }
 }
 
 impl NumberedValues {
@@ -140,7 +153,7 @@ struct Answered {
 }
 
 #[derive(Serialize)]
-struct ValueJson {
+pub(super) struct ValueJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -150,6 +163,20 @@ struct ValueJson {
     written_by: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
+}
+
+impl From<LiveValue> for ValueJson {
+    fn from(shown: LiveValue) -> Self {
+        let encoded = JsonBytes::of(&shown.bytes);
+        ValueJson {
+            value: encoded.text().map(str::to_owned),
+            value_base64: encoded.base64().map(str::to_owned),
+            dot: shown.dot,
+            written_at: words::time(shown.written_at_ms),
+            written_by: shown.written_by,
+            expires_at: shown.expires_at_ms.map(words::time),
+        }
+    }
 }
 
 /// A read as `{bucket, key, context, values: [{value | value_base64, dot, written_at, written_by,
@@ -167,7 +194,7 @@ pub(crate) fn get_form<'a>(key: &'a Key, reply: &GetResponse) -> impl Serialize 
 /// The state that a serial read or a watch has found, like [`get_form`]. A state does not tell
 /// which replicas have answered, so those fields are left out.
 pub(crate) fn state_form<'a>(key: &'a Key, state: &Versioned) -> impl Serialize + use<'a> {
-    GetJson { replicas: None, short: state.is_short, ..read_form(key, &state.clone().into()) }
+    GetJson { short: state.is_short, ..read_form(key, &state.clone().into()) }
 }
 
 /// Adds the field `version` to the object of a read or a write, if the version is known.
@@ -188,17 +215,7 @@ pub(crate) fn versioned_get_json(key: &Key, reply: &GetResponse) -> String {
 }
 
 fn read_form<'a>(key: &'a Key, reply: &GetResponse) -> GetJson<'a> {
-    let values = NumberedValues::of(reply).values.into_iter().map(|shown| {
-        let encoded = JsonBytes::of(&shown.bytes);
-        ValueJson {
-            value: encoded.text().map(str::to_owned),
-            value_base64: encoded.base64().map(str::to_owned),
-            dot: shown.dot,
-            written_at: words::time(shown.written_at_ms),
-            written_by: shown.written_by,
-            expires_at: shown.expires_at_ms.map(words::time),
-        }
-    });
+    let values = NumberedValues::of(reply).values.into_iter().map(ValueJson::from);
     let encoded = JsonBytes::of(key.key());
     GetJson {
         bucket: key.bucket(),
@@ -207,7 +224,8 @@ fn read_form<'a>(key: &'a Key, reply: &GetResponse) -> GetJson<'a> {
         context: data_encoding::BASE64URL_NOPAD.encode(&reply.context),
         values: values.collect(),
         omitted: reply.omitted,
-        replicas: Some(Answered {
+        // A state or a snapshot does not tell which replicas have answered.
+        replicas: (reply.needed > 0).then_some(Answered {
             answered: reply.answered,
             needed: reply.needed,
             source: reply.source,

@@ -4,6 +4,10 @@
 
 use std::time::Duration;
 
+/// The limits of a history's period. The last second cannot be read yet, so a shorter one is useless.
+const PERIOD_MIN: Duration = Duration::from_secs(2);
+const PERIOD_MAX: Duration = Duration::from_millis(crate::ring::HISTORY_MAX_MS);
+
 /// A number with its noun: `1 key`, `2 keys`, `1,204 keys`.
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(number), if number == 1 { one } else { many })
@@ -129,6 +133,30 @@ pub(crate) fn parse_time(text: &str) -> Option<u64> {
     };
     let near = u64::try_from(near.parse::<jiff::Timestamp>().ok()?.as_millisecond()).unwrap_or(0);
     Some(near.saturating_add(u64::from(cycles).saturating_mul(CALENDAR_CYCLE_MS)))
+}
+
+/// Parses a time of the past: RFC 3339, `now`, or a span like `10m ago`.
+pub(crate) fn parse_moment(text: &str, now_ms: u64) -> Result<u64, String> {
+    let text = text.trim();
+    let moment = match text.strip_suffix("ago") {
+        Some(span) => parse_duration(span.trim_end())
+            .ok()
+            .map(|span| now_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))),
+        None if text == "now" => Some(now_ms),
+        None => parse_time(text),
+    };
+    moment.ok_or_else(|| {
+        "write a time like 2026-03-01T12:00:00Z, with its zone, or like '10m ago'".to_owned()
+    })
+}
+
+/// Parses the period of a history, like `7d`.
+pub(crate) fn parse_period(text: &str) -> Result<Duration, String> {
+    match parse_duration(text) {
+        Ok(period) if (PERIOD_MIN..=PERIOD_MAX).contains(&period) => Ok(period),
+        Ok(_) => Err("history is kept for 2s to 100years; leave it out to keep none".to_owned()),
+        Err(error) => Err(format!("{error}; write it like 1h or 7d")),
+    }
 }
 
 /// The time of day alone, `10:02:11.120`, for rows that share a day.

@@ -18,6 +18,7 @@ mod descriptors;
 mod failover;
 mod files;
 mod help;
+mod history;
 mod interrupts;
 mod keys;
 #[cfg(target_os = "linux")]

@@ -28,6 +28,38 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   await page.getByText('No key has conflicting values').waitFor();
 });
 
+test('with history a merge keeps a removal, and the timeline restores a version', async (t) => {
+  const { page, run, visit } = await open(t);
+  run(['bucket', 'set', 'default', '--history', '1h']);
+  const isReadable = () => JSON.parse(run(['history', 'cart', '-o', 'json'])).readable_from < new Date().toISOString();
+  run(['put', 'cart', '[]']);
+  for (let polls = 0; !isReadable(); polls += 1) {
+    assert.ok(polls < 600, 'the history is never prepared');
+    await page.waitForTimeout(100);
+  }
+  const { context } = JSON.parse(run(['put', 'cart', '["tea","<b>jam</b>"]', '--writer', 'shop', '-o', 'json']));
+  run(['put', 'cart', '["tea"]', '--context', context, '--writer', 'phone']);
+  run(['put', 'cart', '["tea","<b>jam</b>","milk"]', '--context', context, '--writer', 'laptop']);
+  await visit('#/conflicts');
+  await follow(page, 'cart');
+  await press(page, 'Merge JSON');
+  await checkUsable(page);
+  await press(page, 'Save this value');
+  await page.getByText('The key has one value').waitFor();
+  assert.equal(run(['get', 'cart']).toString().replace(/\s/g, ''), '["tea","milk"]');
+
+  const row = (writer) => page.getByRole('row').filter({ hasText: writer });
+  assert.deepEqual(await row('phone').locator('del').allTextContents(), ['"<b>jam</b>"']);
+  await row('shop').getByRole('button', { name: 'Restore this version' }).click();
+  await page.getByText('The version is restored').waitFor();
+  assert.equal(run(['get', 'cart']).toString(), '["tea","<b>jam</b>"]');
+
+  run(['put', 'cart', 'unseen']);
+  await row('phone').getByRole('button', { name: 'Restore this version' }).click();
+  await page.getByText('The key has changed since this page was loaded').waitFor();
+  assert.equal(run(['get', 'cart']).toString(), 'unseen');
+});
+
 for (const proxy of [false, true]) {
   test(`the list follows new and resolved conflicts by itself${proxy ? ', through the proxy' : ''}`, async (t) => {
     const { page, run, visit } = await open(t, { proxy });

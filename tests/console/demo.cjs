@@ -21,15 +21,16 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   await next('Heal the network');
   assert.deepEqual(await values(page), ['tea,bread']);
   await next('Resolve the conflict');
-  assert.deepEqual(await values(page), ['tea,milk', 'tea,bread']);
+  assert.deepEqual(await values(page), ['tea,jam,milk', 'tea,bread']);
+  assert.deepEqual(await page.locator('.changes li').allTextContents(), ['#1 by phone: added "milk" to $.items', '#2 by laptop: removed "jam" from $.items; added "bread" to $.items']);
   await checkUsable(page);
   await next('See a cart that merged by itself');
   assert.deepEqual(await values(page), ['tea,milk,bread']);
   await next('Start again');
-  assert.deepEqual((await rows(page, 2)).sort(), [['bread', '1'], ['milk', '1'], ['tea', '3']]);
+  assert.deepEqual((await rows(page, 2)).slice(0, 3).sort(), [['bread', '1'], ['milk', '1'], ['tea', '3']]);
   await press(page, 'Why? tea');
   await page.getByRole('heading', { name: 'Why tea is present' }).waitFor();
-  assert.deepEqual((await rows(page, 3)).slice(3).map(([, effect, writer]) => `${writer} ${effect}`).sort(), ['laptop added 2', 'phone added 1']);
+  assert.deepEqual((await rows(page, 3)).slice(3, 5).map(([, effect, writer]) => `${writer} ${effect}`).sort(), ['laptop added 2', 'phone added 1']);
   await checkUsable(page);
 });
 

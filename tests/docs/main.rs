@@ -100,6 +100,7 @@ pages! {
     expiry_runs: "src/docs/expiry.md",
     #[ignore = "needs curl and redis-cli"]
     watches_run: "src/docs/watches.md",
+    history_runs: "src/docs/history.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",
     #[ignore = "needs redis-cli"]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::render::words::parse_ttl;
+use crate::render::words::{parse_period, parse_ttl};
 use crate::ring::{BucketPattern, CoordinatorChoice, Level};
 
 const EXAMPLES: &str = "\
@@ -40,6 +40,9 @@ pub(crate) enum BucketCommand {
         /// The name or prefix, as `bucket list` shows it
         #[arg(value_name = "NAME")]
         pattern: BucketPattern,
+        /// Do not ask before history is deleted
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -48,6 +51,7 @@ Examples:
   ringdove bucket set default --available         SET and GET keep working in a split
   ringdove bucket set orders --strict             every read sees every completed write
   ringdove bucket set 'cache-*' -r one --ttl 1h   for all buckets whose names begin with cache-
+  ringdove bucket set carts --history 7d          the past week can be read and restored
   ringdove bucket set pages --coordinator any     SET takes no hop; concurrent INCRs are not exact
 
 The command replaces the whole policy, so flags that are left out return to their defaults. A bucket
@@ -94,6 +98,13 @@ pub(crate) struct SetPolicyArgs {
     /// The TTL of values that are written without one from now on
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: Option<Duration>,
+    /// Keep replaced and deleted values for this long, for `history`, `get --at`, `revert` and
+    /// three-way merges. Without this flag the history that exists is deleted
+    #[arg(long, value_name = "TIME", value_parser = parse_period)]
+    pub history: Option<Duration>,
+    /// Do not ask before history is deleted
+    #[arg(long)]
+    pub yes: bool,
     /// Which replica runs Redis writes and commands on data types: the key's `preferred` one, so that
     /// they are exact while nothing fails, or `any`, which saves a hop
     #[arg(long, value_name = "WHICH", default_value = "preferred")]

@@ -81,7 +81,7 @@ const GROUPS: [Group; 8] = [
         commands: &["get", "put", "delete", "keys", "expire", "persist", "watch", "bucket"],
     },
     Group { heading: "Data types", commands: &["counter", "map", "set", "sorted", "lease"] },
-    Group { heading: "Conflicts", commands: &["siblings", "explain"] },
+    Group { heading: "Conflicts", commands: &["siblings", "explain", "history", "revert"] },
     Group { heading: "Monitoring", commands: &["status", "members", "ring", "doctor"] },
     Group {
         heading: "Ring changes",
@@ -92,7 +92,10 @@ const GROUPS: [Group; 8] = [
 ];
 
 /// Flags that few calls need. `-h` only names them, as it does the global flags.
-const RARE_FLAGS: [&str; 18] = [
+const RARE_FLAGS: [&str; 21] = [
+    "base",
+    "edited",
+    "final",
     "floor",
     "format",
     "from-line",

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::data::{BucketArgs, KeyEncoding, OptionArgs, ReadArgs, WriteArgs};
+use super::moment;
 use crate::wire::KeyBounds;
 
 const KEYS_EXAMPLES: &str = "\
@@ -80,10 +81,12 @@ Examples:
   ringdove export > all.jsonl                  every key of every bucket
   ringdove export user/ -b carts > carts.jsonl
   ringdove export -b orders --start 2026-03 --end 2026-04
+  ringdove export -b carts --at '1h ago'       a snapshot, from the bucket's history
   ringdove import all.jsonl                    writes them to this cluster, or to another one
 
 Each line is a key as `get -o json` prints it, with all conflicting values. Keys that are written
-meanwhile may be in the export or not. For a copy of a node as it is, use `ringdove backup`.
+meanwhile may be in the export or not, unless --at is given. For a copy of a node as it is, use
+`ringdove backup`.
 
 Counters, maps, sets and sorted sets have a `data_type`. A large collection takes several lines.";
 
@@ -121,6 +124,13 @@ pub(crate) struct ExportArgs {
     pub from: Option<String>,
     #[command(flatten)]
     pub bounds: BoundArgs,
+    /// Export the keys as they were at this time: RFC 3339, or like '10m ago'. Only buckets that keep
+    /// history have such a snapshot
+    #[arg(long = "at", value_name = "TIME", value_parser = moment)]
+    pub past: Option<u64>,
+    /// With --at: fail unless no write can change the snapshot any more. That needs all members
+    #[arg(long = "final", requires = "past")]
+    pub is_final: bool,
     #[command(flatten)]
     pub pace: PaceArgs,
 }

@@ -12,6 +12,7 @@ mod bucket;
 mod cluster;
 mod data;
 mod help;
+mod history;
 mod keys;
 mod lease;
 mod manual;
@@ -19,6 +20,7 @@ mod parse;
 mod plan;
 mod secret;
 mod serial;
+mod siblings;
 mod ttl;
 mod typed;
 mod watch;
@@ -40,10 +42,10 @@ pub(crate) use cluster::{
     copy_count, shard_count,
 };
 pub(crate) use data::{
-    BucketArgs, DeleteArgs, ExplainArgs, GetArgs, KeyArgs, KeyEncoding, LinesArgs, LinesFormat,
-    MergeKind, OptionArgs, PutArgs, ReadArgs, ResolveArgs, SiblingsArgs, SiblingsCommand,
-    WriteArgs,
+    BucketArgs, DeleteArgs, GetArgs, KeyArgs, KeyEncoding, LinesArgs, LinesFormat, OptionArgs,
+    PutArgs, ReadArgs, WriteArgs,
 };
+pub(crate) use history::{HistoryArgs, RevertArgs};
 pub(crate) use keys::{BoundArgs, ExportArgs, ImportArgs, KeysArgs};
 #[cfg(target_os = "linux")]
 pub(crate) use lease::RunArgs;
@@ -56,6 +58,7 @@ pub(crate) use plan::{
 
 pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
+pub(crate) use siblings::{ExplainArgs, MergeKind, ResolveArgs, SiblingsArgs, SiblingsCommand};
 pub(crate) use ttl::{ExpireArgs, PersistArgs, RenewArgs};
 pub(crate) use typed::{
     CounterArgs, CounterCommand, MapArgs, MapCommand, ScoreArgs, SetArgs, SetCommand, SortedArgs,
@@ -213,9 +216,13 @@ pub(crate) enum Command {
     Keys(KeysArgs),
     /// List, show and resolve conflicting values
     Siblings(SiblingsArgs),
-    /// Show the history of a key, and why its values conflict
+    /// Show who wrote the values of a key, and why they conflict
     Explain(ExplainArgs),
-    /// Set the default levels, options and TTL of buckets
+    /// List the versions of a key, in a bucket that keeps history
+    History(HistoryArgs),
+    /// Give keys the contents that they had at an earlier time
+    Revert(RevertArgs),
+    /// Set the default levels, options, TTL and history of buckets
     Bucket(PolicyArgs),
     /// Show the state of the cluster
     Status(StatusArgs),
@@ -272,6 +279,11 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
     crate::render::words::parse_time_span(text)
 }
 
+/// Parses a time of the past to milliseconds since 1970.
+fn moment(text: &str) -> Result<u64, String> {
+    crate::render::words::parse_moment(text, super::expiry::now_ms())
+}
+
 fn writer_name(text: &str) -> Result<String, String> {
     if text.is_empty() || text.len() > 64 || text.contains(char::is_control) {
         return Err("a writer's name needs 1 to 64 bytes, without control characters".to_owned());
@@ -324,17 +336,20 @@ mod tests {
         "cursor",
         "cursor_file",
         "detach",
+        "dry_run",
         "duration",
         "edit",
         "edited",
         "expires",
         "end",
+        "is_final",
         "first",
         "floor",
         "format",
         "from",
         "from_line",
         "grace",
+        "history",
         "holder",
         "if_absent",
         "if_present",
@@ -353,6 +368,7 @@ mod tests {
         "no_ttl",
         "only",
         "others_are_gone",
+        "past",
         "pick",
         "plan",
         "policy_available",
@@ -361,6 +377,7 @@ mod tests {
         "policy_strict",
         "policy_write_level",
         "prefix",
+        "purge",
         "rejoin",
         "restored",
         "retry",
@@ -372,8 +389,10 @@ mod tests {
         "skip_existing",
         "skip_header",
         "start",
+        "to",
         "ttl",
         "unsorted",
+        "until",
         "value",
         "wait",
         "with_version",

@@ -21,8 +21,18 @@ use crate::cli::terminal;
 use crate::wire::Level;
 
 /// Commands that are suggested only for near misses of their names.
-const RISKY_COMMANDS: [&str; 9] =
-    ["bucket", "abort", "apply", "delete", "force-epoch", "leave", "pause", "replace", "resolve"];
+const RISKY_COMMANDS: [&str; 10] = [
+    "bucket",
+    "abort",
+    "apply",
+    "delete",
+    "force-epoch",
+    "leave",
+    "pause",
+    "replace",
+    "resolve",
+    "revert",
+];
 /// The names that other stores use for a command, each with Ringdove's name.
 const SYNONYMS: [(&str, &str); 21] = [
     ("incr", "counter"),
@@ -61,8 +71,14 @@ const DEPENDENT_FLAGS: [(&str, &[&str]); 6] = [
 ];
 /// Flags that have no effect together with another argument. Clap's own `conflicts_with` would also
 /// count their environment variables.
-const CONFLICTING_FLAGS: [(&str, &str); 3] =
-    [("bucket", "all_buckets"), ("zone", "with"), ("key_base64", "lines")];
+const CONFLICTING_FLAGS: [(&str, &str); 6] = [
+    ("bucket", "all_buckets"),
+    ("local", "past"),
+    ("available", "past"),
+    ("read_level", "is_final"),
+    ("zone", "with"),
+    ("key_base64", "lines"),
+];
 
 /// Parses a command line that begins with the program's name.
 pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Error> {

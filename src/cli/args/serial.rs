@@ -98,6 +98,7 @@ pub(super) fn ignored_by_serial(matches: &ArgMatches) -> Option<String> {
     if let Some(flag) = ["local", "available"].into_iter().find(|flag| is_typed(flag)) {
         return Some(format!("--{flag} cannot be used, because {majority}"));
     }
-    let flag = ["lines", "floor"].into_iter().find(|flag| is_typed(flag))?;
+    let flag = ["lines", "floor", "past"].into_iter().find(|flag| is_typed(flag))?;
+    let flag = if flag == "past" { "at" } else { flag };
     Some(format!("--{flag} cannot be used with {what}"))
 }

@@ -13,15 +13,17 @@ use super::report::{Summary, add_one};
 use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::input::Entry;
 use crate::cli::output::Output;
+use crate::cli::past::{contents, history_error};
 use crate::cli::reads::is_counter;
 use crate::cli::render;
 use crate::cli::typed::lines::key_lines;
 use crate::cli::typed::{read_collections, reading};
 use crate::cli::words::count;
+use crate::client::Snapshot;
 use crate::key::Key;
 use crate::storage::TypedValue;
 use crate::types::{Content, DataType};
-use crate::wire::{Consistency, Level, Source};
+use crate::wire::{Consistency, HistoryError, Level, Source};
 
 /// How often a key is read whose collection keeps vanishing.
 const ATTEMPTS_MAX: u32 = 20;
@@ -41,6 +43,38 @@ impl Worker {
             }
         }
         LineOutcome::Failed("it kept changing its type while it was read".to_owned())
+    }
+
+    /// Reads everything that a key held at a time. A key whose history was purged had nothing.
+    pub(super) async fn snapshot(
+        &self,
+        key: &Key,
+        at: u64,
+        level: Level,
+        is_final: bool,
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
+        let history = self.client.history(key).level(level);
+        let read = |_| async {
+            // A serial operation that was left open would keep its stamp when it is decided later.
+            if is_final {
+                self.client.get(key).serial().await?;
+            }
+            match history.at(at).await {
+                Err(error)
+                    if matches!(history_error(&error), Some(HistoryError::Purged { .. })) =>
+                {
+                    Ok(Snapshot::default())
+                }
+                read => read,
+            }
+        };
+        match self.retried(key, done, read).await.map(contents) {
+            Ok((plain, typed)) => {
+                LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed }))
+            }
+            Err(failed) => failed,
+        }
     }
 
     /// Returns `None` if the key's collection has vanished between two reads. A string may have

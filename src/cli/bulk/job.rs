@@ -96,8 +96,11 @@ impl Job<'_> {
         let records = records.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
         let records = records.map_err(|invalid| refused(&name, &invalid.what(), AS_SAID))?;
         // Only writes need locks: of several lines with the same key, the last one must win.
-        let locks = (!matches!(self.request, BulkAction::Get { .. } | BulkAction::Export { .. }))
-            .then(KeyLocks::default);
+        let locks = (!matches!(
+            self.request,
+            BulkAction::Get { .. } | BulkAction::Export { .. } | BulkAction::Snapshot { .. }
+        ))
+        .then(KeyLocks::default);
         let from = self.lines.from_line.unwrap_or(1);
         let reader = {
             let stop = Arc::clone(&stop);
@@ -184,7 +187,9 @@ impl Job<'_> {
     fn wanted(&self) -> Wanted {
         match self.request {
             BulkAction::Put { .. } | BulkAction::Import { .. } => Wanted::Values,
-            BulkAction::Get { .. } | BulkAction::Export { .. } => Wanted::Keys,
+            BulkAction::Get { .. } | BulkAction::Export { .. } | BulkAction::Snapshot { .. } => {
+                Wanted::Keys
+            }
             BulkAction::Delete { .. } => Wanted::KeysAlone,
         }
     }

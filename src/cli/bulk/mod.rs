@@ -47,6 +47,7 @@ use super::exit::Exit;
 use super::output::Output;
 use super::render;
 use super::words::count;
+use crate::wire::Level;
 
 const NOTHING_SENT: &str = "nothing was sent";
 const AS_SAID: &str = "correct the file, or name its form with --format";
@@ -168,7 +169,15 @@ pub(crate) async fn export(
     had_quorum: bool,
     output: &mut Output,
 ) -> (Result<Exit, CliError>, u64) {
-    let request = BulkAction::Export { chosen: args.level.with(args.options), had_quorum };
+    let request = match args.past {
+        Some(at) if args.is_final => BulkAction::Snapshot { at, level: Level::All, is_final: true },
+        Some(at) => BulkAction::Snapshot {
+            at,
+            level: args.level.read_level.unwrap_or_default(),
+            is_final: false,
+        },
+        None => BulkAction::Export { chosen: args.level.with(args.options), had_quorum },
+    };
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
     let ended = job.run(LineSource::Listed(keys), output, &mut summary).await;

@@ -18,11 +18,12 @@ use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::expiry::{self, Expiry};
 use crate::cli::input::{Entry, RecordError};
+use crate::cli::past::{history_error, past_error};
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::rt;
 use crate::types::DataType;
-use crate::wire::{Consistency, FailureReason, Request, Response};
+use crate::wire::{Consistency, FailureReason, HistoryError, Level, Request, Response};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -76,7 +77,7 @@ pub(super) enum LineOutcome {
     Unknown(String),
     /// The line was not written or read.
     Failed(String),
-    /// No endpoint could be reached, or an export has lost its quorum.
+    /// No endpoint could be reached, or an export has lost its quorum or its history.
     Unreachable(CliError),
     /// The node refused the line for so long that the load stops.
     ReadOnly(ReadOnly),
@@ -139,6 +140,12 @@ pub(super) enum BulkAction {
     Export {
         chosen: Consistency,
         had_quorum: bool,
+    },
+    /// The same as of a time, in milliseconds since 1970.
+    Snapshot {
+        at: u64,
+        level: Level,
+        is_final: bool,
     },
     Delete {
         chosen: Consistency,
@@ -205,6 +212,9 @@ impl Worker {
                     .await
             }
             BulkAction::Export { chosen, .. } => self.export(&key, chosen, &entry, done).await,
+            BulkAction::Snapshot { at, level, is_final } => {
+                self.snapshot(&key, at, level, is_final, done).await
+            }
             BulkAction::Delete { chosen } => {
                 let delete = self.client.delete(&key).consistency(chosen);
                 self.send(&key, Request::Put(delete.into_write()), done).await
@@ -327,9 +337,19 @@ impl Worker {
                 }
                 Err(error)
                     if error.retryable()
-                        && matches!(self.request, BulkAction::Export { had_quorum: true, .. }) =>
+                        && matches!(
+                            self.request,
+                            BulkAction::Export { had_quorum: true, .. }
+                                | BulkAction::Snapshot { .. }
+                        ) =>
                 {
                     return Err(LineOutcome::Unreachable(error.into()));
+                }
+                // The time has left the period, or the history is gone, for all further keys too.
+                Err(error)
+                    if history_error(&error).is_some_and(|it| it != HistoryError::TooLarge) =>
+                {
+                    return Err(LineOutcome::Unreachable(past_error(key.bucket(), error)));
                 }
                 Err(error) if error.may_have_applied() => {
                     return Err(LineOutcome::Unknown(error.problem()));

@@ -1,6 +1,7 @@
 //! `bucket`: sets, lists and removes bucket policies.
 
 use crate::cli::args::{BucketCommand, Common, Format, PolicyArgs, SetPolicyArgs};
+use crate::cli::confirm::confirm;
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -16,8 +17,14 @@ pub(crate) async fn bucket(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     match &args.command {
-        BucketCommand::Set(set) => change(common, &set.pattern, Some(policy_of(set)), output).await,
-        BucketCommand::Unset { pattern } => change(common, pattern, None, output).await,
+        BucketCommand::Set(set) => {
+            let policy = Some(policy_of(set));
+            change(common, Change { pattern: &set.pattern, policy, is_confirmed: set.yes }, output)
+                .await
+        }
+        BucketCommand::Unset { pattern, yes } => {
+            change(common, Change { pattern, policy: None, is_confirmed: *yes }, output).await
+        }
         BucketCommand::List => list(common, output).await,
     }
 }
@@ -28,6 +35,7 @@ fn policy_of(args: &SetPolicyArgs) -> BucketPolicy {
     (policy.strict, policy.local, policy.available) = (args.strict, args.local, args.available);
     policy.ttl_ms = args.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
     policy.coordinator = args.coordinator;
+    policy.history_ms = args.history.map(|period| period.as_millis() as u64);
     policy
 }
 
@@ -43,16 +51,31 @@ async fn list(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
+/// A new policy for a pattern, or its removal.
+struct Change<'a> {
+    pattern: &'a BucketPattern,
+    policy: Option<BucketPolicy>,
+    /// Whether it may delete history without asking.
+    is_confirmed: bool,
+}
+
 /// Replaces the policy for a pattern, or removes it.
 async fn change(
     common: &Common,
-    pattern: &BucketPattern,
-    policy: Option<BucketPolicy>,
+    Change { pattern, policy, is_confirmed }: Change<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let client = connect(common).await?;
-    // The list serves only the note below. If it is refused, the change gives the better error.
-    let before = client.policies().await.unwrap_or_default();
+    let before = match client.policies().await {
+        Err(error) if error.retryable() => return Err(error.into()),
+        // If the list is refused, so is the change, which gives the better error.
+        listed => listed.unwrap_or_default(),
+    };
+    if !is_confirmed && shortens_history(&before, pattern, policy) {
+        let deed =
+            format!("delete history of {pattern}, because its period would be shorter or none");
+        confirm(&deed, "nothing was changed", output)?;
+    }
     let outcome = match policy {
         Some(policy) => client.set_policy(pattern, policy).await,
         None => client.unset_policy(pattern).await,
@@ -66,6 +89,9 @@ async fn change(
         (None, true) => format!("{ok} the policy of {pattern} is removed (epoch {epoch})\n"),
         (None, false) => format!("{ok} no policy is set for {pattern}; nothing was changed\n"),
     });
+    if outcome.changed && policy.is_some_and(|it| it.history_ms.is_some()) {
+        output.note("the past can be read from when all members have prepared the history, which `doctor` shows");
+    }
     // `set` drops the flags that it is not given, which is easy to overlook.
     if let Some((_, old)) =
         before.iter().find(|(other, old)| other == pattern && Some(*old) != policy)
@@ -83,6 +109,21 @@ async fn change(
         ));
     }
     Ok(Exit::Ok)
+}
+
+/// Whether the buckets of a pattern would keep less history than now.
+fn shortens_history(
+    before: &[(BucketPattern, BucketPolicy)],
+    pattern: &BucketPattern,
+    policy: Option<BucketPolicy>,
+) -> bool {
+    let mut policies = Policies::default();
+    before.iter().for_each(|(other, old)| policies.set(other, Some(*old)));
+    // With its `*`, a prefix matches itself and shorter prefixes, but no name.
+    let period = |policies: &Policies| policies.of(pattern.as_str()).and_then(|it| it.history_ms);
+    let old = period(&policies);
+    policies.set(pattern, policy);
+    period(&policies) < old
 }
 
 /// A pattern's first policy together with what the pattern has inherited from a prefix until now.
@@ -116,6 +157,7 @@ fn with_inherited(
     merged.local |= inherited.local;
     merged.available |= inherited.available;
     merged.ttl_ms = policy.ttl_ms.or(inherited.ttl_ms);
+    merged.history_ms = policy.history_ms.or(inherited.history_ms);
     (merged != policy).then_some(merged)
 }
 

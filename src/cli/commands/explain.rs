@@ -8,7 +8,8 @@ use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_ans
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::render;
+use crate::cli::past::shown_ancestry;
+use crate::cli::render::{self, Remarks};
 use crate::cli::typed::{is_unsupported, note_short, origins};
 use crate::wire::{Answer, Question};
 
@@ -56,12 +57,22 @@ pub(crate) async fn explain(
     let Answer::Explain(explanation) = client.ask(question).await? else {
         return Err(wrong_answer());
     };
+    let ancestry = shown_ancestry(&client, &key, output).await;
     output.print(match output.format {
         Format::Table => {
             let complete = |command: &str| output.advice.complete(command);
-            render::explain_text(&key, &explanation, output.width, output.paint, complete)
+            render::explain_text(
+                &key,
+                &explanation,
+                ancestry.as_ref(),
+                output.width,
+                output.paint,
+                complete,
+            )
         }
-        Format::Json => render::explain_json(&key, &explanation),
+        Format::Json => {
+            render::explain_json(&key, &explanation, Remarks { ancestry, ..Remarks::default() })
+        }
     });
     Ok(Exit::Ok)
 }

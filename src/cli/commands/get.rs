@@ -6,9 +6,13 @@ use crate::cli::connection::{Client, connect, context_of, member_names, named_ke
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::past::{contents, past_error};
 use crate::cli::reads::{not_found, note_omitted, note_short};
 use crate::cli::render::{self, NumberedValues, json_line, key_command};
 use crate::cli::serial::serial_error;
+use crate::cli::typed::lines::key_lines;
+use crate::cli::typed::print_members;
+use crate::cli::words;
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::types::DataType;
@@ -27,6 +31,9 @@ pub(crate) async fn get(
     let key = named_key(&args.bucket, args.encoding, bytes)?;
     let floor = args.floor.as_deref().map(context_of).transpose()?;
     let client = connect(common).await?;
+    if let Some(time_ms) = args.past {
+        return get_past(&client, &key, time_ms, args, output).await;
+    }
     let Some(chosen) = args.consistency() else {
         return get_serial(&client, &key, args, output).await;
     };
@@ -46,6 +53,60 @@ pub(crate) async fn get(
         return Err(not_found(&key, &got));
     }
     print_values(&client, &key, &got, args.all, output).await
+}
+
+/// Reads one key of any type as it was at a time.
+async fn get_past(
+    client: &Client,
+    key: &Key,
+    time_ms: u64,
+    args: &GetArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let level = args.consistency().and_then(|it| it.level).unwrap_or_default();
+    let snapshot = client.history(key).level(level).at(time_ms).await;
+    let (plain, typed) = contents(snapshot.map_err(|error| past_error(key.bucket(), error))?);
+    let at = words::time(time_ms);
+    let versions = (key_command("history", key, ""), "its versions");
+    if plain.is_none() && typed.is_empty() {
+        let what = format!("{key} had no value at {at}");
+        return Err(CliError::new(
+            Exit::NotFound,
+            what,
+            "nothing was changed",
+            explained(&[versions]),
+        ));
+    }
+    if output.format == Format::Json {
+        key_lines(key, plain.as_ref(), &typed).for_each(|line| output.print(line));
+        return Ok(Exit::Ok);
+    }
+    match (plain, &typed[..]) {
+        (Some(got), _) if got.is_conflict() && !args.all => {
+            let mut error = conflict(client, key, &got, output).await;
+            error.what = format!("{key} had {} conflicting values at {at}", got.values.len());
+            "nothing was changed".clone_into(&mut error.state);
+            error.next = explained(&[
+                (key_command("get", key, &format!("--at {at} --all")), "print all values"),
+                versions,
+            ]);
+            Err(error)
+        }
+        (Some(got), []) => print_values(client, key, &got, true, output).await,
+        (None, [value]) => {
+            print_members(value, output);
+            Ok(Exit::Ok)
+        }
+        _ => Err(CliError::new(
+            Exit::Conflict,
+            format!("{key} had several types at {at}, which were written concurrently"),
+            "nothing was changed",
+            format!(
+                "print all of them: {}",
+                key_command("get", key, &format!("--at {at} -o json"))
+            ),
+        )),
+    }
 }
 
 /// Reads one key at the level `serial`.

@@ -15,6 +15,7 @@ mod doctor;
 mod explain;
 mod export;
 mod get;
+mod history;
 mod import;
 mod inspect;
 mod keys;
@@ -23,6 +24,7 @@ mod manual;
 mod members;
 mod plan;
 mod put;
+mod revert;
 mod ring;
 mod secret;
 mod siblings;
@@ -86,6 +88,8 @@ async fn dispatch(
         Command::Export(args) => export::export(common, args, output).await,
         Command::Siblings(args) => siblings::siblings(common, args, output).await,
         Command::Explain(args) => explain::explain(common, args, output).await,
+        Command::History(args) => history::history(common, args, output).await,
+        Command::Revert(args) => revert::revert(common, args, output).await,
         Command::Bucket(args) => bucket::bucket(common, args, output).await,
         Command::Status(args) => status::status(common, args, output).await,
         Command::Members(_) => members::members(common, output).await,

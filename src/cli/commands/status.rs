@@ -19,6 +19,7 @@ struct Report {
     status: Status,
     placement: Option<PlacementInfo>,
     key_cache: Option<KeyCacheInfo>,
+    history_bytes: Option<u64>,
 }
 
 /// Shows the health of the cluster.
@@ -27,11 +28,11 @@ pub(crate) async fn status(
     args: &StatusArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let Report { status, placement, key_cache } = match args.wait {
+    let Report { status, placement, key_cache, history_bytes } = match args.wait {
         Some(wait) => wait_for_health(common, Instant::now() + wait).await?,
         None => ask_status(common).await?,
     };
-    let details = render::StatusDetails { placement: placement.as_ref(), key_cache };
+    let details = render::StatusDetails { placement: placement.as_ref(), key_cache, history_bytes };
     output.advise(&match output.format {
         Format::Table => render::status_text(&status, details, output.width, output.paint),
         Format::Json => render::status_json(&status, details),
@@ -103,6 +104,7 @@ async fn ask_status(common: &Common) -> Result<Report, CliError> {
         status: client.status().await?,
         placement: client.placement().await?,
         key_cache: client.key_cache().await?,
+        history_bytes: client.history_bytes().await?,
     })
 }
 

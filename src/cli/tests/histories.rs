@@ -110,7 +110,7 @@ fn key() -> Key {
 }
 
 fn explained(name: &str, world: &World) {
-    golden(name, &explain_text(&key(), &world.explain(), WIDTH, Paint::Plain, str::to_owned));
+    golden(name, &explain_text(&key(), &world.explain(), None, WIDTH, Paint::Plain, str::to_owned));
 }
 
 fn split() -> World {
@@ -142,7 +142,7 @@ fn golden_explain_a_conflict() {
     let context = value.meta.context.clone();
     world.spread(&Delta::put(dot, value, context), &[2]);
     explained("explain-conflict.txt", &world);
-    let text = explain_json(&key(), &world.explain());
+    let text = explain_json(&key(), &world.explain(), Default::default());
     let json: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(json["conflict"], true);
     assert_eq!(json["values"][1]["held_by"], serde_json::json!(["a", "b", "c"]));
@@ -190,7 +190,7 @@ fn golden_explain_a_value_that_expires() {
     delta.values[0].1.meta.ttl_ms = Some(90_000);
     world.spread(&delta, &[0, 1, 2]);
     explained("explain-expires.txt", &world);
-    let json = explain_json(&key(), &world.explain());
+    let json = explain_json(&key(), &world.explain(), Default::default());
     assert!(json.contains(r#""expires_at":"2026-11-06T21:23:42.354Z""#), "{json}");
 }
 

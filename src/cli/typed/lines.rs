@@ -17,13 +17,13 @@
 
 use serde::Serialize;
 
-use crate::cli::render::{JsonBytes, get_form, json_line};
+use crate::cli::render::{JsonBytes, get_form, json_line, score_json};
 use crate::cli::type_names::family;
 use crate::cli::words;
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::storage::TypedValue;
-use crate::types::{Content, DataType, Decimal, Score};
+use crate::types::{Content, DataType, Decimal};
 use crate::wire::{KeyTypes, Member};
 
 /// The most members of a part, and the most bytes of one with several members.
@@ -84,10 +84,6 @@ fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
         JsonBytes::Text(text) => (Some(text), None),
         JsonBytes::Base64(text) => (None, Some(text)),
     }
-}
-
-fn score_json(score: Score) -> serde_json::Value {
-    if score.get().is_finite() { score.get().into() } else { score.to_string().into() }
 }
 
 /// Splits members into parts that fit into a line, and into a request.

@@ -8,6 +8,7 @@ pub(crate) mod origins;
 
 use super::connection::Client;
 use super::output::Output;
+use super::render::key_text;
 use crate::client::{InvalidRequest, RequestError, Terms};
 use crate::key::Key;
 use crate::storage::TypedValue;
@@ -78,6 +79,27 @@ pub(crate) async fn read_collections(
         }
     }
     Ok((values, answer.is_short))
+}
+
+/// Prints the sum of a counter, or a line for each member of a collection.
+pub(crate) fn print_members(value: &TypedValue, output: &mut Output) {
+    let mut is_escaped = false;
+    let mut text = |bytes: &[u8]| {
+        let text = key_text(bytes);
+        is_escaped |= text.as_bytes() != bytes;
+        text
+    };
+    for (name, content) in &value.members {
+        let content = content.clone().into_bytes();
+        output.print(match value.data_type {
+            DataType::String => format!("{}\n", text(&content)),
+            DataType::Set => format!("{}\n", text(name)),
+            DataType::Hash | DataType::SortedSet => format!("{}\t{}\n", text(name), text(&content)),
+        });
+    }
+    if is_escaped {
+        output.note("some bytes are not printable and were escaped; -o json has them exactly");
+    }
 }
 
 /// Notes that a request fell short of its level, if it did.

@@ -12,7 +12,6 @@ mod sorted_set;
 
 pub use counter::Counter;
 pub use map::Map;
-#[cfg(feature = "cli")]
 pub(crate) use request::Terms;
 pub(super) use request::after_write;
 pub use request::{CommandRequest, CommandResponse};

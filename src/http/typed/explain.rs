@@ -6,36 +6,35 @@ use super::Shape;
 use super::errors::path;
 use crate::http::problem::Problem;
 use crate::key::Key;
-use crate::render::{Remarks, explain_json_with};
+use crate::render::Remarks;
 use crate::wire::{
-    Action, Command, CommandResult, Commands, Description, Explanation, Level, Operation, Response,
+    Action, Command, CommandResult, Commands, Description, Level, Operation, Response,
 };
 
-/// An explanation is most wanted when replicas do not answer, so it waits little for the type.
-const TYPE_TIMEOUT_MS: u32 = 2_000;
+/// An explanation is most wanted when replicas do not answer, so it waits little for more.
+pub(crate) const TIMEOUT_MS: u32 = 2_000;
 
 /// Asks one replica for the key's type. A higher level would repair the copies that are explained.
 pub(crate) fn type_operation(key: &Key) -> Operation {
     let commands = Commands::new(vec![Command::Describe], Level::One, "");
     Operation::new(key.clone(), Action::Commands(commands))
         .with_level(Level::One, false)
-        .with_timeout_ms(TYPE_TIMEOUT_MS)
+        .with_timeout_ms(TIMEOUT_MS)
 }
 
-/// The explanation as JSON, given the reply to [`type_operation`].
-pub(crate) fn json(key: &Key, told: &Explanation, reply: Result<Response, Problem>) -> String {
-    let remarks = match reply.and_then(description) {
+/// What the reply to [`type_operation`] adds to an explanation.
+pub(crate) fn remarks(key: &Key, reply: Result<Response, Problem>) -> Remarks {
+    match reply.and_then(description) {
         Ok(about) => {
-            Remarks { verdict: about.and_then(|about| verdict(key, &about)), outlook: None }
+            Remarks { verdict: about.and_then(|about| verdict(key, &about)), ..Remarks::default() }
         }
         // Only a cluster that has not switched to data types refuses this request, and it has none.
         Err(problem) if problem.code == "refused" => Remarks::default(),
         Err(Problem { message, .. }) => {
             let why = format!("Only plain values are shown; the key's type is unknown: {message}.");
-            Remarks { verdict: None, outlook: Some(why) }
+            Remarks { outlook: Some(why), ..Remarks::default() }
         }
-    };
-    explain_json_with(key, told, remarks)
+    }
 }
 
 fn description(reply: Response) -> Result<Option<Description>, Problem> {

@@ -4,28 +4,15 @@ use serde::Serialize;
 
 use super::history::History;
 use super::reasons::reasons;
-use super::{outlook, verdict};
+use super::{Remarks, outlook, verdict};
 use crate::key::Key;
 use crate::render::words::time;
-use crate::render::{JsonBytes, json_line};
+use crate::render::{JsonBytes, json_line, with_ancestor};
 use crate::wire::{Explanation, ReplicaInfo};
 
-/// What the caller knows about a key beyond its plain values.
-#[derive(Debug, Default)]
-pub(crate) struct Remarks {
-    /// Replaces the verdict.
-    pub(crate) verdict: Option<String>,
-    /// Ends the outlook.
-    pub(crate) outlook: Option<String>,
-}
-
-/// The explanation as JSON: the conclusions of its [`History`], then the answer of every replica.
-pub(crate) fn explain_json(key: &Key, explanation: &Explanation) -> String {
-    explain_json_with(key, explanation, Remarks::default())
-}
-
-/// The explanation as JSON, with the caller's remarks among its conclusions.
-pub(crate) fn explain_json_with(key: &Key, explanation: &Explanation, remarks: Remarks) -> String {
+/// The explanation as JSON: the conclusions of its [`History`] with the caller's remarks, then the
+/// answer of every replica.
+pub(crate) fn explain_json(key: &Key, explanation: &Explanation, remarks: Remarks) -> String {
     let history = History::of(explanation);
     let encoded = JsonBytes::of(key.key());
     let nodes = |inside: &dyn Fn(&ReplicaInfo) -> bool| -> Vec<String> {
@@ -68,7 +55,7 @@ pub(crate) fn explain_json_with(key: &Key, explanation: &Explanation, remarks: R
             .map(|hint| HintJson { owed_to: &hint.owed_to, dots: &hint.dots })
             .collect(),
     });
-    json_line(&ExplainJson {
+    let form = ExplainJson {
         bucket: key.bucket(),
         key: encoded.text(),
         key_base64: encoded.base64(),
@@ -82,7 +69,8 @@ pub(crate) fn explain_json_with(key: &Key, explanation: &Explanation, remarks: R
         values: values.collect(),
         replicas: replicas.collect(),
         missing: &explanation.missing,
-    })
+    };
+    json_line(&with_ancestor(form, remarks.ancestry.as_ref()))
 }
 
 #[derive(Serialize)]

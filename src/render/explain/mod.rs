@@ -14,23 +14,33 @@ use std::fmt::Write as _;
 
 use self::history::History;
 pub(crate) use self::json::explain_json;
-#[cfg(feature = "http")]
-pub(crate) use self::json::{Remarks, explain_json_with};
 use self::reasons::reasons;
 use self::timeline::timeline;
-use super::key_command;
+use super::{ancestor_text, key_command};
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::render::columns::{columns, folded};
 use crate::render::paint::Paint;
 use crate::render::words::{count, day, list, wrapped};
-use crate::wire::{Explanation, ReplicaInfo};
+use crate::wire::{Ancestry, Explanation, ReplicaInfo};
+
+/// What the caller knows about a key beyond the copies of its plain values.
+#[derive(Debug, Default)]
+pub(crate) struct Remarks {
+    /// Replaces the verdict.
+    pub(crate) verdict: Option<String>,
+    /// Ends the outlook.
+    pub(crate) outlook: Option<String>,
+    /// The common ancestor of the siblings, if the bucket keeps history.
+    pub(crate) ancestry: Option<Ancestry>,
+}
 
 /// The explanation as text. `complete` adds the user's connection flags to the commands that it
 /// suggests.
 pub(crate) fn explain_text(
     key: &Key,
     explanation: &Explanation,
+    ancestry: Option<&Ancestry>,
     width: usize,
     paint: Paint,
     complete: impl Fn(&str) -> String,
@@ -55,6 +65,13 @@ pub(crate) fn explain_text(
             if history.live_writes() > 1 { "Why they conflict" } else { "How it came about" };
         let _ = writeln!(text, "\n{}\n", paint.bold(heading));
         why.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
+    }
+    if let Some(ancestry) = ancestry {
+        let label = |index: usize| {
+            let dot = ancestry.siblings[index].dot.to_string();
+            history.values.iter().find(|it| it.shown.dot == dot).map_or(dot, |it| it.label.clone())
+        };
+        text.push_str(&ancestor_text(ancestry, width, paint, label));
     }
     let _ = writeln!(text, "\n{}\n", paint.bold("Copies"));
     text.push_str(&holders(&history, width, paint));

@@ -164,6 +164,7 @@ pub(in crate::server) fn audit(
             | ClusterRequest::Plan(_)
             | ClusterRequest::Placement
             | ClusterRequest::KeyCache
+            | ClusterRequest::HistoryBytes
             | ClusterRequest::Keys(_)
             | ClusterRequest::SortedKeys { .. }
             | ClusterRequest::Changes(_),

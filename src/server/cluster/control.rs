@@ -478,6 +478,10 @@ impl ControlLoop {
                 let cache = self.context.drivers.iter().map(|it| it.stats().key_cache).sum();
                 self.reply(origin, Response::ClusterAnswer(ClusterAnswer::KeyCache(cache)));
             }
+            ClusterRequest::HistoryBytes => {
+                let bytes = self.context.drivers.iter().map(|it| it.stats().history_bytes).sum();
+                self.reply(origin, Response::ClusterAnswer(ClusterAnswer::HistoryBytes(bytes)));
+            }
             ClusterRequest::Keys(_)
             | ClusterRequest::SortedKeys { .. }
             | ClusterRequest::Changes(_) => {

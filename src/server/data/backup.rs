@@ -128,7 +128,7 @@ fn damage(file: String, why: String) -> Damage {
 /// Returns the report and the number of bytes written. If the backup is damaged, nothing is written
 /// and the number is `None`.
 pub fn restore(backup: &Path, data: &Path) -> Result<(CheckReport, Option<u64>), BackupError> {
-    let (checked, restored) = check_and_restore(backup, data, |node| {
+    let (checked, restored) = check_and_restore(backup, data, |node, _| {
         let node = NodeNote { restored: true, backup: false, ..node };
         Ok(vec![(NODE, encode_node(&node))])
     })?;
@@ -141,9 +141,9 @@ pub fn restore_detached(
     backup: &Path,
     data: &Path,
 ) -> Result<(CheckReport, Option<(u64, Coverage)>), BackupError> {
-    check_and_restore(backup, data, |NodeNote { format, shards, .. }| {
+    check_and_restore(backup, data, |NodeNote { format, shards, .. }, manifest| {
         let mut random = UnwrapErr(SysRng);
-        let state = control_state(backup)?.detached(&mut random);
+        let state = control_state(backup)?.detached(manifest.origin.time, &mut random);
         // With a new directory ID the node has its own restore-detection file, and can run beside
         // the original.
         let (directory, used_by) = (random.random(), halves(state.id.0));
@@ -153,11 +153,11 @@ pub fn restore_detached(
 }
 
 /// Checks and copies a backup. `notes` builds the new directory's metadata files from the backup's
-/// `node.note`.
+/// `node.note` and manifest.
 fn check_and_restore(
     backup: &Path,
     data: &Path,
-    notes: impl FnOnce(NodeNote) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError>,
+    notes: impl FnOnce(NodeNote, &Manifest) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError>,
 ) -> Result<(CheckReport, Option<(u64, Coverage)>), BackupError> {
     // These errors are found at once, while the full check may take minutes.
     require_manifest(backup)?;
@@ -166,7 +166,8 @@ fn check_and_restore(
     let (Some(manifest), Some(coverage)) = (&checked.manifest, coverage) else {
         return Ok((checked, None));
     };
-    let notes = notes(decode_node(&note(backup, NODE)?).map_err(other_release_error(backup))?)?;
+    let notes =
+        notes(decode_node(&note(backup, NODE)?).map_err(other_release_error(backup))?, manifest)?;
     let notes = Vec::from_iter(notes.iter().map(|(name, document)| (*name, document.as_slice())));
     let written = restore_with(backup, manifest, data, &notes)?;
     Ok((checked, Some((written, coverage))))

@@ -124,6 +124,7 @@ impl<D: Disk> Driver<D> {
         };
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let mut shard = Shard::new(store, config);
+        shard.share_clock(context.stamps.clone());
         journal_file::restore(&context.data, context.number, &mut shard);
         if let Some(scripts) = context.scripts.clone() {
             shard.set_script_engine(scripts);
@@ -197,6 +198,7 @@ impl<D: Disk> Driver<D> {
             frames: self.shard.request_frames(),
             keys_full: self.shard.refuses_new_keys(),
             key_cache: self.shard.key_cache(),
+            history_bytes: self.shard.store().version_bytes(),
         });
     }
 
@@ -208,6 +210,7 @@ impl<D: Disk> Driver<D> {
             keys: self.shard.store().key_count(),
             key_memory,
             key_memory_max,
+            history_bytes: self.shard.store().version_bytes(),
             index: self.shard.store().index_stats(),
             disk: self.log.disk(),
         }

@@ -202,6 +202,7 @@ impl<D: Disk> Driver<D> {
             | Payload::Response(_)
             | Payload::Peer(_)
             | Payload::Wait(_)
+            | Payload::Time(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::WriteBatch(_) => self.step(Event::Peer(member, frame)),

@@ -181,7 +181,7 @@ async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse
 /// The page of `GET /`: this node's name, the cluster's status, and the other paths.
 pub(super) async fn front(context: &RequestContext) -> Result<FullResponse, Problem> {
     let (status, placement) = (status(context).await?, placement(context).await?);
-    let details = StatusDetails { placement: placement.as_ref(), key_cache: None };
+    let details = StatusDetails { placement: placement.as_ref(), ..StatusDetails::default() };
     let status = status_text(&status, details, WIDTH, Paint::Plain);
     let (version, name, addr) = (env!("CARGO_PKG_VERSION"), &context.name, context.addr());
     let node = if *name == addr.to_string() { name.clone() } else { format!("{name} ({addr})") };

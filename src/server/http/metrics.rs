@@ -149,9 +149,10 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // One disk that refuses writes decides this, whatever the stalled shards would report.
     let refuses = reports.iter().flatten().any(|it| it.disk != DiskState::Fine);
     let writable = (refuses || stalled == 0).then_some(u64::from(!refuses));
-    let gauges: [(&str, &str, Option<u64>); 10] = [
+    let gauges: [(&str, &str, Option<u64>); 11] = [
         ("keys", "Keys with a value on this node.", sum(&|it| it.keys)),
         ("key_memory_bytes", "Memory that the cached keys take.", sum(&|it| it.key_memory)),
+        ("history_bytes", "The size of the versions on this node.", sum(&|it| it.history_bytes)),
         ("index_runs", "Sorted runs of the index on the disk.", sum(&|it| it.index.runs)),
         ("conflicts", "Keys with conflicting values on this node.", sum(&|it| it.shard.conflicts)),
         ("requests_open", "Requests in flight in the shards.", sum(&|it| it.shard.requests)),
@@ -396,7 +397,15 @@ mod tests {
     fn shard(disk: DiskState) -> Option<ShardGauges> {
         let shard = crate::shard::Metrics { fast: 5, ..Default::default() };
         let index = Default::default();
-        Some(ShardGauges { shard, keys: 3, key_memory: 10, key_memory_max: 100, index, disk })
+        Some(ShardGauges {
+            shard,
+            keys: 3,
+            key_memory: 10,
+            key_memory_max: 100,
+            history_bytes: 0,
+            index,
+            disk,
+        })
     }
 
     /// The samples of a page, without its comments.

@@ -36,6 +36,7 @@ mod connection;
 mod feed;
 mod figures;
 mod health;
+mod history;
 mod keys;
 mod local_dispatch;
 mod long_poll;

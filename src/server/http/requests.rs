@@ -12,9 +12,11 @@ use hyper::{Method, Request, Response};
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
 use super::{
-    access, batch, feed, figures, health, keys, long_poll, metrics, policies, serial, typed,
+    access, batch, feed, figures, health, history, keys, long_poll, metrics, policies, serial,
+    typed,
 };
 use crate::http::headers::{bearer, check_type};
+use crate::http::history::HistoryRequest;
 use crate::http::long_poll::LongPoll;
 use crate::http::preconditions::{self, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
@@ -148,6 +150,23 @@ async fn handle_route(
                 Answer::Explain(told) => Ok(json(typed::explained(context, &key, &told).await)),
                 _ => Err(Problem::wrong_answer()),
             }
+        }
+        Route::History(key) => {
+            let now_ms = context.clock.wall_ms();
+            let request =
+                HistoryRequest::of_versions(key, &head.method, query, &head.headers, now_ms)?;
+            if !read_body(context, body, VALUE_BYTES_MAX).await?.0.is_empty() {
+                return Err(Problem::invalid(
+                    "this request has no body; nothing was done",
+                    "send the times in the query",
+                ));
+            }
+            request.response(&history::run(context, &request).await?)
+        }
+        Route::Snapshot(key) => {
+            let request =
+                HistoryRequest::of_snapshot(key, query, &head.headers, context.clock.wall_ms())?;
+            request.response(&history::run(context, &request).await?)
         }
         Route::Cluster(view) => cluster(context, view, query).await,
         Route::Plan | Route::Apply => {
@@ -350,8 +369,10 @@ async fn cluster(
         Answer::Status(status) => {
             let placement = placement(context).await?;
             let key_cache = Some(context.drivers.iter().map(|it| it.stats().key_cache).sum());
-            render::status_json(&status, StatusDetails { placement: placement.as_ref(), key_cache })
-                .into()
+            let history_bytes =
+                Some(context.drivers.iter().map(|it| it.stats().history_bytes).sum());
+            let details = StatusDetails { placement: placement.as_ref(), key_cache, history_bytes };
+            render::status_json(&status, details).into()
         }
         Answer::Members(members) => {
             render::members_json(&members, placement(context).await?.as_ref()).into()

@@ -3,12 +3,15 @@
 //! Invariant: commands that write are sent once.
 
 use super::ask::{RequestContext, ask};
+use super::history;
 use crate::http::FullResponse;
+use crate::http::history::HistoryRequest;
 use crate::http::problem::Problem;
 use crate::http::typed::errors::outcome_unknown;
 use crate::http::typed::{TypedRequest, answers, explain};
 use crate::key::Key;
-use crate::wire::{Explanation, Request, Response, Results};
+use crate::render::explain_json;
+use crate::wire::{Explanation, HistoryResult, Request, Response, Results};
 
 /// Answers a request.
 pub(super) async fn answer(
@@ -37,8 +40,24 @@ pub(super) async fn answer(
     answers::response(request, &all, context.view().as_ref().map(|view| &*view.ring))
 }
 
-/// The JSON of an explanation, whose verdict says if the key is a counter or a collection.
+/// The JSON of an explanation, with the key's type and the common ancestor of its siblings.
 pub(super) async fn explained(context: &RequestContext, key: &Key, told: &Explanation) -> String {
     let reply = ask(context, Request::Operation(explain::type_operation(key))).await;
-    explain::json(key, told, reply.map_err(|problem| problem.unwrap_or_else(Problem::stopping)))
+    let mut remarks =
+        explain::remarks(key, reply.map_err(|problem| problem.unwrap_or_else(Problem::stopping)));
+    if context.view().is_some_and(|view| view.ring.policies.retention(key.bucket()).is_some()) {
+        let request = HistoryRequest::of_ancestry(key.clone(), explain::TIMEOUT_MS);
+        match history::run(context, &request).await {
+            Ok(HistoryResult::Ancestry(found)) => {
+                remarks.ancestry = Some(found).filter(|it| it.siblings.len() > 1)
+            }
+            Ok(_) => {}
+            Err(Problem { message, .. }) => {
+                remarks
+                    .outlook
+                    .get_or_insert(format!("The common ancestor is not shown: {message}."));
+            }
+        }
+    }
+    explain_json(key, told, remarks)
 }

@@ -19,6 +19,8 @@ pub(in crate::server) struct ShardGauges {
     pub(in crate::server) key_memory: u64,
     /// The memory that the keys may take, in bytes.
     pub(in crate::server) key_memory_max: u64,
+    /// The size of the versions, in bytes.
+    pub(in crate::server) history_bytes: u64,
     /// What the index has done.
     pub(in crate::server) index: IndexStats,
     /// Whether the disk accepts writes.

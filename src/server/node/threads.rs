@@ -51,6 +51,7 @@ pub(super) fn spawn_drivers(
     let scripts = Some(Arc::new(crate::resp::Scripts::new(crate::lua::Lua51)));
     #[cfg(not(feature = "lua"))]
     let scripts = None;
+    let stamps = crate::shard::HybridClock::default();
     let start = |(number, one): (usize, PreparedDriver)| {
         let number = number as u16;
         let driver_context = DriverContext {
@@ -63,6 +64,7 @@ pub(super) fn spawn_drivers(
             advertise: context.advertise,
             sync: config.sync,
             clock: context.clock.clone(),
+            stamps: stamps.clone(),
             counters: one.counters,
             synced_position: one.position,
             restore_file: restore_file.clone(),

@@ -176,6 +176,8 @@ pub(in crate::server) struct ShardStats {
     /// Whether the shard has no memory for new keys.
     pub(in crate::server) keys_full: bool,
     pub(in crate::server) key_cache: KeyCacheInfo,
+    /// The size of the versions.
+    pub(in crate::server) history_bytes: u64,
 }
 
 #[derive(Debug)]

@@ -27,6 +27,8 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) control: ControlMailbox,
     /// The in-process requests in flight.
     pub(in crate::server) local_client: Arc<LocalClient>,
+    /// The clock from which the writes of all shards get their stamps.
+    pub(in crate::server) stamps: crate::shard::HybridClock,
     /// The node's secrets.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// The simulated network links between the nodes of this process.

@@ -4,6 +4,7 @@ mod batches;
 mod cluster;
 mod conditions;
 mod feed;
+mod history;
 mod keys;
 mod leases;
 mod limits;

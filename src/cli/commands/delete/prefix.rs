@@ -5,10 +5,11 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, BufRead, BufWriter, IsTerminal, Seek, Write};
+use std::io::{self, BufWriter, Seek, Write};
 
-use crate::cli::args::{BoundArgs, Common, DeleteArgs, Format, KeyEncoding};
+use crate::cli::args::{BoundArgs, Common, DeleteArgs, KeyEncoding};
 use crate::cli::bulk::{self, LineSource};
+use crate::cli::confirm::confirm;
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -59,7 +60,12 @@ pub(crate) async fn delete_prefix(
         let parts =
             Vec::from_iter(parts.map(|(words, key)| format!("{words} {}", shell::quote(key))));
         confirm(
-            &format!("{} in bucket {bucket} {}", count(found, "key", "keys"), parts.join(" ")),
+            &format!(
+                "delete {} in bucket {bucket} {}",
+                count(found, "key", "keys"),
+                parts.join(" ")
+            ),
+            "nothing was deleted",
             output,
         )?;
     }
@@ -83,22 +89,4 @@ async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), C
     let file = file.into_inner().map_err(io::IntoInnerError::into_error);
     let rewound = file.and_then(|mut file| file.rewind().map(|()| file));
     Ok((rewound.map_err(|error| no_space(&error))?, found))
-}
-
-/// Asks the user to confirm. Without a terminal to ask on, it fails and advises `--yes`.
-fn confirm(found: &str, output: &mut Output) -> Result<(), CliError> {
-    let refused = |what: String, next: &str| {
-        Err(CliError::new(Exit::Usage, what, "nothing was deleted", next))
-    };
-    let asks = output.reads_stdin && output.format == Format::Table && io::stdin().is_terminal();
-    if !asks {
-        return refused(format!("this would delete {found}"), "to delete them, add --yes");
-    }
-    output.say(&format!("This deletes {found}. Type yes to continue: "));
-    let mut answer = String::new();
-    let read = io::stdin().lock().read_line(&mut answer);
-    if read.is_ok() && answer.trim().eq_ignore_ascii_case("yes") {
-        return Ok(());
-    }
-    refused("the answer was not yes".to_owned(), "run the command again to delete them")
 }

@@ -26,6 +26,8 @@ const DEFAULT_LISTEN: &str = "127.0.0.1:7480";
 const ZONES: [&str; 2] = ["east", "west"];
 /// The bucket of the page's story, in which both sides of a split take reads and writes.
 const STORY_BUCKET: &str = "carts";
+/// For how long that bucket keeps its history.
+const STORY_HISTORY_MS: u64 = 24 * 3_600_000;
 /// By how much a slow node delays each round of its shard.
 const SLOWDOWN: Duration = Duration::from_millis(100);
 
@@ -95,7 +97,7 @@ pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError
     let zones: Vec<&str> = (0..count).map(|at| ZONES[2 * at / count]).collect();
     output.note(&format!("starting {count} nodes in this process …"));
     let nodes = Nodes::start(&zones)?;
-    rt::block_on(make_available(nodes.addr(0)))?;
+    rt::block_on(set_story_policy(nodes.addr(0)))?;
     if output.format == Format::Table {
         for (at, zone) in zones.iter().enumerate() {
             output.print(format!("{}  {zone}  {}\n", nodes.name(at), nodes.addr(at)));
@@ -110,10 +112,11 @@ pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError
     Ok(Exit::Ok)
 }
 
-async fn make_available(node: SocketAddr) -> Result<(), CliError> {
+async fn set_story_policy(node: SocketAddr) -> Result<(), CliError> {
     let client = Client::connect(&[node.to_string()], ClientOptions::default()).await?;
     let mut policy = BucketPolicy::default();
     policy.available = true;
+    policy.history_ms = Some(STORY_HISTORY_MS);
     client.set_policy(&STORY_BUCKET.parse().expect("a bucket name"), policy).await?;
     Ok(())
 }

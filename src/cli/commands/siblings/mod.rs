@@ -8,10 +8,12 @@ use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_ans
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::past::{is_of, shown_ancestry};
 use crate::cli::reads::{not_found, note_omitted, note_short};
 use crate::cli::render::{self, NumberedValues};
 use crate::cli::words;
 use crate::key::Key;
+use crate::merge::merge_by_history;
 use crate::wire::{Answer, Consistency, Question};
 
 /// Runs a command about siblings.
@@ -67,8 +69,12 @@ async fn show_one(
     let client = connect(common).await?;
     let got = client.get(&key).consistency(chosen).await.map_err(|error| key_error(&key, error))?;
     note_short(&got, output);
+    let ancestry =
+        if got.is_conflict() { shown_ancestry(&client, &key, output).await } else { None };
+    let ancestry = ancestry.filter(|it| is_of(it, &got));
     if output.format == Format::Json {
-        output.print(render::versioned_get_json(&key, &got));
+        let form = render::with_version(render::get_form(&key, &got), got.version());
+        output.print(render::json_line(&render::with_ancestor(form, ancestry.as_ref())));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
     }
     if got.is_missing() {
@@ -85,10 +91,18 @@ async fn show_one(
     for line in render::siblings_lines(&NumberedValues::of(&got), &names, width, output.paint) {
         output.print(format!("  {line}\n"));
     }
+    if let Some(ancestry) = &ancestry {
+        output.print(render::ancestor_text(ancestry, output.width, output.paint, |at| {
+            format!("#{}", at + 1)
+        }));
+    }
     if all > 1 {
         let resolve =
             |flags| output.advice.complete(&render::key_command("siblings resolve", &key, flags));
-        let commands = ["--pick 1", "--value MERGED", "--edit"].map(resolve);
+        let merge = ancestry.filter(|it| merge_by_history(it).is_ok()).map(|_| "--merge json");
+        let commands = Vec::from_iter(
+            merge.into_iter().chain(["--pick 1", "--value MERGED", "--edit"]).map(resolve),
+        );
         output.print(format!("\nnext:  {}\n", commands.join("\n       ")));
     }
     note_omitted(&got, output);

@@ -11,7 +11,7 @@ use crate::cli::output::Output;
 use crate::cli::render::{key_command, key_text};
 use crate::cli::type_names::{family, read_command};
 use crate::cli::typed::lines::{MemberJson, answer_line, whole_line};
-use crate::cli::typed::{self, note_short};
+use crate::cli::typed::{self, note_short, print_members};
 use crate::cli::words::preview;
 use crate::client::{RequestError, Terms};
 use crate::key::Key;
@@ -138,24 +138,10 @@ impl<'a> Reader<'a> {
         if self.data_type != DataType::SortedSet {
             members.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         }
-        if output.format == Format::Json {
-            output.print(whole_line(&self.key, &self.value(members, about.expires_at), is_short));
-            return Ok(Exit::Ok);
-        }
-        let mut is_escaped = false;
-        let mut text = |bytes: &[u8]| {
-            let text = key_text(bytes);
-            is_escaped |= text.as_bytes() != bytes;
-            text
-        };
-        for (name, content) in members {
-            output.print(match self.data_type {
-                DataType::Set => format!("{}\n", text(&name)),
-                _ => format!("{}\t{}\n", text(&name), text(&content.into_bytes())),
-            });
-        }
-        if is_escaped {
-            output.note("some bytes are not printable and were escaped; -o json has them exactly");
+        let value = self.value(members, about.expires_at);
+        match output.format {
+            Format::Json => output.print(whole_line(&self.key, &value, is_short)),
+            Format::Table => print_members(&value, output),
         }
         Ok(Exit::Ok)
     }

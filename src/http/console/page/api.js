@@ -9,7 +9,11 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{value?: string, value_base64?: string, dot: string, written_by: string, written_at: string, expires_at?: string}} Value
  * @typedef {{context: string, values: Value[], omitted: number, short?: boolean}} Read
  * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
- * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[]}} Explanation
+ * @typedef {{values: Value[], sides: {dot: string, changes: string[]}[], merged?: string, conflicts: string[]}} Ancestor
+ * @typedef {{written_at: string, written_by: string, change: string, live: boolean, data_type?: string, member?: string, member_base64?: string,
+ *   value?: string, value_base64?: string, score?: number | string, bytes: number, expires_at?: string}} Version
+ * @typedef {{versions: Version[], next: string, readable_from: string | null}} VersionPage
+ * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor}} Explanation
  * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string}} Item a member of a collection
  * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
@@ -18,7 +22,7 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean}} Member
  * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
  * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null,
- *   coordinator?: string}} Policy
+ *   coordinator?: string, history_ms?: number}} Policy
  * @typedef {{id: string, time_ms: number, keys: number | null, disk_bytes: number | null, disk_free_bytes: number | null, hints_pending: number,
  *   copied_bytes: number, requests_ok: number, requests_failed: number, latency_bounds: number[], latency_counts: number[]}} Figures
  * @typedef {{id: string, figures: Figures | null}} MemberFigures
@@ -46,7 +50,7 @@ async function request(path, options = {}) {
     ...(token && { authorization: `Bearer ${token}` }),
     ...(node && { 'ringdove-node': node }),
   };
-  const changes = options.method === 'PUT' || options.method === 'DELETE' || /^v1\/(apply|map\/)/.test(path) && options.method === 'POST';
+  const changes = options.method === 'PUT' || options.method === 'DELETE' || /^v1\/(apply|map\/|history\/)/.test(path) && options.method === 'POST';
   const doubt = changes ? ' The change may have taken effect.' : '';
   const response = await fetch(path, { ...options, headers }).catch(() => {
     throw new Error(`The node does not answer.${doubt}`);
@@ -162,6 +166,13 @@ export const page = (type, key, query) => get(`${type}/${pathOf(key)}?${new URLS
  */
 export const explained = (type, key, name) =>
   get(`${type}/${pathOf(key)}?${new URLSearchParams({ explain: 'true', ...(name && { name_base64: btoa(String.fromCharCode(...name)) }) })}`);
+/** @type {(key: Key, query: Record<string, string>) => Promise<VersionPage>} */
+export const versions = (key, query) => get(`history/${pathOf(key)}?${new URLSearchParams(query)}`);
+/**
+ * Gives a key the contents that it had at the time `to`, unless it has changed after `until`.
+ * @type {(key: Key, times: {to: string, until: string}) => Promise<{outcome: string, has_expired: boolean}>}
+ */
+export const revert = async (key, times) => (await request(`v1/history/${pathOf(key)}?${new URLSearchParams(times)}`, { method: 'POST' })).json();
 /** @type {() => Promise<Status>} */
 export const status = () => get('status');
 /** @type {() => Promise<Member[]>} */
@@ -174,6 +185,14 @@ export const ring = () => get('ring');
 export const doctor = () => get('doctor');
 /** @type {() => Promise<Policy[]>} */
 export const policies = () => get('policies');
+/**
+ * A bucket has the policy with its name, or else the one with the longest prefix.
+ * @type {(bucket: string, all: Policy[]) => Policy | undefined}
+ */
+export function policyOf(bucket, all) {
+  const prefixes = all.filter((it) => it.bucket.endsWith('*') && bucket.startsWith(it.bucket.slice(0, -1)));
+  return all.find((it) => it.bucket === bucket) ?? prefixes.sort((a, b) => b.bucket.length - a.bucket.length)[0];
+}
 /** @type {(after: string) => Promise<{buckets: Record<string, number>, next: string, missing: string[]}>} */
 export const buckets = (after) => get(`buckets?${new URLSearchParams({ after })}`);
 /** @type {(bucket: string, query: Record<string, string>) => Promise<{keys: Listed[], next: string, missing: string[]}>} */

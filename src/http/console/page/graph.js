@@ -13,8 +13,9 @@ const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 
 
 /**
  * @param {import('./api.js').Write[]} writes in causal order, as `explain` gives them
+ * @param {import('./api.js').Ancestor} [ancestor] what the siblings descend from, if the history has that
  */
-export function graph(writes) {
+export function graph(writes, ancestor) {
   /** @type {Map<string, Box>} */
   const boxes = new Map();
   /** @type {number[]} */
@@ -27,10 +28,13 @@ export function graph(writes) {
     boxes.set(id, box);
     return box;
   };
+  const roots = (ancestor?.values ?? []).filter(({ dot }) => !writes.some((write) => write.dot === dot)).map(({ dot, value, written_by, written_at }) =>
+    place(dot, false, [value ?? '(binary)', `common ancestor, by ${written_by}`, `${written_at.slice(11, 23)}Z`], []));
   for (const { dot, label, live, value, written_by, written_at, via, parents, earlier } of writes) {
     const seen = parents.flatMap((parent) => boxes.get(parent) ?? []);
+    if (!seen.length && ancestor?.sides.some((side) => side.dot === dot)) seen.push(...roots);
     // Writers that had read the same earlier writes share one box for them.
-    if (earlier && !seen.length) seen.push(boxes.get(`earlier ${earlier}`) ?? place(`earlier ${earlier}`, false, ['Earlier writes', earlier, 'no longer stored'], []));
+    if (earlier && !seen.length) seen.push(boxes.get(`earlier ${earlier}`) ?? place(`earlier ${earlier}`, false, ['Earlier writes', earlier, ancestor ? 'of other keys, or deleted' : 'no longer stored'], []));
     const when = `${written_at.slice(11, 23)}Z${seen.length ? '' : ', had read nothing'}`;
     place(dot, live, [`${label}  ${value ?? '(binary)'}`, `by ${written_by} via ${via}`, when], seen);
   }

@@ -10,10 +10,13 @@ import { graph } from './graph.js';
 import { format, merge, parse } from './json.js';
 import { drawRing } from './ring.js';
 import { siblings } from './siblings.js';
+import { timeline } from './timeline.js';
 import { typed } from './typed.js';
 
 /** The longest text that can be edited or merged, in characters. */
 const EDITED_MAX = 1_000_000;
+/** How much of an ancestor is shown, in characters. */
+const ANCESTOR_SHOWN_MAX = 20_000;
 const VALUE_BYTES_MAX = 8 << 20;
 
 /**
@@ -22,8 +25,8 @@ const VALUE_BYTES_MAX = 8 << 20;
  */
 const lastExpiry = (values) => (values.every((value) => value.expires_at) ? values.map((value) => value.expires_at).sort().at(-1) : undefined);
 
-/** @type {(read: api.Read, save: (text: string) => void) => HTMLElement} */
-function editor({ values }, save) {
+/** @type {(read: api.Read, ancestor: api.Ancestor | undefined, save: (text: string) => void) => HTMLElement} */
+function editor({ values }, ancestor, save) {
   // A text area turns every carriage return into a line feed.
   const texts = values.map(({ value }) => (value !== undefined && value.length <= EDITED_MAX && !value.includes('\r') ? value : undefined));
   if (texts.includes(undefined)) {
@@ -32,6 +35,11 @@ function editor({ values }, save) {
   const area = html('textarea', { rows: 6, spellcheck: 'false', 'aria-label': 'New value' }, texts.at(-1));
   const [remark, documents] = [html('div'), texts.map(parse)];
   const mergeAll = () => {
+    if (ancestor?.merged !== undefined) {
+      area.value = format(parse(ancestor.merged));
+      return remark.replaceChildren(notice('good', 'Merged with the common ancestor: the changes of all writers are kept, and what one removed stays removed.'));
+    }
+    if (ancestor?.conflicts.length) return remark.replaceChildren(notice('warn', `The writers have changed the same parts differently, so edit the value by hand. ${ancestor.conflicts.join('; ')}`));
     /** @type {string[]} */
     const disputed = [];
     area.value = format(merge(documents, disputed));
@@ -49,6 +57,15 @@ function upload(save) {
   const input = html('input', { type: 'file', required: '', 'aria-label': 'File to upload' });
   input.addEventListener('change', () => input.setCustomValidity((input.files?.[0]?.size ?? 0) > VALUE_BYTES_MAX ? 'A value may have at most 8 MiB.' : ''));
   return html('div', { class: 'row' }, input, button('Save this file', () => input.reportValidity() && input.files && save(input.files[0])));
+}
+
+/** @type {(ancestor: api.Ancestor, values: api.Value[]) => HTMLElement} */
+function changesSince({ values: ancestors, sides }, values) {
+  const line = (/** @type {api.Value} */ { dot, written_by }, /** @type {number} */ at) =>
+    html('li', {}, `#${at + 1} by ${written_by}: `, html('bdi', {}, sides.find((side) => side.dot === dot)?.changes.join('; ') || 'changed nothing'));
+  return html('section', { class: 'changes' }, html('h2', {}, 'Common ancestor'),
+    ...ancestors.map(({ value }) => html('pre', { class: 'card', tabindex: 0, role: 'group', 'aria-label': 'The common ancestor' }, value?.slice(0, ANCESTOR_SHOWN_MAX) ?? '(binary)')),
+    ancestors.length ? html('ul', {}, ...values.map(line)) : html('p', {}, 'There is none: the writers had not read a value in common.'));
 }
 
 /** @type {(read: api.Read, written: string | null) => HTMLElement} */
@@ -74,7 +91,13 @@ const readPlain = (key) => api.read(key).then(
  */
 export async function showKey(view, key, rights, written) {
   // Without a quorum there is still a history to show.
-  const [read, explanation, ring, members] = await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members()]);
+  const canWrite = rights.role !== 'read';
+  const showRestored = (/** @type {HTMLElement} */ note) => showKey(view, key, rights).then(() => {
+    view.querySelector('.about')?.after(note);
+    view.querySelector('h1')?.focus();
+  });
+  const [read, explanation, ring, members, versions] =
+    await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members(), timeline(key, canWrite, showRestored)]);
   const { slot, owners, missing, reasons, outlook } = explanation;
   const top = [
     html('div', { class: 'about' },
@@ -82,13 +105,15 @@ export async function showKey(view, key, rights, written) {
       drawRing(ring, members, slot)),
     missing.length > 0 && notice('warn', `No answer from ${missing.join(', ')}. Values that only they have are not shown.`),
   ];
-  if (!read) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), await typed(key).catch(failure)));
-  const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values),
+  if (!read) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), await typed(key).catch(failure), versions));
+  const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values, explanation.ancestor),
     html('ul', {}, ...[...reasons, ...outlook].map((sentence) => html('li', {}, sentence))));
   if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), read, history));
 
   const { values, omitted } = read;
-  const canWrite = rights.role !== 'read';
+  // The explanation is another read, and may have found other siblings.
+  const isOfRead = (/** @type {api.Ancestor} */ { sides }) => sides.length === values.length && values.every(({ dot }) => sides.some((side) => side.dot === dot));
+  const ancestor = explanation.ancestor && isOfRead(explanation.ancestor) ? explanation.ancestor : undefined;
   const level = html('select', {}, html('option', { value: '' }, 'bucket default'), ...['one', 'quorum', 'all'].map((name) => html('option', {}, name)));
   const ttl = html('input', { size: 10, placeholder: 'like 15m' });
   const [page, problem] = [html('div'), html('div')];
@@ -118,6 +143,7 @@ export async function showKey(view, key, rights, written) {
     written !== undefined && outcome(read, written),
     read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
     history,
+    ancestor && changesSince(ancestor, values),
     siblings(values.length ? counted(values.length + omitted, 'value') : 'This key has no value', values,
       (value) => canWrite && values.length > 1 && button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value]))),
     omitted > 0 && notice('warn', `Too large to be read with the others: ${counted(omitted, 'value')}. A write here does not replace them.`),
@@ -126,9 +152,10 @@ export async function showKey(view, key, rights, written) {
       html('div', { class: 'row' }, html('label', {}, 'Write level ', level), html('label', {}, 'TTL ', ttl),
         values.length > 0 && button('Change only the TTL', () => (ttl.value.trim() ? renew(ttl.value.trim()) : ttl.focus())),
         values.some((value) => value.expires_at) && button('Remove the TTL', () => renew(''))),
-      editor(read, (text) => save(bytesOf(text), values)),
+      editor(read, ancestor, (text) => save(bytesOf(text), values)),
       upload((file) => submit(async () => write(new Uint8Array(await file.arrayBuffer()), values))),
       values.length > 0 && button('Delete', remove, 'danger')),
-    problem));
+    problem,
+    versions));
   view.replaceChildren(page);
 }

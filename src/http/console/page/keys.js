@@ -15,15 +15,11 @@ const unanswered = (missing) => (missing.length ? [notice('warn', `No answer fro
 
 /** @type {(policy: api.Policy) => string} */
 const options = (it) => [it.strict && 'strict', it.local && 'local', it.available && 'available', it.ttl_ms && `TTL ${it.ttl_ms / 1000} s`,
-  it.coordinator === 'any' && 'coordinator any'].filter(Boolean).join(', ');
+  it.coordinator === 'any' && 'coordinator any', it.history_ms && `history ${it.history_ms / 1000} s`].filter(Boolean).join(', ');
 
-/**
- * A bucket has the policy with its name, or else the one with the longest prefix.
- * @type {(bucket: string, policies: api.Policy[]) => string}
- */
+/** @type {(bucket: string, policies: api.Policy[]) => string} */
 function policyText(bucket, policies) {
-  const prefixes = policies.filter((it) => it.bucket.endsWith('*') && bucket.startsWith(it.bucket.slice(0, -1)));
-  const policy = policies.find((it) => it.bucket === bucket) ?? prefixes.sort((a, b) => b.bucket.length - a.bucket.length)[0];
+  const policy = api.policyOf(bucket, policies);
   return policy ? [`read ${policy.read_level}, write ${policy.write_level}`, options(policy)].filter(Boolean).join(', ') : 'default';
 }
 

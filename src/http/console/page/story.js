@@ -4,7 +4,6 @@
 import * as api from './api.js';
 import { bytesOf } from './bytes.js';
 import { keyAddress } from './conflicts.js';
-import { merge, parse } from './json.js';
 
 const CART = { bucket: 'carts', key: bytesOf('ann') };
 const MAP_CART = { bucket: 'carts', key: bytesOf('bob') };
@@ -54,7 +53,7 @@ async function split(controls) {
   const [east, west] = ['east', 'west'].map((zone) => nodes.find((node) => node.zone === zone && members.some(({ name }) => name === node.name))?.name);
   if (!east || !west) throw new Error('The story needs a member in each zone. Add a node below.');
   await untilWhole(controls, [west, east]);
-  await fill(await api.read(CART), ['tea'], 'phone', 'all');
+  await fill(await api.read(CART), ['tea', 'jam'], 'phone', 'all');
   await api.changeMap(MAP_CART, { op: 'remove', members: ['tea', 'milk', 'bread'].map((name) => ({ name })) }, 'shop', 'all');
   cast = { east, west, seen: await api.read(CART) };
   await controls.act({ action: 'split' });
@@ -69,7 +68,7 @@ async function split(controls) {
 /** @param {Controls} controls */
 async function change({ use }) {
   use(cast.east);
-  await fill(cast.seen, ['tea', 'milk'], 'phone');
+  await fill(cast.seen, ['tea', 'jam', 'milk'], 'phone');
   await add('tea', 1, 'phone');
   await add('milk', 1, 'phone');
   use(cast.west);
@@ -90,9 +89,9 @@ async function heal(controls) {
 
 async function resolve() {
   const seen = await api.read(CART, 'all');
-  const carts = seen.values.map(({ value }) => parse(value));
-  if (!carts.length || carts.includes(undefined)) throw new Error('The cart cannot be merged: it is not JSON any more, or this browser is too old. Resolve it by hand.');
-  await api.write(CART, seen, bytesOf(JSON.stringify(merge(carts, []))), { level: '', writer: 'shop' });
+  const merged = (await api.explain(CART)).ancestor?.merged;
+  if (merged === undefined) throw new Error('The cart cannot be merged: it has no conflict any more, is not JSON, or its bucket keeps no history. Resolve it by hand.');
+  await api.write(CART, seen, bytesOf(merged), { level: '', writer: 'shop' });
   return keyAddress(CART.bucket, CART.key);
 }
 
@@ -104,11 +103,11 @@ async function showMap() {
 
 /** @type {Step[]} */
 export const STEPS = [
-  { label: 'Split the network', run: split, text: 'Ann has tea in her cart. Her phone uses the zone east, and her laptop the zone west. Cut all links between the two.' },
-  { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts has the policy “available”, so both take writes. Let the phone add milk, and the laptop bread.' },
+  { label: 'Split the network', run: split, text: 'Ann has tea and jam in her cart. Her phone uses the zone east, and her laptop the zone west. Cut all links between the two.' },
+  { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts has the policy “available”, so both take writes. Let the phone add milk, and the laptop replace the jam by bread.' },
   { label: 'Heal the network', run: heal, text: 'Both writes were accepted. This is the view from the west, which knows nothing of the milk.' },
-  { label: 'Resolve the conflict', run: resolve, text: 'Neither writer had seen the other, so both values were kept. The history shows why. Merge them into one cart.' },
-  { label: 'See a cart that merged by itself', run: showMap, text: 'Ann has tea, milk and bread. Bob shopped in the same split, but his cart is a map of counters. His phone added a tea and milk, and his laptop two teas and bread.' },
+  { label: 'Resolve the conflict', run: resolve, text: 'Neither writer had seen the other, so both values were kept. The phone’s cart still has jam, but the common ancestor shows that the laptop removed it. Merge them into one cart.' },
+  { label: 'See a cart that merged by itself', run: showMap, text: 'Ann has tea, milk and bread, and the jam stays removed. The timeline has all her carts. Bob shopped in the same split, but his cart is a map of counters. His phone added a tea and milk, and his laptop two teas and bread.' },
 ];
 
 export const ENDING = 'Bob has three teas, milk and bread, and there was no conflict to resolve. “Why?” shows what each side added. Now start the load, and break the cluster in your own way.';

@@ -1,8 +1,7 @@
 //! `siblings resolve`: replaces conflicting values by one.
 //!
-//! The new value is picked, typed, merged (`union`) or edited (`blocks`, `editor`). Merging and
-//! editing look for the common ancestor (`ancestor`) before they read, because a read repairs the
-//! very replica that may still have it.
+//! The new value is picked, typed, merged (`merging`) or edited (`blocks`, `editor`). The common
+//! ancestor comes from the history, or from a stale replica (`ancestor`). `many` resolves many keys.
 //!
 //! Invariant: the write replaces exactly the values that were read, so a value that is written
 //! meanwhile stays, and is reported. If merging fails or the text is not edited, nothing is
@@ -11,9 +10,9 @@
 mod ancestor;
 mod blocks;
 mod editor;
-mod json;
+mod many;
+mod merging;
 mod ttl;
-mod union;
 
 use std::path::{Path, PathBuf};
 
@@ -22,27 +21,28 @@ use bytes::Bytes;
 use self::ancestor::{Ancestor, ancestor};
 use self::blocks::{Blocks, Edited, Side};
 use self::editor::{Draft, editor};
-use self::json::Json;
-use self::union::{Conflict, union};
+use self::merging::{by_history, merge_error};
 use crate::cli::args::{Common, MergeKind, ResolveArgs};
-use crate::cli::connection::{Client, connect, key_error, key_of, member_names};
+use crate::cli::connection::{Client, connect, key_error, member_names, named_key};
 use crate::cli::error::{self, CliError};
 use crate::cli::exit::Exit;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::{file_bytes, not_text};
 use crate::cli::output::Output;
+use crate::cli::past::{ancestry, is_of};
 use crate::cli::reads::{is_counter, not_found, note_omitted, note_short};
 use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
 use crate::cli::words::{self, count};
 use crate::cli::writes::{check_value, value_of, write};
 use crate::client::{GetResponse, PutResponse};
 use crate::key::{Key, VALUE_BYTES_MAX};
+use crate::merge::{merge_with, union_of};
 use crate::shell;
 use crate::text::{self, NotText};
 use crate::wire::{Answer, Explanation, Question};
 
-/// The most conflicts that are reported one by one.
-const CONFLICTS_REPORTED_MAX: usize = 20;
+/// The word for the value that was written last.
+const LATEST: &str = "latest";
 
 /// Replaces exactly the values that were read by one new value.
 pub(super) async fn resolve(
@@ -50,7 +50,8 @@ pub(super) async fn resolve(
     args: &ResolveArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let key = key_of(&args.key)?;
+    let Some(key) = &args.key else { return many::resolve_many(common, args, output).await };
+    let key = named_key(&args.bucket, args.encoding, key.as_encoded_bytes())?;
     let written = args.value.as_deref().map(|typed| value_of(typed, output)).transpose()?;
     let given = args.base.as_deref().map(base_of).transpose()?;
     let edits = match &args.edited {
@@ -58,9 +59,9 @@ pub(super) async fn resolve(
         None => args.edit.then(|| editor_for(output).map(Edits::With)).transpose()?,
     };
     let client = connect(common).await?;
-    let merges = args.merge.is_some() || args.edit;
+    let asks_replicas = (args.merge == Some(MergeKind::JsonUnion) || args.edit) && given.is_none();
     // This must precede the read, whose read repair would replace the ancestor on a stale replica.
-    let explanation = if merges && given.is_none() { explained(&client, &key).await } else { None };
+    let explanation = if asks_replicas { explained(&client, &key).await } else { None };
     let read = client.get(&key).consistency(args.read.with(args.options));
     let got = read.await.map_err(|error| key_error(&key, error))?;
     note_short(&got, output);
@@ -96,11 +97,30 @@ pub(super) async fn resolve(
                 let bytes = with_line_ends_of(&shown, text).into();
                 Some(Base { label: "the common ancestor, as given".to_owned(), bytes })
             }
-            None if merges => known_base(explanation.as_ref(), &shown, output),
-            None => None,
+            None if args.merge == Some(MergeKind::Json) => None,
+            None if args.merge.is_some() => known_base(explanation.as_ref(), &shown, output),
+            // The markers of a file that an earlier --edit left may depend on the ancestor.
+            None => match base_from_history(&client, &key, &got).await? {
+                None if args.edit => known_base(explanation.as_ref(), &shown, output),
+                found => found,
+            },
         };
+        let siblings = Vec::from_iter(shown.values.iter().map(|it| it.bytes.clone()));
+        let checked =
+            |merged: Result<Bytes, _>| match merged.map_err(|why| merge_error(&key, &why))? {
+                bytes if bytes.len() > VALUE_BYTES_MAX => Err(too_large_to_merge(&key)),
+                bytes => Ok(bytes),
+            };
         match (args.merge, edits) {
-            (Some(MergeKind::JsonUnion), _) => merged(&key, &shown, base.as_ref())?,
+            (Some(MergeKind::JsonUnion), _) => {
+                checked(union_of(&siblings, base.as_ref().map(|it| &it.bytes[..])))?
+            }
+            (Some(MergeKind::Json), _) => checked(match &base {
+                Some(base) => merge_with(&siblings, &base.bytes),
+                None => {
+                    by_history(&client, &key, &got).await?.ok_or_else(|| changed_meanwhile(&key))?
+                }
+            })?,
             (None, Some(edits)) => {
                 let (value, kept) =
                     edited(&client, &key, &shown, base.as_ref(), edits, &ttl::flags(args)).await?;
@@ -186,6 +206,14 @@ fn picked(
     shown: &NumberedValues,
     pick: &str,
 ) -> Result<usize, CliError> {
+    if pick == LATEST {
+        return shown
+            .values
+            .len()
+            .checked_sub(1)
+            .filter(|_| got.omitted == 0)
+            .ok_or_else(|| too_large_to_merge(key));
+    }
     let by_dot = shown.values.iter().position(|value| value.dot == pick);
     let number = pick.trim_start_matches('#').parse::<usize>().ok();
     let by_number = number.filter(|number| (1..=shown.values.len()).contains(number));
@@ -204,6 +232,28 @@ fn picked(
 struct Base {
     label: String,
     bytes: Bytes,
+}
+
+/// The common ancestor in the key's history, if there is exactly one.
+async fn base_from_history(
+    client: &Client,
+    key: &Key,
+    got: &GetResponse,
+) -> Result<Option<Base>, CliError> {
+    let found =
+        ancestry(client, key).await?.filter(|it| is_of(it, got)).and_then(|it| it.ancestors);
+    let Some([ancestor]) = found.as_deref() else { return Ok(None) };
+    let label = format!(
+        "the common ancestor, written by {} at {}",
+        ancestor.writer,
+        words::time(ancestor.written_at)
+    );
+    Ok(Some(Base { label, bytes: ancestor.bytes.clone() }))
+}
+
+fn changed_meanwhile(key: &Key) -> CliError {
+    let what = format!("the values of {key} have changed while they were read");
+    CliError::new(Exit::Conflict, what, "nothing was written", "run the command again")
 }
 
 /// Asks what each member holds of the key; `None` if that fails.
@@ -269,69 +319,6 @@ fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
 fn with_line_ends_of(shown: &NumberedValues, text: String) -> String {
     let are_data = shown.values.iter().any(|value| value.bytes.contains(&b'\r'));
     if are_data { text } else { text::with_line_feeds(&text) }
-}
-
-/// The union of all siblings as JSON.
-fn merged(key: &Key, shown: &NumberedValues, base: Option<&Base>) -> Result<Bytes, CliError> {
-    let read = |what: &str, bytes: &[u8]| {
-        Json::read(bytes).map_err(|why| {
-            CliError::new(
-                Exit::Error,
-                format!("{what} cannot be merged as JSON: {why}"),
-                "nothing was written",
-                other_ways(key),
-            )
-        })
-    };
-    let siblings = (1..).zip(&shown.values);
-    let siblings = siblings.map(|(number, value)| read(&format!("value #{number}"), &value.bytes));
-    let siblings: Vec<Json> = siblings.collect::<Result<_, _>>()?;
-    let base = base.map(|base| read(&base.label, &base.bytes)).transpose()?;
-    let value = union(base.as_ref(), &siblings).map_err(|found| conflicts(key, &found))?;
-    // If a sibling equals the union, its exact bytes are kept.
-    let same = siblings.iter().position(|sibling| *sibling == value);
-    let bytes = match same {
-        Some(index) => shown.values[index].bytes.clone(),
-        None => value.to_string().into(),
-    };
-    if bytes.len() > VALUE_BYTES_MAX { Err(too_large_to_merge(key)) } else { Ok(bytes) }
-}
-
-/// The error that lists the paths at which the siblings conflict, with each sibling's value there.
-fn conflicts(key: &Key, found: &[Conflict]) -> CliError {
-    let places = count(found.len() as u64, "place", "places");
-    let mut error = CliError::new(
-        Exit::Conflict,
-        format!(
-            "{key} cannot be merged: its values differ in {places}, and nothing says which is right"
-        ),
-        "nothing was written",
-        other_ways(key),
-    );
-    let side = |(index, value): &(usize, Option<Json>)| match value {
-        Some(value) => {
-            let text = value.to_string();
-            let shown: String = text.chars().take(60).collect();
-            let more = if shown.len() < text.len() { "…" } else { "" };
-            format!("#{} has {shown}{more}", index + 1)
-        }
-        None => format!("#{} removed it", index + 1),
-    };
-    for conflict in found.iter().take(CONFLICTS_REPORTED_MAX) {
-        let sides: Vec<String> = conflict.sides.iter().map(side).collect();
-        error.lines.push(format!("{}: {}", conflict.path, sides.join(", ")));
-    }
-    if found.len() > CONFLICTS_REPORTED_MAX {
-        error.lines.push(format!("and {} more", found.len() - CONFLICTS_REPORTED_MAX));
-    }
-    error
-}
-
-fn other_ways(key: &Key) -> String {
-    error::explained(&[
-        (key_command("siblings resolve", key, "--edit"), "by hand"),
-        (key_command("siblings resolve", key, "--pick 1"), "keep one of them"),
-    ])
 }
 
 fn keep_one(key: &Key) -> String {

@@ -17,10 +17,12 @@ use crate::text;
 
 /// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 128;
+/// How much of a value a message shows.
+const PREVIEW_CHARACTERS: usize = 60;
 
 /// A JSON value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Json {
+pub(crate) enum Json {
     Null,
     Bool(bool),
     /// A number, as the text that was parsed.
@@ -33,9 +35,16 @@ pub(super) enum Json {
 
 impl Json {
     /// Parses one value. The error is a message for the user.
-    pub(super) fn read(bytes: &[u8]) -> Result<Json, String> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Json, String> {
         let text = text::decode(bytes).map_err(|why| why.to_string())?;
         Json::of(&text, 0)
+    }
+
+    /// The beginning of the value's text, for a message.
+    pub(super) fn preview(&self) -> String {
+        let text = self.to_string();
+        let shown: String = text.chars().take(PREVIEW_CHARACTERS).collect();
+        if shown.len() < text.len() { shown + "…" } else { shown }
     }
 
     fn of(text: &str, depth: usize) -> Result<Json, String> {
@@ -100,7 +109,7 @@ impl fmt::Display for Json {
 }
 
 /// A string in JSON syntax.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a string is always JSON")
 }
 

@@ -8,6 +8,8 @@
 //! another one can continue. That leaves out no key, and repeats some only in token order or after a
 //! failed read.
 
+mod snapshot;
+
 use std::io::{BufWriter, PipeWriter, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -17,7 +19,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of};
 use crate::cli::output::Output;
-use crate::cli::{bulk, render};
+use crate::cli::{bulk, render, words};
 use crate::key::Key;
 use crate::rt;
 use crate::wire::{KeyBounds, TypedKey};
@@ -57,6 +59,10 @@ pub(crate) async fn export(
     }
     let bounds = bounds_of(&args.bounds, KeyEncoding { key_base64: false })?;
     let client = connect(common).await?;
+    if let Some(at) = args.past {
+        snapshot::prepare(&client, args, at, output).await?;
+    }
+    let bounds = bounds.with_history(args.past.is_some());
     let range = KeyRange { bucket, prefix: args.prefix.as_encoded_bytes().to_vec(), bounds };
     let cursor = args.from.clone().unwrap_or_default();
     let mut pages = KeyPages::new(&client, range, cursor.clone())?;
@@ -81,7 +87,11 @@ pub(crate) async fn export(
         // All keys were read, so the listing thread has ended, with or without an error.
         Ok(exit) if exit != Exit::Interrupted => match listing.join() {
             Ok(Ok(pages)) => {
-                return pages.check("all keys that were found are exported").map(|()| exit);
+                pages.check("all keys that were found are exported")?;
+                if let Some(at) = args.past.filter(|_| exit == Exit::Ok) {
+                    snapshot::conclude(&client, args, at, output).await?;
+                }
+                return Ok(exit);
             }
             Ok(Err(error)) => Err(error),
             Err(panic) => std::panic::resume_unwind(panic),
@@ -89,8 +99,11 @@ pub(crate) async fn export(
         ended => ended,
     };
     if let Some(cursor) = cursor_at(&listed.lock().unwrap_or_else(PoisonError::into_inner), left) {
-        output
-            .note(&format!("to continue this export, add --from {cursor} and append to its file"));
+        // A relative time would mean another one by then.
+        let at = args.past.map(|at| format!(" --at {}", words::time(at))).unwrap_or_default();
+        output.note(&format!(
+            "to continue this export, add --from {cursor}{at} and append to its file"
+        ));
     }
     ended
 }

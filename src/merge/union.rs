@@ -11,28 +11,68 @@
 //! in the result is from a sibling. Not here: reading and writing JSON (`json`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use super::json::{Json, quoted};
+use super::lists;
 
 /// A path at which siblings differ, and no rule chooses between them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Conflict {
+pub(crate) struct Conflict {
     /// The path, like `$.price` or `$.lines["a b"]`.
     pub path: String,
     /// The index and value of each sibling that changed this path; `None` if it removed the value.
     pub sides: Vec<(usize, Option<Json>)>,
 }
 
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let side = |(index, value): &(usize, Option<Json>)| match value {
+            Some(value) => format!("#{} has {}", index + 1, value.preview()),
+            None => format!("#{} removed it", index + 1),
+        };
+        write!(f, "{}: {}", self.path, Vec::from_iter(self.sides.iter().map(side)).join(", "))
+    }
+}
+
 /// The union of the siblings, or every conflict between them.
-pub(super) fn union(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<Conflict>> {
-    let mut merge = Merge { path: "$".to_owned(), conflicts: Vec::new() };
+pub(crate) fn union(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<Conflict>> {
     let base = base.map_or(Base::Unknown, |base| Base::Known(Some(base)));
+    without_conflicts(merge(base, siblings, Lists::United))
+}
+
+/// The three-way merge of siblings, or every conflict between them. `base` is `None` if their writers
+/// had seen no value. Unlike in a [`union`], lists can conflict.
+pub(super) fn exact(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<Conflict>> {
+    without_conflicts(merge(Base::Known(base), siblings, Lists::Exact))
+}
+
+/// One ancestor for a merge whose writers had all seen these siblings. Where those conflict, it has a
+/// value that no writer can have kept.
+pub(super) fn virtual_ancestor(ancestors: &[Json]) -> Option<Json> {
+    merge(Base::Unknown, ancestors, Lists::United).0
+}
+
+fn merge(base: Base<'_>, siblings: &[Json], lists: Lists) -> (Option<Json>, Vec<Conflict>) {
+    let mut merge = Merge { path: "$".to_owned(), lists, conflicts: Vec::new() };
     let sides: Vec<Side<'_>> =
         siblings.iter().enumerate().map(|(index, value)| (index, Some(value))).collect();
-    match (merge.value(base, &sides), merge.conflicts) {
-        (Some(value), conflicts) if conflicts.is_empty() => Ok(value),
-        (_, conflicts) => Err(conflicts),
-    }
+    (merge.value(base, &sides), merge.conflicts)
+}
+
+fn without_conflicts(
+    (value, conflicts): (Option<Json>, Vec<Conflict>),
+) -> Result<Json, Vec<Conflict>> {
+    value.filter(|_| conflicts.is_empty()).ok_or(conflicts)
+}
+
+/// How lists are merged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Lists {
+    /// As sets.
+    United,
+    /// With their repetitions and their order, as in [`lists`].
+    Exact,
 }
 
 /// One sibling at a path: its index, and its value there if it has one.
@@ -49,11 +89,12 @@ enum Base<'a> {
 
 struct Merge {
     path: String,
+    lists: Lists,
     conflicts: Vec<Conflict>,
 }
 
 impl Merge {
-    /// The merged value at the current path; `None` if there is none, or if there is a conflict.
+    /// The merged value at the current path; `None` if there is none.
     fn value(&mut self, base: Base<'_>, sides: &[Side<'_>]) -> Option<Json> {
         let changed: Vec<Side<'_>> = match base {
             Base::Known(base) => sides.iter().copied().filter(|(_, side)| *side != base).collect(),
@@ -69,16 +110,22 @@ impl Merge {
             return first.cloned();
         }
         let objects = changed.iter().all(|(_, side)| matches!(side, Some(Json::Object(_))));
-        let lists = changed.iter().all(|(_, side)| matches!(side, Some(Json::List(_))));
-        if objects {
-            Some(self.object(base, &changed))
-        } else if lists {
-            Some(list(base, &changed))
-        } else {
+        let are_lists = changed.iter().all(|(_, side)| matches!(side, Some(Json::List(_))));
+        let merged = match (base, self.lists) {
+            _ if objects => Some(self.object(base, &changed)),
+            _ if !are_lists => None,
+            (Base::Known(before), Lists::Exact) => {
+                let sides = Vec::from_iter(changed.iter().map(|(_, side)| items(*side)));
+                lists::merge(items(before), &sides).map(Json::List)
+            }
+            _ => Some(list(base, &changed)),
+        };
+        merged.or_else(|| {
             let sides = changed.into_iter().map(|(index, side)| (index, side.cloned()));
             self.conflicts.push(Conflict { path: self.path.clone(), sides: sides.collect() });
-            None
-        }
+            // No text parses as this.
+            Some(Json::Number(String::new()))
+        })
     }
 
     /// Merges objects member by member.
@@ -144,7 +191,7 @@ fn list(base: Base<'_>, sides: &[Side<'_>]) -> Json {
 }
 
 /// One step of a path: `.name`, or `["any name"]`.
-fn step(name: &str) -> String {
+pub(super) fn step(name: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if !name.is_empty()
         && name.chars().all(plain)

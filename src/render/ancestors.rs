@@ -1,0 +1,90 @@
+//! The common ancestor of siblings, and what each of them has changed, as text and JSON.
+
+use serde::Serialize;
+
+use super::paint::Paint;
+use super::values::{LiveValue, ValueJson};
+use super::words::{preview, time, wrapped};
+use crate::merge::{MergeError, changes, merge_by_history};
+use crate::wire::Ancestry;
+
+/// A section with the ancestor and the changes. `label` names the sibling with an index.
+pub(crate) fn ancestor_text(
+    ancestry: &Ancestry,
+    width: usize,
+    paint: Paint,
+    label: impl Fn(usize) -> String,
+) -> String {
+    let mut text = format!("\n{}\n\n", paint.bold("Common ancestor"));
+    let paragraph = |words: &str| wrapped(words, "  ", "  ", width);
+    let Some(ancestors) = &ancestry.ancestors else {
+        return text + &paragraph("It is unknown, because the history does not reach back to it.");
+    };
+    if ancestors.is_empty() {
+        return text + &paragraph("There is none: the writers had not read a value in common.");
+    }
+    for ancestor in ancestors {
+        let bytes = &ancestor.bytes;
+        let from = format!("written by {} at {}", ancestor.writer, time(ancestor.written_at));
+        let value = preview(bytes, bytes.len() as u64, width.saturating_sub(16));
+        text.push_str(&format!("  {value}\n      {}\n", paint.dim(&from)));
+    }
+    text.push('\n');
+    for (index, sibling) in ancestry.siblings.iter().enumerate() {
+        let label = paint.nth(index, &label(index));
+        let mut changes = changes(ancestors, &sibling.bytes);
+        changes.extend(changes.is_empty().then(|| "changed nothing".to_owned()));
+        text.extend(changes.iter().map(|change| format!("  {label}  {change}\n")));
+    }
+    text
+}
+
+#[derive(Serialize)]
+struct AncestorJson {
+    values: Vec<ValueJson>,
+    sides: Vec<SideJson>,
+    /// The three-way merge, if all are JSON and nothing conflicts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    merged: Option<String>,
+    conflicts: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct SideJson {
+    dot: String,
+    changes: Vec<String>,
+}
+
+/// The field `ancestor` of an answer; `None` if the ancestor is unknown.
+fn ancestor_form(ancestry: &Ancestry) -> Option<impl Serialize + use<>> {
+    let ancestors = ancestry.ancestors.as_ref()?;
+    let sides = ancestry
+        .siblings
+        .iter()
+        .map(|it| SideJson { dot: it.dot.to_string(), changes: changes(ancestors, &it.bytes) });
+    let merged = merge_by_history(ancestry);
+    Some(AncestorJson {
+        values: ancestors.iter().map(|it| LiveValue::from(it).into()).collect(),
+        sides: sides.collect(),
+        conflicts: match &merged {
+            Err(MergeError::Conflicts(found)) => found.iter().map(ToString::to_string).collect(),
+            Ok(_) | Err(_) => Vec::new(),
+        },
+        merged: merged.ok().and_then(|bytes| String::from_utf8(bytes.into()).ok()),
+    })
+}
+
+/// Adds the field `ancestor` to the object of an answer, if the ancestor is known.
+pub(crate) fn with_ancestor<T: Serialize>(
+    form: T,
+    ancestry: Option<&Ancestry>,
+) -> impl Serialize + use<T> {
+    #[derive(Serialize)]
+    struct WithAncestor<T, A> {
+        #[serde(flatten)]
+        form: T,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ancestor: Option<A>,
+    }
+    WithAncestor { form, ancestor: ancestry.and_then(ancestor_form) }
+}
