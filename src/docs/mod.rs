@@ -16,6 +16,7 @@
 //! - [Guarantees](crate::docs::guarantees)
 //! - [Consistency levels](crate::docs::consistency)
 //! - [Conflicts](crate::docs::conflicts)
+//! - [History](crate::docs::history)
 //! - [Data types](crate::docs::data_types)
 //! - [Values that expire](crate::docs::expiry)
 //! - [Conditional writes](crate::docs::conditions)
@@ -79,6 +80,7 @@ pages! {
     guarantees: "guarantees.md",
     consistency: "consistency.md",
     conflicts: "conflicts.md",
+    history: "history.md",
     data_types: "data-types.md",
     expiry: "expiry.md",
     conditions: "conditions.md",
