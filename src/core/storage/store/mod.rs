@@ -32,7 +32,7 @@ mod stage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use self::compact::{Compaction, Unreadable};
+use self::compact::{Compaction, PassStart, Unreadable};
 use self::cuts::Cuts;
 use self::moved::MovedRanges;
 use crate::ring::Slot;
@@ -104,6 +104,7 @@ pub struct Store<D: Disk> {
     pub(in crate::storage) moved_bytes: u64,
     /// The total size of all other records at the time of the last compaction step.
     written_at_step: u64,
+    pub(in crate::storage) last_pass: Option<PassStart>,
     /// The link of the last sealed batch.
     link: u32,
     /// The last batch that was appended.
@@ -167,6 +168,7 @@ impl<D: Disk> Store<D> {
             unreadable: Unreadable::default(),
             moved_bytes: 0,
             written_at_step: 0,
+            last_pass: None,
             link,
             appended: last,
             written: (segment, offset),

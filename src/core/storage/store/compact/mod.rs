@@ -20,6 +20,7 @@ mod tombstones;
 mod victims;
 mod walk;
 
+pub(in crate::storage) use victims::PassStart;
 pub(in crate::storage) use walk::Unreadable;
 
 use std::collections::BTreeMap;
@@ -182,8 +183,9 @@ impl<D: Disk> Store<D> {
         result
     }
 
-    fn begin_pass(&self) -> Compaction {
+    fn begin_pass(&mut self) -> Compaction {
         let victims = self.choose_victims();
+        self.last_pass = Some(self.pass_start());
         // Victims at the front of the log leave no older segment behind, so their tombstones can be
         // dropped without a search.
         let front = self.sealed().iter().take_while(|file| victims.has(file.number)).count();

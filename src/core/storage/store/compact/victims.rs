@@ -26,7 +26,30 @@ const BLOCKED_GARBAGE_DIVISOR: u64 = 3;
 /// this factor.
 const OVERDUE_FACTOR: u64 = 16;
 
+/// The state of the log at the start of a pass.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct PassStart {
+    garbage: u64,
+    /// The total size of all records that compaction has not written itself.
+    written: u64,
+}
+
 impl<D: Disk> Store<D> {
+    pub(super) fn pass_start(&self) -> PassStart {
+        let written = self.staging.added - self.moved_bytes;
+        PassStart { garbage: self.index.space().garbage(), written }
+    }
+
+    /// Whether the last pass has freed nothing in a log that is otherwise quiet. Its own batch headers
+    /// and the unused ends of its segments can be more than any other segment has to free.
+    fn is_stalled(&self) -> bool {
+        let now = self.pass_start();
+        self.last_pass.is_some_and(|last| {
+            let written = now.written - last.written;
+            written < self.segment_bytes.into() && now.garbage >= last.garbage + written
+        })
+    }
+
     /// The sealed segments, which get no more appends, oldest first.
     pub(super) fn sealed(&self) -> &[SegmentFile] {
         self.segments.before(self.written.0.min(self.segments.last()))
@@ -41,7 +64,8 @@ impl<D: Disk> Store<D> {
         // order.
         let blocked: u64 =
             sealed.iter().map(|file| garbage(file) - self.reclaimable_bytes(file)).sum();
-        if blocked * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(garbage).sum() {
+        if blocked * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(garbage).sum() || self.is_stalled()
+        {
             return VictimSegments(
                 self.one_pass(sealed.iter().map(|file| (file, per_mille(garbage(file), file)))),
             );
