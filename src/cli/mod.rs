@@ -112,8 +112,11 @@ fn state_if_output_fails(command: &Command) -> &'static str {
 /// Reports an invalid command line, or prints the help.
 fn usage(error: &clap::Error) -> Exit {
     // Parsing has failed, so the output format must be guessed from the raw arguments.
-    let json = |arg: &str| matches!(arg, "-ojson" | "json" | "--output=json" | "-o=json");
-    let wants_json = std::env::args_os().any(|arg| json(&arg.to_string_lossy()))
+    let words = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
+    let wants_json = words
+        .iter()
+        .any(|it| matches!(&it[..], "-ojson" | "--output=json" | "-o=json"))
+        || words.windows(2).any(|it| matches!(&it[0][..], "-o" | "--output") && it[1] == "json")
         || std::env::var("RINGDOVE_OUTPUT").is_ok_and(|value| value == "json");
     if error.use_stderr() && wants_json {
         // The first paragraph is the error itself. It spans several lines if it lists missing

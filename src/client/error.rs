@@ -233,7 +233,7 @@ impl RequestError {
             Self::Command(CommandError::History(error)) => match error {
                 HistoryError::NotKept => "give the bucket a policy with a history",
                 HistoryError::Preparing | HistoryError::TooRecent { .. } => "try again later",
-                HistoryError::TooLarge => "resolve some of the siblings, or choose another time",
+                HistoryError::TooLarge => "choose a time at which the key had fewer siblings",
                 _ => "choose a time that the history has",
             },
             Self::Command(_) => "read the value, and replace it if it is wrong",

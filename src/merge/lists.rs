@@ -62,6 +62,14 @@ pub(super) fn merge(base: &[Json], sides: &[&[Json]]) -> Option<Vec<Json>> {
     if reordered.windows(2).any(|pair| pair[0].1 != pair[1].1) {
         return None;
     }
+    // Sides that have each removed one of several equal elements may have removed different ones.
+    let is_thinned = |item: &Json| {
+        let thinners = after.iter().filter(|side| (1..before[item]).contains(&count(side, item)));
+        thinners.count() > 1
+    };
+    if (1..sides.len()).contains(&reordered.len()) && base.iter().any(is_thinned) {
+        return None;
+    }
     let first = reordered.first().map(|(side, _)| *side);
     let mut merged: Vec<&Json> = Vec::new();
     for side in first.into_iter().chain(sides.iter().copied()) {
@@ -115,6 +123,7 @@ mod tests {
             ("[1,2]", ["[1,2,3]", "[0,1,2]"], "[0,1,2,3]"),
             ("[1,2]", ["[1,2,3]", "[2,1]"], "[2,1,3]"),
             ("[[1],[2]]", ["[[3],[2]]", "[[1],[4]]"], "[[3],[4]]"),
+            ("[1,2,1]", ["[2,1]", "[2,1,3]"], "[2,1,3]"),
             ("[[1],2]", ["[2]", "[3]"], "[3]"),
         ] {
             assert_eq!(merged(base, sides).as_deref(), Some(wanted), "{base} {sides:?}");
@@ -126,6 +135,7 @@ mod tests {
         assert_eq!(merged(r#"[{"n":1}]"#, [r#"[{"n":2}]"#, r#"[{"n":3}]"#]), None);
         assert_eq!(merged(r#"[{"n":1}]"#, [r#"[{"n":2}]"#, "[]"]), None);
         assert_eq!(merged("[1]", ["[1,1]", "[]"]), None);
+        assert_eq!(merged("[1,2,1]", ["[2,1]", "[1,2]"]), None);
         assert_eq!(merged("[1,2,3]", ["[2,1,3]", "[1,3,2]"]), None);
     }
 }

@@ -8,6 +8,22 @@ use super::words::{preview, time, wrapped};
 use crate::merge::{MergeError, changes, merge_by_history};
 use crate::wire::Ancestry;
 
+/// What the sibling with an index has changed since the common ancestor. If it shares a later ancestor
+/// with some others, the changes since that one follow, because the merge goes by them.
+fn changes_of(ancestry: &Ancestry, index: usize) -> Vec<String> {
+    let common = ancestry.ancestors.as_deref().unwrap_or_default();
+    let value = &ancestry.siblings[index].bytes;
+    let mut all = changes(common, value);
+    let base = index.checked_sub(1).and_then(|at| ancestry.merge_bases.get(at)?.as_deref());
+    if let Some(later) = base.filter(|it| *it != common) {
+        let further = changes(later, value).into_iter().filter(|it| !all.contains(it));
+        let further =
+            further.map(|it| format!("{it}, after a later ancestor that only some share"));
+        all.extend(Vec::from_iter(further));
+    }
+    all
+}
+
 /// A section with the ancestor and the changes. `label` names the sibling with an index.
 pub(crate) fn ancestor_text(
     ancestry: &Ancestry,
@@ -30,9 +46,9 @@ pub(crate) fn ancestor_text(
         text.push_str(&format!("  {value}\n      {}\n", paint.dim(&from)));
     }
     text.push('\n');
-    for (index, sibling) in ancestry.siblings.iter().enumerate() {
+    for index in 0..ancestry.siblings.len() {
         let label = paint.nth(index, &label(index));
-        let mut changes = changes(ancestors, &sibling.bytes);
+        let mut changes = changes_of(ancestry, index);
         changes.extend(changes.is_empty().then(|| "changed nothing".to_owned()));
         text.extend(changes.iter().map(|change| format!("  {label}  {change}\n")));
     }
@@ -58,10 +74,10 @@ struct SideJson {
 /// The field `ancestor` of an answer; `None` if the ancestor is unknown.
 fn ancestor_form(ancestry: &Ancestry) -> Option<impl Serialize + use<>> {
     let ancestors = ancestry.ancestors.as_ref()?;
-    let sides = ancestry
-        .siblings
-        .iter()
-        .map(|it| SideJson { dot: it.dot.to_string(), changes: changes(ancestors, &it.bytes) });
+    let sides = ancestry.siblings.iter().enumerate().map(|(index, it)| SideJson {
+        dot: it.dot.to_string(),
+        changes: changes_of(ancestry, index),
+    });
     let merged = merge_by_history(ancestry);
     Some(AncestorJson {
         values: ancestors.iter().map(|it| LiveValue::from(it).into()).collect(),

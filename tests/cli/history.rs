@@ -237,6 +237,42 @@ fn a_revert_leaves_later_writes_leases_and_other_prefixes() {
 }
 
 #[test]
+fn a_revert_undoes_a_ttl_that_has_ended_after_the_period_to_undo() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    keep_history(&peer, "1h");
+    all(&peer, &["put text good", "set add tags good"]);
+    let before = contents(&peer, "");
+    let good = mark();
+    all(&peer, &["expire text 2s", "expire tags 2s"]);
+    let until = mark();
+    for key in ["text", "tags"] {
+        eventually(&peer, &format!("history {key}"), |it| it.out.contains("expiry"));
+    }
+    peer.typed(&format!("revert --to {good} --until {until} --yes")).with(0);
+    assert_eq!(contents(&peer, ""), before);
+}
+
+#[test]
+fn siblings_that_a_revert_brings_back_merge_as_they_would_have() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let cart = [r#"["tea","jam"]"#, r#"["tea"]"#, r#"["tea","jam","milk"]"#];
+    fork(&peer, "early", cart);
+    keep_history(&peer, "1h");
+    fork(&peer, "picked", cart);
+    fork(&peer, "deleted", cart);
+    let good = mark();
+    all(&peer, &["siblings resolve --all --pick latest --yes", "delete deleted"]);
+    peer.typed(&format!("revert --to {good} --yes")).with(0);
+    let left = peer.typed("siblings resolve --all --merge json --yes").with(4).out;
+    assert!(left.contains("early: no history reaches back"), "{left}");
+    for key in ["picked", "deleted"] {
+        assert_eq!(peer.run(&["get", key]).with(0).out, r#"["tea","milk"]"#);
+    }
+}
+
+#[test]
 fn a_three_way_merge_keeps_removals_and_reports_what_both_sides_changed() {
     let dir = directory();
     let peer = Peer::start(dir.path());

@@ -71,7 +71,8 @@ async fn change(
         // If the list is refused, so is the change, which gives the better error.
         listed => listed.unwrap_or_default(),
     };
-    if !is_confirmed && shortens_history(&before, pattern, policy) {
+    let period = change_of_history(&before, pattern, policy);
+    if !is_confirmed && period.is_lt() {
         let deed =
             format!("delete history of {pattern}, because its period would be shorter or none");
         confirm(&deed, "nothing was changed", output)?;
@@ -89,7 +90,7 @@ async fn change(
         (None, true) => format!("{ok} the policy of {pattern} is removed (epoch {epoch})\n"),
         (None, false) => format!("{ok} no policy is set for {pattern}; nothing was changed\n"),
     });
-    if outcome.changed && policy.is_some_and(|it| it.history_ms.is_some()) {
+    if outcome.changed && period.is_gt() {
         output.note("the past can be read from when all members have prepared the history, which `doctor` shows");
     }
     // `set` drops the flags that it is not given, which is easy to overlook.
@@ -111,19 +112,19 @@ async fn change(
     Ok(Exit::Ok)
 }
 
-/// Whether the buckets of a pattern would keep less history than now.
-fn shortens_history(
+/// How the period of history that a pattern has changes with its new policy.
+fn change_of_history(
     before: &[(BucketPattern, BucketPolicy)],
     pattern: &BucketPattern,
     policy: Option<BucketPolicy>,
-) -> bool {
+) -> std::cmp::Ordering {
     let mut policies = Policies::default();
     before.iter().for_each(|(other, old)| policies.set(other, Some(*old)));
     // With its `*`, a prefix matches itself and shorter prefixes, but no name.
     let period = |policies: &Policies| policies.of(pattern.as_str()).and_then(|it| it.history_ms);
     let old = period(&policies);
     policies.set(pattern, policy);
-    period(&policies) < old
+    period(&policies).cmp(&old)
 }
 
 /// A pattern's first policy together with what the pattern has inherited from a prefix until now.

@@ -98,7 +98,14 @@ async fn purge(
         )?;
     }
     let erased = client.history(key).purge().await;
-    let erased = erased.map_err(|error| past_error(key.bucket(), error))?;
+    let erased = erased.map_err(|error| {
+        let mut failure = past_error(key.bucket(), error);
+        if failure.exit == Exit::LevelNotMet {
+            "a purge needs every replica of the key; try again when all are up"
+                .clone_into(&mut failure.next);
+        }
+        failure
+    })?;
     output.print(match output.format {
         Format::Json => json_line(&json!({ "purged": erased })),
         Format::Table => format!(

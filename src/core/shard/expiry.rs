@@ -32,6 +32,7 @@ use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{Disk, Expiry};
+use crate::types::EXPIRY_WRITER;
 use crate::wire::{Basis, Get, Level, Options, Put, Write};
 
 /// The most removals in flight, not counting those that clients' reads cause. Each takes two round
@@ -232,7 +233,7 @@ impl Removals {
             strict: true,
             operation: 0,
             again: false,
-            writer: String::new(),
+            writer: EXPIRY_WRITER.to_owned(),
             timeout_ms: 0,
             forwarded: false,
         };

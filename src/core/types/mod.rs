@@ -38,7 +38,10 @@ pub use run::{Run, RunState};
 pub use score::Score;
 pub use subkey::{MEMBER_BYTES_MAX, Section, Subkey, member_hash};
 pub use ttl_record::{TtlRecord, TtlRecords, base_of};
-pub use version::{Authorship, Part, Subject, VersionName, renewal_in_version, versions_of};
+pub use version::{
+    Authorship, EXPIRY_WRITER, Part, REPAIR_WRITER, Subject, VersionName, renewal_in_version,
+    versions_of,
+};
 
 /// The type of a key. A counter is a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -28,6 +28,10 @@ use super::{DataType, Section, Subkey, member_hash};
 use crate::causality::{Actor, Delta, Dot, DotSet, Meta, Renewal, Value};
 use crate::key::Key;
 
+/// The writer's name in the markers of what has expired.
+pub const EXPIRY_WRITER: &str = "expiry";
+/// The writer's name in the markers that replicas write when they clean up or repair a key.
+pub const REPAIR_WRITER: &str = "repair";
 /// The deadline in the version of a renewal that has none.
 const NEVER: u64 = u64::MAX;
 

@@ -47,7 +47,12 @@ async fn check_all_buckets(client: &Client, at: u64, output: &mut Output) -> Res
         let names = ["", "_", "-"].map(|end| pattern.replace('*', end));
         let has_history = |name: &&String| !name.is_empty() && policies.retention(name).is_some();
         if let Some(bucket) = names.iter().find(has_history) {
-            check_readable(client, bucket, at).await?;
+            check_readable(client, bucket, at).await.map_err(|mut error| {
+                if kept.len() > 1 {
+                    error.next.push_str(", or export each of the other buckets with -b");
+                }
+                error
+            })?;
         }
     }
     output.note(&format!("the snapshot has only the buckets that keep history: {}", list(&kept)));

@@ -278,7 +278,13 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         // The newest value from before the horizon is the one that a read there shows.
         let is_needed = is_value && newer.is_some_and(|it| it.stamp > horizon);
-        (name.stamp <= horizon && !is_needed && !is_live()).then_some(Need::Pruning)
+        // A marker stays while writes that its delete has seen are missing, perhaps for long.
+        let awaits_writes = || {
+            let entry = self.core.local_entry(token.slot(), &name.subject.stored_key(&key));
+            name.is_marker && !entry.residual().is_empty()
+        };
+        (name.stamp <= horizon && !is_needed && !is_live() && !awaits_writes())
+            .then_some(Need::Pruning)
     }
 
     fn begin_history_sweep(&mut self, (token, key): Position, is_first: bool) {

@@ -23,6 +23,7 @@ use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Disk, Due, Position};
 use crate::types::Subkey;
+use crate::types::{EXPIRY_WRITER, REPAIR_WRITER};
 use crate::wire::{Level, Options};
 
 /// The most keys that are being swept at a time. Each waits for an fsync, so this bounds the rate.
@@ -215,11 +216,15 @@ impl<D: Disk> Coordinator<'_, D> {
                 .then(|| Survey { began_ms: self.core.now.wall_ms, ..Survey::default() });
             let deadline = self.core.now.elapsed + self.core.config.timeout_default;
             let level = self.level_of_sweep(token);
+            let writer = if runs.is_empty() { EXPIRY_WRITER } else { REPAIR_WRITER };
             let to = (ReplyTo::Sweeper, ReplyForm::Sweep(runs));
-            self.begin_typed(
-                TypedRequest::reading(to, key, Vec::new(), (level, Options::NONE), deadline),
-                survey,
-            );
+            let mut request =
+                TypedRequest::reading(to, key, Vec::new(), (level, Options::NONE), deadline);
+            // By the name, a revert tells these deletes from those of clients.
+            if self.core.retention(request.key.as_bytes()).is_some() {
+                writer.clone_into(&mut request.commands.writer);
+            }
+            self.begin_typed(request, survey);
         }
         self.state.sweeper.in_flight.len() < SWEEPS_IN_FLIGHT_MAX
     }

@@ -246,10 +246,11 @@ impl<D: Disk> Execution<'_, D> {
         (dot, meta)
     }
 
-    /// Deletes the values that `context` covers.
-    pub(super) fn delete_covered(&mut self, key: Key, context: DotSet) {
+    /// Deletes the values that `context` covers, and returns the dot of the delete.
+    pub(super) fn delete_covered(&mut self, key: Key, context: DotSet) -> Dot {
         let dot = self.mint();
         self.apply(key, Delta::delete(dot, context));
+        dot
     }
 
     /// Deletes all values of an entry, if it has any.

@@ -156,7 +156,15 @@ impl Cluster {
             let rows = shard.store().walk(key.at.slot, None).filter(|((_, it), entry)| {
                 it.key() == key.at.key.key() && !entry.values().is_empty()
             });
-            let versions = Vec::from_iter(rows.filter_map(|((_, it), _)| VersionName::of(&it)));
+            // Like the context of its delete, a marker waits for lost writes until their actor is retired.
+            let awaits_lost_write = |name: &VersionName| {
+                let entry = shard.store().entry(key.at.slot, &name.subject.stored_key(&key.at.key));
+                name.is_marker
+                    && !self.disks_kept()
+                    && entry.is_some_and(|it| !it.residual().is_empty())
+            };
+            let versions = rows.filter_map(|((_, it), _)| VersionName::of(&it));
+            let versions = Vec::from_iter(versions.filter(|it| !awaits_lost_write(it)));
             let is_equal = BTreeSet::from_iter(versions.iter().map(|it| it.dot)) == live;
             let name = &key.at.name;
             (!is_equal)

@@ -1,22 +1,25 @@
 //! The common ancestors of a key's siblings: what the versions leave that their writers had seen.
 
-use super::join::Join;
+use super::join::{Join, Row};
 use crate::causality::{Dot, Renewals, Value, as_shown};
 use crate::key::Key;
 use crate::shard::execution::{Execution, Stop};
 use crate::storage::Disk;
-use crate::types::Subject;
+use crate::types::{Subject, VersionName};
 use crate::wire::{Ancestry, HistoryError, ShownValue};
+
+/// Values with their dots.
+type Values = Vec<(Dot, Value)>;
 
 /// A search for ancestors in progress.
 #[derive(Debug, Clone)]
 pub(in crate::shard::execution) struct Tracing {
     history: Key,
-    /// The siblings when the search began.
-    siblings: Option<Vec<(Dot, Value)>>,
+    /// The siblings when the search began, by stamp and then by dot.
+    siblings: Option<Values>,
     join: Option<Join>,
-    /// The ancestors of all siblings, and then the merge bases.
-    found: Vec<Option<Vec<ShownValue>>>,
+    /// The ancestors of all siblings, and then the merge bases. `None` stands for unknown ones.
+    found: Vec<Option<Values>>,
     /// The size of the siblings and of what was found.
     bytes: u64,
 }
@@ -25,25 +28,62 @@ impl Tracing {
     pub(super) fn new(history: Key) -> Self {
         Tracing { history, siblings: None, join: None, found: Vec::new(), bytes: 0 }
     }
+
+    /// Begins the search for the ancestors of these siblings, unless it has begun.
+    pub(super) fn begin_once(&mut self, siblings: &[(Dot, Value)]) {
+        if self.siblings.is_none() {
+            self.bytes = size(siblings);
+            sort_by_time(self.siblings.insert(siblings.to_vec()));
+        }
+    }
+
+    /// All that a finished search has found, each value after those that its writer had seen. It is
+    /// empty unless all ancestors are known, and some are common to all siblings.
+    pub(super) fn take_all(&mut self) -> Values {
+        let found = std::mem::take(&mut self.found).into_iter().collect::<Option<Vec<_>>>();
+        let found = found.filter(|it| it.first().is_some_and(|common| !common.is_empty()));
+        let mut all = found.unwrap_or_default().concat();
+        sort_by_time(&mut all);
+        all.dedup_by_key(|(dot, _)| *dot);
+        // Stamps can be equal, but a writer has seen more of the others than any that it has seen.
+        let dots = Vec::from_iter(all.iter().map(|(dot, _)| *dot));
+        all.sort_by_key(|(own, it)| {
+            dots.iter().filter(|dot| *dot != own && it.meta.context.contains(**dot)).count()
+        });
+        all
+    }
+}
+
+/// Sorts siblings so that the last is the one which a Redis client reads.
+pub(super) fn sort_by_time(values: &mut [(Dot, Value)]) {
+    values.sort_by_key(|(dot, value)| (value.meta.stamp, *dot));
 }
 
 fn size(values: &[(Dot, Value)]) -> u64 {
     values.iter().map(|(_, it)| it.bytes.len() as u64).sum()
 }
 
-fn shown(values: Vec<(Dot, Value)>) -> Vec<ShownValue> {
+fn shown(values: Values) -> Vec<ShownValue> {
     values.into_iter().map(ShownValue::from).collect()
 }
 
 impl<D: Disk> Execution<'_, D> {
     pub(super) fn ancestry(&mut self, tracing: &mut Tracing) -> Result<Ancestry, Stop> {
         if tracing.siblings.is_none() {
-            let mut siblings = self.shown_values()?;
-            siblings.sort_by_key(|(dot, value)| (value.meta.stamp, *dot));
-            tracing.bytes = size(&siblings);
-            tracing.siblings = Some(siblings);
+            tracing.begin_once(&self.shown_values()?);
         }
-        let siblings = tracing.siblings.as_ref().expect("they were read");
+        self.trace(tracing)?;
+        let mut found = std::mem::take(&mut tracing.found).into_iter().map(|it| it.map(shown));
+        Ok(Ancestry {
+            siblings: shown(tracing.siblings.take().expect("they were read")),
+            ancestors: found.next().flatten(),
+            merge_bases: found.collect(),
+        })
+    }
+
+    /// Continues a search that has begun to its end.
+    pub(super) fn trace(&mut self, tracing: &mut Tracing) -> Result<(), Stop> {
+        let siblings = tracing.siblings.as_ref().expect("it has begun");
         let searches = match siblings.len() {
             0 | 1 => 0,
             2 => 1,
@@ -63,23 +103,31 @@ impl<D: Disk> Execution<'_, D> {
                 }
             })?;
             let read = tracing.join.take().expect("it has begun").read;
-            // A version that is found is the latest common one, because older ones are pruned first.
-            let is_known = !read.all.is_empty()
-                || siblings.iter().any(|(_, it)| it.meta.context.is_empty()) && step == 0
-                || self.has_all_plain_versions(&tracing.history)?;
+            let is_known = match read.all.first() {
+                // A version that is found is the latest common one, because older ones are pruned first.
+                Some((latest, _)) => !self.stands_for_lost_ancestors(&tracing.history, latest),
+                None if step == 0 && siblings.iter().any(|(_, it)| it.meta.context.is_empty()) => {
+                    true
+                }
+                None => self.has_all_plain_versions(&tracing.history)?,
+            };
             let found = as_shown(read.survivors(), &Renewals::NONE);
             tracing.bytes += size(&found);
-            tracing.found.push(is_known.then(|| shown(found)));
             if tracing.bytes > self.core.config.frame_values_max {
                 return Err(HistoryError::TooLarge.into());
             }
+            tracing.found.push(is_known.then_some(found));
         }
-        let mut found = std::mem::take(&mut tracing.found).into_iter();
-        Ok(Ancestry {
-            siblings: shown(tracing.siblings.take().expect("they were read")),
-            ancestors: found.next().flatten(),
-            merge_bases: found.collect(),
-        })
+        Ok(())
+    }
+
+    /// Whether a version is the marker that a revert writes together with siblings whose ancestors it
+    /// does not know.
+    fn stands_for_lost_ancestors(&self, history: &Key, version: &VersionName) -> bool {
+        let rows = self.rows_from(&Subject::PLAIN.position(history, version.stamp));
+        let later = rows.take_while(|row| row.name != *version);
+        let is_sibling = |row: &Row| !row.name.is_marker && row.name.dot.actor == version.dot.actor;
+        version.is_marker && later.filter(is_sibling).count() > 1
     }
 
     /// Whether no version of a value that the key still descends from can be missing. Pruning always

@@ -88,7 +88,7 @@ impl<D: Disk> Execution<'_, D> {
         self.core.retention(self.key.as_bytes()).ok_or(HistoryError::NotKept)
     }
 
-    fn rows_from<'s>(&'s self, from: &Key) -> impl Iterator<Item = Row> + use<'s, D> {
+    pub(super) fn rows_from<'s>(&'s self, from: &Key) -> impl Iterator<Item = Row> + use<'s, D> {
         self.core.store.subkeys(self.token, from).map(|(key, entry)| Row {
             name: VersionName::of(&key).expect("a history has only versions"),
             key: key.into_owned(),

@@ -5,13 +5,14 @@
 
 use bytes::Bytes;
 
-use super::join::Join;
+use super::join::{Join, Row};
 use crate::causality::{Dot, Entry, Renewals, RetiredActors, Value, as_shown};
 use crate::key::Key;
 use crate::shard::execution::{Execution, Stop};
 use crate::storage::Disk;
 use crate::types::{
-    Cell, Content, DataType, Part, Run, Subject, Subkey, TtlRecord, TtlRecords, renewal_in_version,
+    Cell, Content, DataType, EXPIRY_WRITER, Part, REPAIR_WRITER, Run, Subject, Subkey, TtlRecord,
+    TtlRecords, renewal_in_version,
 };
 use crate::wire::{HISTORY_ITEM_OVERHEAD, PastMember, PastPage, ShownValue};
 
@@ -180,17 +181,30 @@ impl<D: Disk> Execution<'_, D> {
                     return Ok(walk.end_cell(self.core.store.retired()));
                 };
                 self.step(0)?;
-                if newest.name.stamp > walk.until {
-                    let is_foreign = |it: Value| it.meta.writer != self.request.writer;
-                    walk.is_changed_later |= self.read_version(&newest)?.is_some_and(is_foreign);
-                }
-                walk.join = Some(Join::new(&walk.history, newest.name.subject, walk.at));
+                let subject = newest.name.subject.clone();
+                walk.is_changed_later |= self.is_changed_later(walk, newest)?;
+                walk.join = Some(Join::new(&walk.history, subject, walk.at));
             }
             self.finish_join(walk.join.as_mut().expect("it has begun"), |_| true)?;
             let join = walk.join.take().expect("it has begun");
             walk.next = join.subject.end(&walk.history);
             walk.add(join.subject, join.read.survivors()).map_err(Stop::Unreadable)?;
         }
+    }
+
+    /// Whether another client has written a subject last, after [`Walk::until`]. The replicas' own
+    /// deletes do not count, because they remove only what no client could see any more.
+    fn is_changed_later(&mut self, walk: &Walk, newest: Row) -> Result<bool, Stop> {
+        let mut next = Some(newest);
+        while let Some(row) = next.filter(|it| it.name.stamp > walk.until) {
+            let writer = self.read_version(&row)?.map(|it| it.meta.writer);
+            if let Some(client) = writer.filter(|it| it != EXPIRY_WRITER && it != REPAIR_WRITER) {
+                return Ok(client != self.request.writer);
+            }
+            let older = self.first_row(&row.name.successor(&walk.history));
+            next = older.filter(|it| it.name.subject == row.name.subject);
+        }
+        Ok(false)
     }
 
     pub(super) fn read_past(&mut self, reading: &mut Reading) -> Result<PastPage, Stop> {

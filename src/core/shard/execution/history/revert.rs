@@ -1,19 +1,21 @@
 //! Writes the state that a key had at a time again, as new writes.
 //!
 //! A first walk compares each cell with its past and decides. A second one writes the cells that
-//! differ. Members that are as they were are not written.
+//! differ. Members that are as they were are not written. Siblings are written on top of copies of
+//! their ancestors, or a three-way merge would take what the revert replaces for their ancestor.
 //!
 //! Invariant: a revert replaces only values that it has seen, and none that was written after its
 //! `until`. So a concurrent write survives, and a repeated revert finishes an interrupted one.
 
+use super::ancestry::{Tracing, sort_by_time};
 use super::past::{Header, PastCell, Shown, Walk};
-use crate::causality::Meta;
+use crate::causality::{Dot, Meta, Value};
 use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::execution::{Execution, Stop};
 use crate::storage::Disk;
 use crate::types::{Amount, DataType, Precedence, Subkey, TtlRecords, encode_member};
-use crate::wire::{RevertOutcome, Reverted, StoredLease};
+use crate::wire::{CommandError, HistoryError, RevertOutcome, Reverted, StoredLease};
 
 /// A revert in progress.
 #[derive(Debug, Clone)]
@@ -25,6 +27,9 @@ pub(in crate::shard::execution) struct Reverting {
     until: u64,
     /// The cell that is being compared.
     cell: Option<PastCell>,
+    tracing: Tracing,
+    /// The ancestors of the siblings that the key had, once the search has ended.
+    ancestors: Option<Vec<(Dot, Value)>>,
     /// The key's present header, from when the walk has passed it.
     header: Option<Header>,
     /// Whether the key's TTL record is not the one that it had, and so is deleted in the end.
@@ -60,13 +65,15 @@ impl Findings {
 impl Reverting {
     pub(super) fn new(history: Key, to: u64, until: u64, dry_run: bool) -> Self {
         let until = if holds(Rule::RevertSpares) { until } else { u64::MAX };
-        let walk = Walk::new(history, to, until);
+        let walk = Walk::new(history.clone(), to, until);
         Reverting {
             writing_walk: (!dry_run).then(|| walk.clone()),
             walk,
             is_writing: false,
             until,
             cell: None,
+            tracing: Tracing::new(history),
+            ancestors: None,
             header: None,
             drops_ttl_record: false,
             found: Findings::default(),
@@ -87,11 +94,9 @@ impl Shown {
     /// Whether a client would see the same in both, whoever has written it.
     fn is_like(&self, other: &Shown) -> bool {
         let sorted = |shown: &Shown| {
-            let values =
-                shown.values.iter().map(|(_, it)| (it.bytes.clone(), it.meta.expires_at()));
-            let mut values = Vec::from_iter(values);
-            values.sort_unstable();
-            values
+            let mut values = shown.values.clone();
+            sort_by_time(&mut values);
+            Vec::from_iter(values.into_iter().map(|(_, it)| (it.meta.expires_at(), it.bytes)))
         };
         self.content == other.content && sorted(self) == sorted(other)
     }
@@ -133,7 +138,17 @@ impl<D: Disk> Execution<'_, D> {
             }
             let Some(past) = &mut reverting.cell else { return Ok(()) };
             reverting.found.has_expired |= past.shown.drop_expired(self.core.now.wall_ms);
-            let values = past.shown.values.iter().map(|(_, it)| it.bytes.len());
+            if reverting.is_writing && past.shown.values.len() > 1 && reverting.ancestors.is_none()
+            {
+                reverting.tracing.begin_once(&past.shown.values);
+                reverting.ancestors = Some(match self.trace(&mut reverting.tracing) {
+                    Err(Stop::Error(CommandError::History(HistoryError::TooLarge))) => Vec::new(),
+                    traced => traced.map(|()| reverting.tracing.take_all())?,
+                });
+            }
+            let ancestors = reverting.ancestors.as_deref().filter(|_| past.shown.values.len() > 1);
+            let ancestors = ancestors.unwrap_or_default();
+            let values = past.shown.values.iter().chain(ancestors).map(|(_, it)| it.bytes.len());
             self.step(values.chain(past.shown.content.iter().map(|it| it.0.size())).sum())?;
             if past.data_type == DataType::String {
                 let mut header =
@@ -166,7 +181,7 @@ impl<D: Disk> Execution<'_, D> {
             found.is_lease |= past.shown.is_lease() || present.is_lease();
             found.is_changed_later |= is_changed_later;
             if reverting.is_writing && differs && !is_changed_later {
-                self.write_past(past)?;
+                self.write_past(past, ancestors)?;
             }
             reverting.cell = None;
         }
@@ -176,22 +191,21 @@ impl<D: Disk> Execution<'_, D> {
     fn write_past(
         &mut self,
         PastCell { data_type, member, shown, .. }: &PastCell,
+        ancestors: &[(Dot, Value)],
     ) -> Result<(), Stop> {
         let stored = self.stored_cell(*data_type, member);
         self.reset_runs(&stored)?;
-        let content = shown.content.iter().map(|(content, deadline)| match data_type {
-            DataType::String => (content.clone().into_bytes(), *deadline),
-            _ => (encode_member(content, Precedence::Newest), *deadline),
-        });
-        let values = shown.values.iter().map(|(_, it)| (it.bytes.clone(), it.meta.expires_at()));
-        let written = Vec::from_iter(values.chain(content));
-        if written.is_empty() {
-            self.delete_entry(&stored.key, &stored.entry);
-        }
-        // With one context for all, siblings stay siblings.
-        let context = self.context_of(&stored.key, &stored.entry);
-        for (bytes, deadline) in written {
-            self.write(stored.key.clone(), bytes, deadline, context.clone());
+        match &shown.content {
+            Some((content, deadline)) => {
+                let bytes = match data_type {
+                    DataType::String => content.clone().into_bytes(),
+                    _ => encode_member(content, Precedence::Newest),
+                };
+                let context = self.context_of(&stored.key, &stored.entry);
+                self.write(stored.key, bytes, *deadline, context);
+            }
+            None if shown.values.is_empty() => self.delete_entry(&stored.key, &stored.entry),
+            None => self.write_plain_values(shown.values.clone(), ancestors),
         }
         // A counter gets its sum as a value, because two reverts that miss each other would both add it.
         if let Some((_, deadline)) =
@@ -202,5 +216,28 @@ impl<D: Disk> Execution<'_, D> {
             self.add(&mut cell, (member, &stored), Amount::ZERO, *deadline);
         }
         Ok(())
+    }
+
+    /// Replaces the plain values by copies of `values`. The copies have seen the copies of those
+    /// `ancestors` that the originals had seen.
+    fn write_plain_values(&mut self, mut values: Vec<(Dot, Value)>, ancestors: &[(Dot, Value)]) {
+        let mut replaced = self.context_of(self.key, &self.entry(self.key));
+        if values.len() > 1 && ancestors.is_empty() {
+            let marker = self.delete_covered(self.key.clone(), replaced.clone());
+            replaced.insert(marker);
+        }
+        sort_by_time(&mut values);
+        let mut copies: Vec<(Dot, Dot)> = Vec::new();
+        for (original, value) in ancestors.iter().chain(&values) {
+            let mut context = replaced.clone();
+            for (_, copy) in copies.iter().filter(|(dot, _)| value.meta.context.contains(*dot)) {
+                context.insert(*copy);
+            }
+            // The deadline of an ancestor may have passed, and would then move the copy's stamp.
+            let is_ancestor = copies.len() < ancestors.len();
+            let deadline = value.meta.expires_at().filter(|_| !is_ancestor);
+            let (copy, _) = self.write(self.key.clone(), value.bytes.clone(), deadline, context);
+            copies.extend(is_ancestor.then_some((*original, copy)));
+        }
     }
 }

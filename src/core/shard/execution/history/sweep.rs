@@ -18,11 +18,8 @@ use crate::ring::CLOCK_SKEW_MAX_MS;
 use crate::rules::{Rule, holds};
 use crate::shard::execution::{Execution, Stop};
 use crate::storage::Disk;
-use crate::types::{Authorship, Part, Subject, Subkey, VersionName, versions_of};
+use crate::types::{Authorship, Part, REPAIR_WRITER, Subject, Subkey, VersionName, versions_of};
 use crate::wire::Level;
-
-/// The writer's name in a marker that a sweep has added.
-const REPAIR_WRITER: &str = "repair";
 
 /// A sweep in progress.
 #[derive(Debug, Clone)]
