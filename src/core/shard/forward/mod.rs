@@ -278,7 +278,9 @@ impl Forwards {
         mut forward: Forward,
         from: MemberNumber,
     ) {
-        if !forward.pending.remove(&from) {
+        // A replica that has declined gets the request again under the same ID, and then must take
+        // it. A duplicate of its first answer does not prove that it has done nothing.
+        if !forward.request.options().routed || !forward.pending.remove(&from) {
             return self.waiting.restore(id, forward);
         }
         forward.passed_over.push(from);
