@@ -20,6 +20,7 @@ use crate::ring::{
     BucketPattern, CLOCK_SKEW_MAX_MS, Epoch, Policies, Preparation, PreparationStep, Retention,
     Slot, Token,
 };
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::shard::expiry::has_turn;
@@ -281,7 +282,7 @@ impl<D: Disk> Coordinator<'_, D> {
         // A marker stays while writes that its delete has seen are missing, perhaps for long.
         let awaits_writes = || {
             let entry = self.core.local_entry(token.slot(), &name.subject.stored_key(&key));
-            name.is_marker && !entry.residual().is_empty()
+            name.is_marker && !entry.residual().is_empty() && holds(Rule::MarkerWaits)
         };
         (name.stamp <= horizon && !is_needed && !is_live() && !awaits_writes())
             .then_some(Need::Pruning)

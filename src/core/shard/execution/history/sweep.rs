@@ -195,8 +195,11 @@ impl<D: Disk> Execution<'_, D> {
         // The renewals of a value go after the value's own version.
         let is_orphan = series.subject.part == Part::Renewals
             && series.subject.run.is_some_and(|value| {
+                // A renewal that is still in the entry would be given a version again.
+                let entry = self.entry(self.key);
                 horizon.stable.contains(value)
-                    && self.entry(self.key).value(value).is_none()
+                    && entry.value(value).is_none()
+                    && !entry.renewals().renews(value)
                     && !self.core.has_version(
                         (self.token, &sweeping.history),
                         &Subject::PLAIN,
