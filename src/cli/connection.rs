@@ -17,7 +17,7 @@ use crate::ring::Policies;
 use crate::rt;
 use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
-use crate::wire::{Answer, CommandError, Consistency, FailureCode, Question};
+use crate::wire::{Answer, CommandError, Consistency, FailureCode, FailureReason, Question};
 
 /// The client that commands use. Its errors have typed reasons.
 pub(crate) type Client = client::Client<RequestError>;
@@ -217,7 +217,8 @@ impl From<RequestError> for CliError {
             RequestError::Unknown(_) => (Exit::LevelNotMet, Some("unknown".to_owned())),
             RequestError::NotStable(_) => (Exit::LevelNotMet, Some("not_stable".to_owned())),
             RequestError::Undecided(_) => (Exit::LevelNotMet, Some("undecided".to_owned())),
-            RequestError::Command(CommandError::WrongType(_)) => {
+            RequestError::Command(CommandError::WrongType(_) | CommandError::IsList)
+            | RequestError::Refused(FailureReason::IsList) => {
                 (Exit::Refused, Some("wrong_type".to_owned()))
             }
             RequestError::Command(_) => (Exit::Refused, None),

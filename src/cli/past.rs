@@ -67,6 +67,7 @@ pub(super) async fn check_readable(
 
 /// The plain values of a snapshot, unless it has none, and its counter and collections.
 pub(super) fn contents(
+    key: &Key,
     Snapshot { values, members, .. }: Snapshot,
 ) -> (Option<GetResponse>, Vec<TypedValue>) {
     let of_type = |data_type: DataType| {
@@ -77,9 +78,9 @@ pub(super) fn contents(
             all.iter().map(|PastMember { name, content, .. }| (name.clone(), content.clone())),
         );
         let expires_at = deadlines.into_iter().flatten().max();
-        (!members.is_empty()).then_some(TypedValue { data_type, members, expires_at })
+        (!members.is_empty()).then_some(TypedValue::new(data_type, members, expires_at))
     };
-    let typed = DataType::ALL.into_iter().filter_map(of_type).collect();
+    let typed = TypedValue::assembled(key, DataType::ALL.into_iter().filter_map(of_type).collect());
     let mut state = KeyState::ABSENT;
     state.values = values;
     (Some(GetResponse::from(state.into_reply())).filter(|it| !it.is_missing()), typed)

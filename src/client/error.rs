@@ -222,7 +222,7 @@ impl RequestError {
                 "check the addresses, and that a node listens at one of them"
             }
             Self::Refused(reason) => reason.code().next(),
-            Self::Command(CommandError::WrongType(_)) => {
+            Self::Command(CommandError::WrongType(_) | CommandError::IsList) => {
                 "use the commands for that type, or delete the key first"
             }
             Self::Command(CommandError::Siblings) => {

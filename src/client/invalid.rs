@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError};
+use crate::wire::{BadTransaction, BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError};
 
 /// The longest TTL of a lease.
 pub(super) const LEASE_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -36,6 +36,8 @@ pub enum InvalidRequest {
     LevelZero,
     /// The writer's name or the TTL of a write is invalid.
     Writer(BadWriter),
+    /// A transaction is invalid.
+    Transaction(BadTransaction),
     /// A conditional write or a serial read has an option that only plain requests have.
     #[non_exhaustive]
     NotForSerial {
@@ -96,6 +98,7 @@ impl InvalidRequest {
             Self::ScoreIsNan => ("a score is NaN".to_owned(), Some("use a number".into())),
             Self::LevelZero => ("level 0 is invalid".to_owned(), Some("use at least 1".into())),
             Self::Writer(error) => (error.to_string(), None),
+            Self::Transaction(error) => (error.to_string(), None),
             Self::NotForSerial { option } => (
                 format!("a conditional write or a serial read cannot have {option}"),
                 Some("leave that option out".into()),

@@ -60,6 +60,10 @@
 //! [`Client::keys`] lists the keys of a bucket, as a stream or page by page. A page that lacks a
 //! quorum is an error. [`Client::status`] returns the health of the cluster.
 //!
+//! # Transactions
+//!
+//! In a serial bucket, [`Client::transaction`] tests, reads and writes several keys at once.
+//!
 //! # History
 //!
 //! In a bucket that keeps history, [`Client::history`] lists a key's versions, reads it at an earlier
@@ -161,6 +165,7 @@ mod status;
 mod submit;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod types;
 mod watch;
 
@@ -185,6 +190,7 @@ pub use response::{GetResponse, PutResponse};
 pub use serial::{SerialGetRequest, Versioned};
 pub use stable::StableRequest;
 pub use submit::Pending;
+pub use transaction::{TransactionRequest, TransactionResponse};
 #[cfg(feature = "cli")]
 pub(crate) use types::Terms;
 pub use types::{CommandRequest, CommandResponse, Counter, Map, Page, Selection, Set, SortedSet};
@@ -206,12 +212,12 @@ pub use crate::security::Credentials;
 pub use crate::types::{Amount, Content, Contribution, DataType, Decimal, Score};
 #[doc(inline)]
 pub use crate::wire::{
-    Ancestry, Answer, BadFeedCursor, BadVersion, BadWriter, Basis, ChangeOutcome, ChangePlan,
-    ChangeSet, ChangedKey, CommandError, Condition, Denial, Description, Explanation, Failure,
-    FailureCode, FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo, HistoryError,
-    KeyInfo, KeyPage, KeyVersion, LeaseInfo, Level, LogStats, MemberInfo, Message, OtherFailure,
-    Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo, PlanWarning, PlannedLink,
-    PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole,
+    Ancestry, Answer, BadFeedCursor, BadTransaction, BadVersion, BadWriter, Basis, ChangeOutcome,
+    ChangePlan, ChangeSet, ChangedKey, CommandError, Condition, Denial, Description, Explanation,
+    Failure, FailureCode, FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo,
+    HistoryError, KeyInfo, KeyPage, KeyVersion, LeaseInfo, Level, LogStats, MemberInfo, Message,
+    OtherFailure, Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo, PlanWarning,
+    PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole,
     RevertOutcome, Reverted, RingInfo, RingMember, RingRequest, ShownValue, SiblingInfo,
     SiblingList, Source, Status, ValueInfo, Version, VersionPage, VersionPlace, Welcome, WriteKind,
     ZoneChange, ZoneInfo,

@@ -82,6 +82,8 @@ pub struct Versioned {
     pub version: Option<Version>,
     /// The key's type, if it exists.
     pub data_type: Option<DataType>,
+    /// Whether the key is a list, which has the type of a hash here.
+    pub is_list: bool,
     /// The values of a string with their dots, or the total of a counter. Several values are
     /// siblings. A collection has none.
     pub values: Vec<(Dot, Value)>,
@@ -113,9 +115,9 @@ impl Versioned {
 
 impl From<KeyState> for Versioned {
     fn from(state: KeyState) -> Self {
-        let (version, data_type) = (state.version, state.data_type);
+        let KeyState { version, data_type, is_list, .. } = state;
         let GetResponse { values, context, .. } = state.into_reply().into();
-        Versioned { version, data_type, values, context, is_short: false }
+        Versioned { version, data_type, is_list, values, context, is_short: false }
     }
 }
 

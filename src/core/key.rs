@@ -15,6 +15,12 @@ pub const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const BUCKET_BYTES_MAX: usize = 64;
 /// The bucket that is used if none is named.
 pub const DEFAULT_BUCKET: &str = "default";
+/// The beginning of the name of a *serial bucket*. Such a bucket lies in one slot, and each of its
+/// requests is a serial operation, which may use several keys.
+pub const SERIAL_PREFIX: &str = "serial:";
+/// The beginning of the name of a *tagged bucket*. It is a serial bucket that is spread over the
+/// slots by the `{tag}` in each key, or else by the whole key.
+pub const TAGGED_PREFIX: &str = "tagged:";
 /// The prefix of [`Key::as_bytes`] for all keys in the default bucket.
 pub(crate) const DEFAULT_FRONT: &[u8] = b"\x07default";
 
@@ -36,7 +42,8 @@ pub enum KeyError {
     TooLong(usize),
     /// The bucket's name is invalid.
     #[error(
-        "{0:?} is not a bucket name: 1 to {BUCKET_BYTES_MAX} of the characters a-z A-Z 0-9 . _ -"
+        "{0:?} is not a bucket name: 1 to {BUCKET_BYTES_MAX} of the characters a-z A-Z 0-9 . _ -, \
+         which may follow {SERIAL_PREFIX} or {TAGGED_PREFIX}"
     )]
     Bucket(String),
 }
@@ -104,6 +111,30 @@ impl Key {
     /// The key without its bucket.
     pub fn key(&self) -> &[u8] {
         self.parts().1
+    }
+
+    /// Whether the key is in a [serial bucket](SERIAL_PREFIX), which may be a tagged one.
+    #[inline]
+    pub fn is_serial(&self) -> bool {
+        is_serial_bucket(self.parts().0)
+    }
+
+    /// Whether the key is in a [tagged bucket](TAGGED_PREFIX).
+    pub fn is_tagged(&self) -> bool {
+        is_tagged_bucket(self.parts().0)
+    }
+
+    /// Whether this stored key belongs to a bucket that lies in one slot, or to its history.
+    #[inline]
+    pub(crate) fn is_in_one_slot(&self) -> bool {
+        let after_length = self.0.get(1..).unwrap_or_default();
+        without_history_mark(after_length).starts_with(SERIAL_PREFIX.as_bytes())
+            && without_history_mark(self.parts().0).len() > SERIAL_PREFIX.len()
+    }
+
+    /// Another key of the same bucket.
+    pub(crate) fn in_same_bucket(&self, key: &[u8]) -> Result<Key, KeyError> {
+        Key::new(self.bucket(), key)
     }
 
     /// The bucket's name and the key. For a subkey they are those of the key that it belongs to.
@@ -213,7 +244,45 @@ pub(crate) fn bucket_of(bytes: &[u8]) -> Option<&str> {
 #[inline]
 pub(crate) fn is_bucket_name(name: &[u8]) -> bool {
     let named = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    !name.is_empty() && name.len() <= BUCKET_BYTES_MAX && name.iter().all(named)
+    let own = if is_serial_bucket(name) { &name[SERIAL_PREFIX.len()..] } else { name };
+    !own.is_empty() && name.len() <= BUCKET_BYTES_MAX && own.iter().all(named)
+}
+
+/// Whether the name of a bucket may begin with this, or be this.
+pub fn is_bucket_prefix(text: &str) -> bool {
+    text.is_empty()
+        || [SERIAL_PREFIX, TAGGED_PREFIX].contains(&text)
+        || is_bucket_name(text.as_bytes())
+}
+
+/// Whether a name is that of a [serial bucket](SERIAL_PREFIX), which may be a tagged one.
+#[inline]
+pub fn is_serial_bucket(name: impl AsRef<[u8]>) -> bool {
+    // Both prefixes end in a colon at the same place, which no other name has.
+    let name = name.as_ref();
+    name.get(SERIAL_PREFIX.len() - 1) == Some(&b':')
+        && (name.starts_with(SERIAL_PREFIX.as_bytes()) || is_tagged_bucket(name))
+}
+
+/// Whether a name is that of a [tagged bucket](TAGGED_PREFIX).
+#[inline]
+pub fn is_tagged_bucket(name: impl AsRef<[u8]>) -> bool {
+    name.as_ref().starts_with(TAGGED_PREFIX.as_bytes())
+}
+
+/// The part of a key that places it in a tagged bucket: what stands between its first `{` and the
+/// next `}`, or the whole key if that is nothing.
+pub(crate) fn tag_of(key: &[u8]) -> &[u8] {
+    let rest = key.iter().position(|it| *it == b'{').map(|open| &key[open + 1..]);
+    let tag = rest.and_then(|rest| Some(&rest[..rest.iter().position(|it| *it == b'}')?]));
+    tag.filter(|it| !it.is_empty()).unwrap_or(key)
+}
+
+/// [`Key::is_serial`] for an encoding that [`Key::as_bytes`] returned for a client's key.
+#[inline]
+pub(crate) fn is_serial(bytes: &[u8]) -> bool {
+    let Some((&len, rest)) = bytes.split_first() else { return false };
+    usize::from(len) > SERIAL_PREFIX.len() && is_serial_bucket(rest)
 }
 
 pub(crate) fn check(bucket: &[u8], key: &[u8]) -> Result<(), KeyError> {

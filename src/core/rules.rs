@@ -437,11 +437,37 @@ pub enum Rule {
     RevertSpares,
     /// A revert neither revives nor ends a lease.
     RevertSkipsLeases,
+    /// A plain write to a serial bucket is a serial operation.
+    PlainIsSerial,
+    /// In a serial bucket, only a turn deletes what has expired.
+    ExpiryInTurn,
+    /// A collection that is deleted in several turns has ended by every clock before the first.
+    EndedForAll,
+    /// Requests for the tagged keys of a slot wait while it has an intent.
+    IntentLocks,
+    /// The primary slot of a transaction is prepared before the others.
+    PrimaryFirst,
+    /// A slot whose answer is unknown does not count as prepared.
+    PrepareKnown,
+    /// A transaction that only reads is committed too, which shows that it has kept its locks.
+    ReadsValidate,
+    /// A transaction that holds a lock does not wait for an older one.
+    WaitDie,
+    /// A step finishes only the intent of its own attempt.
+    FinishOwn,
+    /// A commit record stays until each slot that the transaction writes has committed.
+    RecordKept,
+    /// A repeated commit that finds nothing has an unknown outcome.
+    CommitInDoubt,
+    /// An intent that was left is aborted only through its primary slot.
+    AskPrimary,
+    /// The replicas finish the transactions that their nodes have left.
+    SweepIntents,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 193] = [
+    pub const ALL: [Rule; 206] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -635,6 +661,19 @@ impl Rule {
         Rule::CloseValues,
         Rule::RevertSpares,
         Rule::RevertSkipsLeases,
+        Rule::PlainIsSerial,
+        Rule::ExpiryInTurn,
+        Rule::EndedForAll,
+        Rule::IntentLocks,
+        Rule::PrimaryFirst,
+        Rule::PrepareKnown,
+        Rule::ReadsValidate,
+        Rule::WaitDie,
+        Rule::FinishOwn,
+        Rule::RecordKept,
+        Rule::CommitInDoubt,
+        Rule::AskPrimary,
+        Rule::SweepIntents,
     ];
 }
 

@@ -55,6 +55,7 @@ pub(crate) mod reads;
 pub(crate) mod renewals;
 pub(crate) mod ring_changes;
 pub(crate) mod route;
+pub(crate) mod transactions;
 pub(crate) mod typed;
 pub(crate) mod writes;
 

@@ -32,6 +32,8 @@ pub(crate) enum Route {
     Type(Key),
     /// The keys of a bucket.
     Bucket(String),
+    /// The transactions of a serial bucket.
+    Transaction(String),
     /// The feed of changes of one bucket, or of all.
     Changes(Option<String>),
     /// The buckets that have keys.
@@ -153,6 +155,9 @@ impl Route {
                 return Ok(Route::Typed(shape, key_of(bucket, key)?));
             }
         }
+        if let Some(bucket) = path.strip_prefix("/v1/transactions/") {
+            return bucket_of(bucket).map(Route::Transaction);
+        }
         if let Some(bucket) = path.strip_prefix("/v1/changes/") {
             return Ok(Route::Changes(Some(bucket_of(bucket)?)));
         }
@@ -176,8 +181,9 @@ impl Route {
             Route::Key(_) => "GET, HEAD, PUT, DELETE",
             Route::Lease(_) => "GET, HEAD, POST, PUT, DELETE",
             Route::Ttl(_) | Route::Policy(_) => "PUT, DELETE",
+            Route::Typed(Shape::List, _) => "GET, HEAD",
             Route::Bucket(_) | Route::Typed(..) => "GET, HEAD, POST",
-            Route::Plan | Route::Apply => "POST",
+            Route::Plan | Route::Apply | Route::Transaction(_) => "POST",
             Route::History(_) => "GET, HEAD, POST, DELETE",
             Route::Front
             | Route::Console(_)

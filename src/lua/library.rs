@@ -11,7 +11,7 @@ use sha1::Sha1;
 use super::errors::{coded, is_coded, message, of_function, script_line};
 use super::meter::Meter;
 use super::strings::Strings;
-use super::values;
+use super::{json, values};
 use crate::resp::{RedisCall, ScriptValue};
 use crate::wire::ScriptBudget;
 
@@ -86,6 +86,23 @@ pub(super) fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
         ("caught", function(lua, run, |lua, run, error| caught(lua, &run.meter, error))?),
         ("random", function(lua, run, |_, run, seed| Ok(random(&run.random, seed)))?),
         ("search", search),
+        (
+            "encode",
+            function(lua, run, |lua, run, value: Value| json::encode(lua, &run.meter, &value))?,
+        ),
+        (
+            "decode",
+            function(lua, run, |lua, run, text: mlua::BorrowedBytes| {
+                json::decode(lua, &run.meter, &text)
+            })?,
+        ),
+        ("null", function(lua, run, |_, _, ()| Ok(Value::NULL))?),
+        (
+            "bits",
+            function(lua, run, |_, _, (name, one, other): (mlua::BorrowedStr, f64, f64)| {
+                Ok(bits(&name, one, other))
+            })?,
+        ),
         ("substitute", substitute),
         ("rep", repeat),
         ("error_line", error_line),
@@ -132,6 +149,25 @@ fn random(state: &Cell<u64>, seed: Option<i32>) -> f64 {
         None => state.get().wrapping_mul(0x5_deec_e66d).wrapping_add(11) % (1 << 48),
     });
     ((state.get() >> 17) % MAX) as f64 / MAX as f64
+}
+
+/// The result of a function of the library `bit` on two numbers.
+fn bits(name: &str, one: f64, other: f64) -> i32 {
+    // Adding this rounds a number, and leaves its lowest 32 bits at the end of the double.
+    let [one, other] = [one, other].map(|it| (it + 6_755_399_441_055_744.0).to_bits() as u32);
+    (match name {
+        "band" => one & other,
+        "bor" => one | other,
+        "bxor" => one ^ other,
+        "lshift" => one.wrapping_shl(other),
+        "rshift" => one.wrapping_shr(other),
+        "arshift" => (one as i32).wrapping_shr(other) as u32,
+        "rol" => one.rotate_left(other),
+        "ror" => one.rotate_right(other),
+        "bnot" => !one,
+        "bswap" => one.swap_bytes(),
+        _ => one,
+    }) as i32
 }
 
 fn run_command(

@@ -2,13 +2,14 @@
 //!
 //! `sandbox.lua` chooses what a script can name, and replaces the library functions that could run
 //! for long without an instruction. `meter` counts steps and time, `patterns` matches strings step
-//! by step, `library` and `strings` have the functions that are written in Rust, and `values`
+//! by step, `library`, `json` and `strings` have the functions that are written in Rust, and `values`
 //! converts replies. `states` keeps a sandbox for the next run.
 //!
 //! Invariant: no run can see or change what another has left, and a script that is beyond a limit
 //! cannot catch that error. Not here: what its commands do (`resp`).
 
 mod errors;
+mod json;
 mod library;
 mod meter;
 mod patterns;

@@ -406,6 +406,50 @@ function math.random(...)
   return low + floor(fraction * (high - low + 1))
 end
 
+-- JSON, and operations on 32 bits.
+
+local cjson = { null = host.null() }
+
+function cjson.encode(...)
+  if select("#", ...) ~= 1 then bad_argument("encode", 1, "expected 1 argument") end
+  return host.encode((...))
+end
+
+function cjson.decode(...)
+  if select("#", ...) ~= 1 then bad_argument("decode", 1, "expected 1 argument") end
+  return host.decode(text("decode", 1, ...))
+end
+
+local bit = {}
+
+local function number(name, at, ...)
+  return tonumber((select(at, ...))) or wrong_type("number", name, at, ...)
+end
+
+for _, name in pairs({ "tobit", "bnot", "bswap" }) do
+  bit[name] = function(...) return host.bits(name, number(name, 1, ...), 0) end
+end
+
+for _, name in pairs({ "lshift", "rshift", "arshift", "rol", "ror" }) do
+  bit[name] = function(...) return host.bits(name, number(name, 1, ...), number(name, 2, ...)) end
+end
+
+for _, name in pairs({ "band", "bor", "bxor" }) do
+  bit[name] = function(...)
+    local values, all = { ... }, host.bits("tobit", number(name, 1, ...), 0)
+    for at = select("#", ...), 2, -1 do
+      all = host.bits(name, all, tonumber(values[at] or false) or number(name, at, ...))
+    end
+    return all
+  end
+end
+
+function bit.tohex(...)
+  local value = host.bits("tobit", number("tohex", 1, ...), 0) % 2 ^ 32
+  local digits = select("#", ...) < 2 and 8 or host.bits("tobit", number("tohex", 2, ...), 0)
+  return sub(format(digits < 0 and "%08X" or "%08x", value), 9 - min(abs(digits), 8))
+end
+
 -- The functions of Redis.
 
 local WRONG_ARGUMENTS = "ERR wrong number or type of arguments"
@@ -449,7 +493,9 @@ end
 -- names writes nothing.
 
 local ABSENT = {
-  [globals] = " bit cjson cmsgpack coroutine load loadstring os struct ",
+  [globals] = " cmsgpack coroutine load loadstring os struct ",
+  [cjson] = " new decode_array_with_array_mt decode_invalid_numbers decode_max_depth encode_invalid_numbers"
+    .. " encode_keep_buffer encode_max_depth encode_number_precision encode_sparse_array _NAME _VERSION ",
   [string] = " dump ",
   [redis] = " acl_check_cmd breakpoint debug set_repl REDIS_VERSION REDIS_VERSION_NUM"
     .. " REPL_ALL REPL_AOF REPL_NONE REPL_REPLICA REPL_SLAVE ",
@@ -466,6 +512,8 @@ end
 
 globals.redis = read_only(setmetatable(redis, { __index = note_if_absent }))
 globals.string = read_only(setmetatable(string, { __index = note_if_absent }))
+globals.cjson = read_only(setmetatable(cjson, { __index = note_if_absent }))
+globals.bit = read_only(bit)
 globals.table = read_only(table)
 globals.math = read_only(math)
 globals._G = read_only(setmetatable(globals, { __index = missing_global }))

@@ -26,7 +26,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::secret::{ClusterSecret, Purpose, SecretId};
-use crate::key::{BUCKET_BYTES_MAX, Key};
+use crate::key::{BUCKET_BYTES_MAX, Key, is_bucket_prefix};
 
 /// The prefix of a token's text, which lets scanners find leaked tokens.
 pub const TOKEN_PREFIX: &str = "rdt1_";
@@ -105,9 +105,7 @@ impl FromStr for Buckets {
     type Err = TokenError;
 
     fn from_str(text: &str) -> Result<Self, TokenError> {
-        let beginning = text.strip_suffix('*').unwrap_or(text);
-        let is_name = Key::new(beginning, b"k").is_ok();
-        if is_name || text == "*" {
+        if text.strip_suffix('*').map_or_else(|| Key::new(text, b"k").is_ok(), is_bucket_prefix) {
             return Ok(Buckets(text.to_owned()));
         }
         Err(TokenError::Buckets(text.chars().take(BUCKET_BYTES_MAX + 2).collect()))

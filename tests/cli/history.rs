@@ -9,7 +9,7 @@ use super::process::{Ended, Peer, directory, ringdove, run};
 use super::stable::Three;
 
 /// Repeats a command until it ends as wanted.
-fn eventually(peer: &Peer, line: &str, is_done: impl Fn(&Ended) -> bool) -> Ended {
+pub fn eventually(peer: &Peer, line: &str, is_done: impl Fn(&Ended) -> bool) -> Ended {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let ended = peer.typed(line);
@@ -28,7 +28,7 @@ fn keep_history(peer: &Peer, period: &str) {
 }
 
 /// A time after all writes so far, and before all later ones.
-fn mark() -> String {
+pub fn mark() -> String {
     sleep(Duration::from_millis(2));
     let now = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
     sleep(Duration::from_millis(2));
@@ -39,7 +39,7 @@ fn all(peer: &Peer, lines: &[&str]) {
     lines.iter().for_each(|line| _ = peer.typed(line).with(0));
 }
 
-fn json_lines(text: &str) -> Vec<Value> {
+pub fn json_lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("a line of JSON")).collect()
 }
 

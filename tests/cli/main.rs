@@ -36,6 +36,7 @@ mod stable;
 mod starting;
 #[path = "../tools/mod.rs"]
 mod tools;
+mod transactions;
 mod ttls;
 mod typed;
 #[cfg(target_os = "linux")]

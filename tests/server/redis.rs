@@ -7,6 +7,7 @@ mod extremes;
 mod handlers;
 mod leases;
 mod limits;
+mod lists;
 mod long_replies;
 mod pipelines;
 mod preferred;
@@ -18,6 +19,7 @@ mod scripts;
 mod serial;
 mod several_keys;
 mod stepped;
+mod transactions;
 mod types;
 mod watches;
 
@@ -205,7 +207,7 @@ fn commands_do_what_they_do_in_redis() {
         ("SET a 1 EX", "ERR syntax error"),
         ("SET a 1 EX 0", "ERR invalid expire time"),
         ("SET a 1 NX XX", "ERR syntax error"),
-        ("SELECT 256", "ERR DB index is out of range"),
+        ("SELECT 768", "ERR DB index is out of range"),
         ("INCR a", "ERR value is not an integer"),
         ("HSET a b c", "WRONGTYPE"),
         ("LPUSH a b", "ERR LPUSH is not supported"),

@@ -78,7 +78,9 @@ const GROUPS: [Group; 8] = [
     },
     Group {
         heading: "Keys",
-        commands: &["get", "put", "delete", "keys", "expire", "persist", "watch", "bucket"],
+        commands: &[
+            "get", "put", "delete", "keys", "expire", "persist", "watch", "transact", "bucket",
+        ],
     },
     Group { heading: "Data types", commands: &["counter", "map", "set", "sorted", "lease"] },
     Group { heading: "Conflicts", commands: &["siblings", "explain", "history", "revert"] },

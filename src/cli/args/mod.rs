@@ -21,6 +21,7 @@ mod plan;
 mod secret;
 mod serial;
 mod siblings;
+mod transact;
 mod ttl;
 mod typed;
 mod watch;
@@ -55,6 +56,7 @@ pub(crate) use plan::{
     AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, DoctorArgs, ForceArgs, Joins, LeaveArgs,
     PauseArgs, PlanArgs, PlanChange, ResumeArgs, WeightArgs, ZoneArgs,
 };
+pub(crate) use transact::TransactArgs;
 
 pub(crate) use parse::parse;
 pub(crate) use secret::{NewTokenArgs, SecretArgs, SecretCommand, TokenArgs, TokenCommand};
@@ -218,6 +220,8 @@ pub(crate) enum Command {
     Siblings(SiblingsArgs),
     /// Show who wrote the values of a key, and why they conflict
     Explain(ExplainArgs),
+    /// Test, read and write several keys of a serial bucket at once
+    Transact(TransactArgs),
     /// List the versions of a key, in a bucket that keeps history
     History(HistoryArgs),
     /// Give keys the contents that they had at an earlier time

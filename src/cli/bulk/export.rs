@@ -69,7 +69,7 @@ impl Worker {
                 read => read,
             }
         };
-        match self.retried(key, done, read).await.map(contents) {
+        match self.retried(key, done, read).await.map(|it| contents(key, it)) {
             Ok((plain, typed)) => {
                 LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed }))
             }
@@ -98,7 +98,7 @@ impl Worker {
         let mut typed = Vec::from_iter(plain.take_if(|got| is_counter(got)).map(|mut got| {
             let (_, sum) = got.values.remove(0);
             let members = vec![(Default::default(), Content::Bytes(sum.bytes))];
-            TypedValue { data_type: DataType::String, members, expires_at: sum.meta.expires_at() }
+            TypedValue::new(DataType::String, members, sum.meta.expires_at())
         }));
         let read = |_| read_collections(&self.client, key, reading(chosen));
         if has_replica && has_collection {

@@ -40,19 +40,18 @@ impl Worker {
         }
         let read = self.client.get(key).consistency(Consistency { level: None, ..chosen });
         // A value cannot become the sibling of a counter or a collection.
-        let other_type = |data_type| {
+        let other_type = |noun: &str| {
             if skip_existing {
                 return LineOutcome::Skipped;
             }
             self.values.failed.add(live.len());
-            LineOutcome::Failed(format!(
-                "it is a {} in the cluster; {CONTRADICTED}",
-                noun(data_type)
-            ))
+            LineOutcome::Failed(format!("it is a {noun} in the cluster; {CONTRADICTED}"))
         };
         let got = match self.send(key, read.into_request(), done).await {
             LineOutcome::Collection(_) if beside => None,
-            LineOutcome::Collection(data_type) => return other_type(data_type),
+            LineOutcome::Collection(data_type) => {
+                return other_type(data_type.map_or("list", noun));
+            }
             LineOutcome::Read(read) => Some(read.1),
             failed => {
                 self.values.failed.add(live.len());
@@ -66,7 +65,7 @@ impl Worker {
             there.iter().map(|value| value.bytes.as_ref()),
         );
         if got.as_ref().is_some_and(is_counter) && twins.contains(&None) {
-            return other_type(DataType::String);
+            return other_type(noun(DataType::String));
         }
         // A key that has only values of this line is not skipped, so an interrupted import can be
         // completed.

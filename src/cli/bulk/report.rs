@@ -292,7 +292,11 @@ impl Summary {
                 Some(problem) => problem,
                 None => return (None, None),
             },
-            LineOutcome::Collection(data_type) => {
+            LineOutcome::Collection(None) => {
+                self.failed += 1;
+                ("failed", "it is a list, which `export` prints".to_owned())
+            }
+            LineOutcome::Collection(Some(data_type)) => {
                 self.failed += 1;
                 let (noun, family) = (noun(data_type), family(data_type));
                 ("failed", format!("it is a {noun}, which `{family} list` and `export` print"))

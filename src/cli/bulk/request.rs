@@ -71,8 +71,8 @@ pub(super) enum LineOutcome {
     Expired,
     Read(Box<(Key, GetResponse)>),
     Exported(Box<Exported>),
-    /// A plain read found a collection of this type.
-    Collection(DataType),
+    /// A plain read found a collection of this type, or without a type a list.
+    Collection(Option<DataType>),
     /// The value may have been written.
     Unknown(String),
     /// The line was not written or read.
@@ -278,8 +278,9 @@ impl Worker {
             };
             match self.client.execute(request).await {
                 Err(RequestError::Refused(FailureReason::WrongType { data_type, .. })) => {
-                    Ok(Some(Err(data_type)))
+                    Ok(Some(Err(Some(data_type))))
                 }
+                Err(RequestError::Refused(FailureReason::IsList)) => Ok(Some(Err(None))),
                 answer => answer.map(|response| Some(Ok(response))),
             }
         };

@@ -11,7 +11,8 @@ use crate::cli::output::Output;
 use crate::cli::past::shown_ancestry;
 use crate::cli::render::{self, Remarks};
 use crate::cli::typed::{is_unsupported, note_short, origins};
-use crate::wire::{Answer, Question};
+use crate::client::RequestError;
+use crate::wire::{Answer, CommandError, Question};
 
 /// Shows the history of a key.
 pub(crate) async fn explain(
@@ -43,6 +44,9 @@ pub(crate) async fn explain(
             return Ok(Exit::Ok);
         }
         Ok(None) if member.is_some() => return Err(no_members()),
+        Err(error @ RequestError::Command(CommandError::IsList)) => {
+            return Err(key_error(&key, error));
+        }
         // That read is available already, and the command has no flag for it.
         Err(error) if member.is_some() && error.retryable() => return Err(error.into()),
         Err(error) if member.is_some() => return Err(key_error(&key, error)),

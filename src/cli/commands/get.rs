@@ -16,7 +16,7 @@ use crate::cli::words;
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
 use crate::types::DataType;
-use crate::wire::{CommandError, Version};
+use crate::wire::{CommandError, FailureReason, Version};
 
 /// Reads one key, or many with `--lines`.
 pub(crate) async fn get(
@@ -65,7 +65,7 @@ async fn get_past(
 ) -> Result<Exit, CliError> {
     let level = args.consistency().and_then(|it| it.level).unwrap_or_default();
     let snapshot = client.history(key).level(level).at(time_ms).await;
-    let (plain, typed) = contents(snapshot.map_err(|error| past_error(key.bucket(), error))?);
+    let (plain, typed) = contents(key, snapshot.map_err(|error| past_error(key.bucket(), error))?);
     let at = words::time(time_ms);
     let versions = (key_command("history", key, ""), "its versions");
     if plain.is_none() && typed.is_empty() {
@@ -117,6 +117,9 @@ async fn get_serial(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let state = client.get(key).serial().await.map_err(|error| serial_error(key, error))?;
+    if state.is_list {
+        return Err(RequestError::Refused(FailureReason::IsList).into());
+    }
     if let Some(collection) = state.data_type.filter(|it| *it != DataType::String) {
         return Err(serial_error(key, RequestError::Command(CommandError::WrongType(collection))));
     }

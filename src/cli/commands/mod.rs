@@ -30,6 +30,7 @@ mod secret;
 mod siblings;
 mod start;
 mod status;
+mod transact;
 mod ttl;
 mod typed;
 mod watch;
@@ -88,6 +89,7 @@ async fn dispatch(
         Command::Export(args) => export::export(common, args, output).await,
         Command::Siblings(args) => siblings::siblings(common, args, output).await,
         Command::Explain(args) => explain::explain(common, args, output).await,
+        Command::Transact(args) => transact::transact(common, args, output).await,
         Command::History(args) => history::history(common, args, output).await,
         Command::Revert(args) => revert::revert(common, args, output).await,
         Command::Bucket(args) => bucket::bucket(common, args, output).await,

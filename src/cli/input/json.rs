@@ -9,13 +9,13 @@ use super::csv::first_line;
 use super::entry::{Entry, Parsed, RecordError, TypedLine, Wanted};
 use super::json_bytes::{base64, bytes};
 use super::json_fields::{self, ignored_field};
-use super::members::members;
+use super::members::{elements, members};
 use super::times::expiry;
 use crate::cli::expiry::Expiry;
 use crate::cli::type_names::family;
 use crate::storage::TypedValue;
 use crate::text::NotText;
-use crate::types::{Content, DataType, Decimal};
+use crate::types::{Content, DataType, Decimal, list};
 use crate::wire::KeyTypes;
 
 #[derive(Deserialize)]
@@ -143,6 +143,10 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
     let data_type = DataType::ALL.into_iter().find(|data_type| family(*data_type) == named);
     let contents = match (data_type, values.as_slice(), said.members) {
         _ if wanted != Wanted::Values => None,
+        (None, [], Some(list)) if named == "list" => {
+            let expiry = expiry(&field(said.expires_at), &field(said.ttl))?;
+            Some((list::ELEMENTS, elements(list, &mut ignored)?, expiry))
+        }
         (Some(DataType::String), [sum], None) => {
             let Some(number) = Decimal::parse(sum) else {
                 let why =
@@ -157,7 +161,7 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
             Some((DataType::String, vec![sum], expiries[0]))
         }
         (None | Some(DataType::String), [], Some(_)) => {
-            let why = "it has `members`, but its `data_type` is not map, set or sorted";
+            let why = "it has `members`, but its `data_type` is not map, set, sorted or list";
             return Err(RecordError::Field(why.to_owned()));
         }
         (Some(data_type), [], Some(list)) => {
@@ -178,7 +182,12 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
         ignored.extend(parts.map(|_| ignored_field("parts")));
     }
     let typed = contents.map(|(data_type, members, expiry)| TypedLine {
-        value: TypedValue { data_type, members, expires_at: expiry.map(Expiry::deadline) },
+        value: TypedValue {
+            data_type,
+            is_list: named == "list",
+            members,
+            expires_at: expiry.map(Expiry::deadline),
+        },
         parts,
     });
     let names = said.data_types.and_then(|it| serde_json::from_str::<Vec<&str>>(it.get()).ok());

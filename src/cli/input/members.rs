@@ -31,6 +31,40 @@ pub(super) fn members(
     list.into_iter().map(|one| member(data_type, one)).collect()
 }
 
+#[derive(Deserialize)]
+struct ElementJson<'a> {
+    index: Option<u32>,
+    #[serde(borrow)]
+    value: Option<&'a RawValue>,
+    value_base64: Option<String>,
+}
+
+/// Like [`members`] for a list. Each element is named by its index, which may be left out if the line
+/// has the whole list.
+pub(super) fn elements(
+    list: &RawValue,
+    ignored: &mut Vec<String>,
+) -> Result<Vec<Member>, RecordError> {
+    let list: Vec<ElementJson<'_>> = json_fields::parse(list.get(), ignored).map_err(|_| {
+        invalid(r#"`members` is not a list of objects like {"index":0,"value":"job"}"#)
+    })?;
+    let first = list.first().and_then(|it| it.index).map_or(0, u64::from);
+    let element = |(index, said): (u64, ElementJson<'_>)| {
+        if said.index.is_some_and(|it| u64::from(it) != index) {
+            return Err(invalid("the indexes of a list's elements must count up by one"));
+        }
+        let value = match (said.value, said.value_base64) {
+            (Some(value), None) => bytes(value),
+            (None, Some(value)) => base64(&value)?,
+            _ => {
+                return Err(invalid("an element of a list needs either `value` or `value_base64`"));
+            }
+        };
+        Ok((index.to_string().into(), Content::Bytes(value.into())))
+    };
+    (first..).zip(list).map(element).collect()
+}
+
 fn member(data_type: DataType, said: MemberJson<'_>) -> Result<Member, RecordError> {
     let name = match (said.member, said.member_base64) {
         (Some(name), None) => name.into_bytes(),

@@ -15,9 +15,10 @@ use crate::cli::words::count;
 use crate::client::{RequestError, Terms};
 use crate::key::Key;
 use crate::storage::TypedValue;
-use crate::types::DataType;
+use crate::types::{DataType, parse_integer};
 use crate::wire::{
-    Command, CommandResult, Conditions, Consistency, Description, Expiry, Increment, Member,
+    Command, CommandError, CommandResult, Conditions, Consistency, Description, End, Expiry,
+    Increment, ListCommand, Member,
 };
 
 /// What an import did with a value.
@@ -67,16 +68,57 @@ impl Import<'_> {
         if self.value.expires_at.is_some_and(|at| expiry::Expiry::At(at).has_passed()) {
             return Ok(report);
         }
-        report.outcome = match self.write_missing(&mut report).await {
+        let written = match self.value.is_list {
+            true => self.append_missing(&mut report).await,
+            false => self.write_missing(&mut report).await,
+        };
+        let has_other_type = |error: &RequestError| {
+            actual_type(error).is_some() || *error == RequestError::Command(CommandError::IsList)
+        };
+        report.outcome = match written {
             Ok(outcome) => outcome,
-            Err(error) if actual_type(&error).is_none() => return Err(error),
+            Err(error) if !has_other_type(&error) => return Err(error),
             Err(_) if self.skip_existing => Outcome::Skipped,
             Err(_) => {
-                let ours = noun(self.value.data_type);
+                let ours = if self.value.is_list { "list" } else { noun(self.value.data_type) };
                 Outcome::Contradicted(format!("it is not a {ours} in the cluster"))
             }
         };
         Ok(report)
+    }
+
+    /// Appends the elements that a list lacks, if it has those before them.
+    async fn append_missing(&self, report: &mut Report) -> Result<Outcome, RequestError> {
+        let mut outcome = Outcome::Unchanged;
+        for part in parts(&self.value.members) {
+            let start = parse_integer(&part[0].0).ok_or_else(unfitting)?;
+            let range =
+                ListCommand::Range { start, stop: start + part.len() as i64 - 1, from: None };
+            let [CommandResult::Description(about), CommandResult::Members { members, .. }] =
+                self.send([Command::Describe, Command::List(range)], report).await?
+            else {
+                return Err(unfitting());
+            };
+            let differs = members.iter().zip(part).any(|(there, ours)| there.1 != ours.1);
+            if differs || about.map_or(0, |it| it.members) < start as u64 {
+                let why = if differs { "has other elements" } else { "lacks the earlier elements" };
+                let contradicted = Outcome::Contradicted(format!("it {why} in the cluster"));
+                return Ok(if self.skip_existing { Outcome::Skipped } else { contradicted });
+            }
+            report.has_other_deadline |=
+                about.is_some_and(|it| !is_same_deadline(self.value.expires_at, it.expires_at));
+            let missing = part.iter().skip(members.len()).map(|(_, it)| it.clone().into_bytes());
+            let elements = Vec::from_iter(missing);
+            if !elements.is_empty() {
+                let push = ListCommand::Push { end: End::Right, elements, creates: true };
+                let deadline = self.value.expires_at.filter(|_| about.is_none());
+                let expiry = deadline.map_or(Expiry::Kept, Expiry::At);
+                let expire = Command::Expire { expiry, conditions: Conditions::default() };
+                self.send([Command::List(push), expire], report).await?;
+                outcome = Outcome::Written;
+            }
+        }
+        Ok(outcome)
     }
 
     async fn write_missing(&self, report: &mut Report) -> Result<Outcome, RequestError> {

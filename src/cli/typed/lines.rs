@@ -5,6 +5,7 @@
 //! {"bucket":"b","key":"k","data_type":"map","members":[{"member":"tea","value":"2"}]}
 //! {"bucket":"b","key":"k","data_type":"set","members":[{"member_base64":"/w=="}]}
 //! {"bucket":"b","key":"k","data_type":"sorted","members":[{"member":"ann","score":1.5}],"parts":3}
+//! {"bucket":"serial:b","key":"k","data_type":"list","members":[{"index":0,"value":"job"}]}
 //! ```
 //!
 //! A large collection takes several lines, each with their number in `parts`. JSON has no
@@ -23,7 +24,7 @@ use crate::cli::words;
 use crate::client::GetResponse;
 use crate::key::Key;
 use crate::storage::TypedValue;
-use crate::types::{Content, DataType, Decimal};
+use crate::types::{Content, DataType, Decimal, parse_integer};
 use crate::wire::{KeyTypes, Member};
 
 /// The most members of a part, and the most bytes of one with several members.
@@ -52,6 +53,8 @@ impl<'a> KeyJson<'a> {
 /// The fields for the name of a member and for its content, as far as there are any.
 #[derive(Default, Serialize)]
 pub(crate) struct MemberJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     member: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -113,6 +116,7 @@ pub(crate) fn key_lines<'a>(
         parts(&value.members).map(move |part| {
             let mut name = KeyJson::new(key, value.data_type);
             name.data_type.take_if(|_| is_text(value));
+            name.data_type = if value.is_list { Some("list") } else { name.data_type };
             with_types(line(name, value, part, count), types)
         })
     });
@@ -176,7 +180,12 @@ fn line<'a>(
         parts: Option<usize>,
     }
     let data_type = value.data_type;
-    let mut all = members.iter().map(|(name, it)| MemberJson::new(data_type, Some(name), Some(it)));
+    let mut all = members.iter().map(|(name, it)| match value.is_list {
+        true => {
+            MemberJson { index: parse_integer(name), ..MemberJson::new(data_type, None, Some(it)) }
+        }
+        false => MemberJson::new(data_type, Some(name), Some(it)),
+    });
     let (counter, members) =
         if value.is_counter() { (all.next(), None) } else { (None, Some(all.collect())) };
     let expires_at = value.expires_at.map(words::time);

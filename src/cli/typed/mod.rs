@@ -13,7 +13,7 @@ use crate::client::{InvalidRequest, RequestError, Terms};
 use crate::key::Key;
 use crate::storage::TypedValue;
 use crate::types::DataType;
-use crate::wire::{Command, CommandError, CommandResult, Consistency, FailureReason};
+use crate::wire::{Command, CommandError, CommandResult, Consistency, FailureReason, ListCommand};
 
 const COLLECTIONS: [DataType; 3] = [DataType::Hash, DataType::Set, DataType::SortedSet];
 
@@ -67,18 +67,39 @@ pub(crate) async fn read_collections(
     let mut results = answer.results.into_iter();
     let Some(CommandResult::Description(about)) = results.next() else { return Err(unfitting()) };
     let (mut values, expires_at) = (Vec::new(), about.and_then(|about| about.expires_at));
+    if about.is_some_and(|it| it.is_list) {
+        return read_list(client, key, terms).await;
+    }
     for (data_type, result) in COLLECTIONS.into_iter().zip(results) {
         match result {
             CommandResult::Members { members, .. } if members.is_empty() => {}
             CommandResult::Members { mut members, .. } => {
                 members.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-                values.push(TypedValue { data_type, members, expires_at });
+                values.push(TypedValue::new(data_type, members, expires_at));
             }
             CommandResult::Error(CommandError::WrongType(_)) => {}
             _ => return Err(unfitting()),
         }
     }
     Ok((values, answer.is_short))
+}
+
+/// Like [`read_collections`], for a key that was a list a moment ago.
+async fn read_list(
+    client: &Client,
+    key: &Key,
+    terms: Terms,
+) -> Result<(Vec<TypedValue>, bool), RequestError> {
+    let answer =
+        client.run(key, vec![Command::Describe, Command::List(ListCommand::ALL)], terms).await?;
+    let list = match <[_; 2]>::try_from(answer.results) {
+        Ok([CommandResult::Description(Some(about)), CommandResult::Members { members, .. }]) => {
+            let elements = members.into_iter().map(|(_, it)| it.into_bytes());
+            Some(TypedValue::list(0, elements, about.expires_at))
+        }
+        _ => None,
+    };
+    Ok((Vec::from_iter(list), answer.is_short))
 }
 
 /// Prints the sum of a counter, or a line for each member of a collection.
@@ -92,6 +113,7 @@ pub(crate) fn print_members(value: &TypedValue, output: &mut Output) {
     for (name, content) in &value.members {
         let content = content.clone().into_bytes();
         output.print(match value.data_type {
+            _ if value.is_list => format!("{}\n", text(&content)),
             DataType::String => format!("{}\n", text(&content)),
             DataType::Set => format!("{}\n", text(name)),
             DataType::Hash | DataType::SortedSet => format!("{}\t{}\n", text(name), text(&content)),

@@ -30,6 +30,7 @@ mod multi;
 mod node_stats;
 mod parse;
 mod plan;
+mod publishing;
 mod reply;
 mod running;
 mod script_cache;

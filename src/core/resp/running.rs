@@ -176,7 +176,7 @@ impl Running {
         self.writes += usize::from(spec.wrote);
         if let Response::Failure(failure) = answer {
             // That is an answer about the key, with which the command may go on.
-            if matches!(failure, FailureReason::WrongType { .. }) {
+            if matches!(failure, FailureReason::WrongType { .. } | FailureReason::IsList) {
                 return false;
             }
             self.refusal.get_or_insert_with(|| Box::new(failure.clone()));

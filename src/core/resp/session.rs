@@ -2,7 +2,8 @@
 //!
 //! Pipelined commands run concurrently unless they share a key (`locks`). A command that lists
 //! keys, names very many keys, or changes the connection's settings runs alone: it waits for the
-//! commands before it, and later commands wait for it.
+//! commands before it, and later commands wait for it. In a serial bucket all keys share one lock,
+//! and the commands that wait for it travel together.
 //!
 //! Invariant: each command has one reply, replies are sent in the order of the commands, and they
 //! are the same as if the commands had run one at a time. Not here: the steps of one command
@@ -85,7 +86,7 @@ struct Command {
 enum Stage {
     /// The command waits for the locks of this many keys.
     Queued(Arguments, usize),
-    /// Like `Queued`, for commands on one counter or collection that will travel together.
+    /// Like `Queued`, for commands on one counter, collection or serial bucket that will travel together.
     QueuedTogether(Vec<Arguments>, usize),
     Running(Running),
     /// The command's encoded reply waits for the earlier replies.
@@ -206,7 +207,7 @@ impl Session {
     /// Takes the messages that the client has published. Call it after each command and answer.
     /// Those of a transaction wait for its end, so that subscribers can read all its writes.
     pub fn take_published(&mut self) -> Vec<Publish> {
-        if self.alone { Vec::new() } else { std::mem::take(&mut self.settings.channels.published) }
+        if self.alone { Vec::new() } else { self.settings.channels.take_published() }
     }
 
     /// Whether the client is logged in, and its token has not expired at this time.
@@ -291,6 +292,7 @@ impl Session {
     /// Records that the client sends no more commands. The connection closes after the last reply.
     pub fn finish(&mut self) {
         self.closing = true;
+        self.settings.is_closing = true;
     }
 
     /// Whether the connection closes once all replies are written.
@@ -345,7 +347,14 @@ impl Session {
             return self.reply_at_once(Finished { reply, closes: false }, out);
         }
         let footprint = Footprint::of(&arguments);
-        let (keys, named) = (footprint.tokens(&arguments), footprint.key_count());
+        let locks_slots =
+            footprint.uses_data && self.settings.is_serial() && !footprint.runs_alone();
+        let keys = if locks_slots {
+            footprint.slots(&self.settings, &arguments)
+        } else {
+            footprint.tokens(&arguments)
+        };
+        let named = footprint.key_count();
         let bytes = arguments.iter().map(|argument| argument.len()).sum();
         let renews_here = |key: &Bytes| {
             self.settings.reads_at_coordinator()
@@ -364,9 +373,9 @@ impl Session {
             (*earlier, last.replies) = (arguments, last.replies + 1);
             return self.load.change(&mut last.load, load);
         }
-        let Some(arguments) = self.join_last(arguments, load) else { return };
+        let Some(arguments) = self.join_last(arguments, &keys, load) else { return };
         let number = self.first + self.commands.len() as u64;
-        let missing = self.locks.acquire(number, &keys, footprint.writes);
+        let missing = self.locks.acquire(number, &keys, footprint.writes || locks_slots);
         self.alone = footprint.runs_alone();
         if missing > 0 {
             load_early(&self.settings, &arguments);
@@ -379,12 +388,15 @@ impl Session {
     }
 
     /// Lets a write to a counter or a collection travel with the one before it, if that waits
-    /// for the same key. They then share one round trip and one fsync. Otherwise it is given back.
+    /// for the same key, or in a serial bucket any command with one for the same slot. They then
+    /// share one round trip and one fsync. Otherwise it is given back.
     #[inline]
-    fn join_last(&mut self, arguments: Arguments, load: Load) -> Option<Arguments> {
+    fn join_last(&mut self, arguments: Arguments, keys: &[Token], load: Load) -> Option<Arguments> {
         let Some(last) = self.commands.back_mut() else { return Some(arguments) };
+        let is_in_slot = self.settings.is_serial().then(|| keys.len() == 1 && last.keys == keys);
         let fits = |first: &Arguments| {
-            first.get(1) == arguments.get(1) && can_share_request(&self.settings, &arguments)
+            is_in_slot.unwrap_or_else(|| first.get(1) == arguments.get(1))
+                && can_share_request(&self.settings, &arguments)
         };
         match &mut last.stage {
             Stage::Queued(first, missing)

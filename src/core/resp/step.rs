@@ -1,6 +1,7 @@
 //! The steps of a command: the requests that it sends to the cluster, and the reply that follows
 //! from the answers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::script_cache::Scripts;
 use crate::causality::{Dot, Value};
-use crate::key::{DEFAULT_BUCKET, Key};
+use crate::key::{DEFAULT_BUCKET, Key, is_serial_bucket, is_tagged_bucket};
 use crate::ring::{BucketPolicy, Feature, MemberNumber, Ring, Token};
 use crate::types::DataType;
 use crate::wire::{
@@ -108,8 +109,10 @@ pub fn unknown_if_partly_done(step: StepResult, has_written: bool) -> StepResult
 /// What `WATCH` has left for the next `EXEC`.
 #[derive(Debug)]
 pub enum Watch {
-    /// The key, and its version at that time.
-    Key(Key, u64),
+    /// The keys, each with its version at that time. Only a serial bucket can have several.
+    Keys(BTreeMap<Key, u64>),
+    /// A read has shown that a watched key has changed.
+    Changed,
     /// `WATCH` has failed, so the transaction must not run.
     Failed,
     /// `WATCH` has failed after another had succeeded. No further one can make up for that key.
@@ -131,8 +134,10 @@ pub struct Settings {
     pub database: i64,
     /// The commands since `MULTI`.
     pub transaction: Option<Transaction>,
-    /// The key that the next transaction depends on.
+    /// The keys that the next transaction depends on.
     pub watch: Option<Watch>,
+    /// Whether the client has said that it sends no more commands, and may have gone.
+    pub is_closing: bool,
     /// Whether reads are serial operations.
     pub reads_serially: bool,
     /// How many replicas must answer a read. With `None` the bucket's policy applies.
@@ -174,6 +179,7 @@ impl Settings {
             database: 0,
             transaction: None,
             watch: None,
+            is_closing: false,
             reads_serially: false,
             read: None,
             write: Consistency::default(),
@@ -197,7 +203,23 @@ impl Settings {
 
     /// Whether a command that reads in order to write is one request, which its coordinator runs.
     pub fn reads_at_coordinator(&self) -> bool {
-        self.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::Coordinator))
+        self.has(Feature::Coordinator)
+    }
+
+    /// Whether the connection's bucket is serial.
+    #[inline]
+    pub fn is_serial(&self) -> bool {
+        is_serial_bucket(&self.bucket)
+    }
+
+    /// Whether the connection's bucket is tagged.
+    pub fn is_tagged(&self) -> bool {
+        is_tagged_bucket(&self.bucket)
+    }
+
+    /// Whether the cluster has switched a feature on.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(feature))
     }
 
     /// The key that a command names.
@@ -213,6 +235,9 @@ impl Settings {
 
     /// Whether the connection reads or writes at a level below a majority of the replicas.
     pub fn asks_fewer_than_a_majority(&self) -> bool {
+        if self.is_serial() {
+            return false;
+        }
         let levels = match (self.read, self.write.level) {
             (None, None) => [self.policy().read_level, self.policy().write_level],
             (read, write) => [read, write].map(Option::unwrap_or_default),
@@ -227,8 +252,7 @@ impl Settings {
 
     /// Whether `GETDEL` and `GETSET` are serial operations.
     pub fn takes_exclusively(&self) -> bool {
-        self.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::Serial))
-            && !self.asks_fewer_than_a_majority()
+        self.has(Feature::Serial) && !self.asks_fewer_than_a_majority()
     }
 
     /// The connection's level and options for reads.
@@ -301,11 +325,12 @@ pub fn read(answer: Response) -> Result<GetReply, Reply> {
     }
 }
 
-/// The type of the key that a read has met, if it exists.
-pub fn type_of(answer: Response) -> Result<Option<DataType>, Reply> {
+/// What `TYPE` calls the key that a read has met, if it exists.
+pub fn type_of(answer: Response) -> Result<Option<&'static str>, Reply> {
     match answer {
-        Response::Failure(FailureReason::WrongType { data_type }) => Ok(Some(data_type)),
-        other => Ok((!read(other)?.values.is_empty()).then_some(DataType::String)),
+        Response::Failure(FailureReason::WrongType { data_type }) => Ok(Some(data_type.name())),
+        Response::Failure(FailureReason::IsList) => Ok(Some("list")),
+        other => Ok((!read(other)?.values.is_empty()).then_some(DataType::String.name())),
     }
 }
 
@@ -329,8 +354,13 @@ pub fn written(answer: Response) -> Result<PutReply, Reply> {
 pub fn refusal(answer: Response) -> Reply {
     let Response::Failure(reason) = answer else { return Reply::misfit() };
     let code = match reason.code() {
-        _ if matches!(reason, FailureReason::WrongType { .. }) => return wrong_type(),
+        _ if matches!(reason, FailureReason::WrongType { .. } | FailureReason::IsList) => {
+            return wrong_type();
+        }
         _ if matches!(reason, FailureReason::Forbidden(_)) => "NOPERM",
+        _ if matches!(reason, FailureReason::CrossSlot | FailureReason::TooManySlots) => {
+            "CROSSSLOT"
+        }
         FailureCode::LevelNotMet | FailureCode::NotYet => "NOREPLICAS",
         FailureCode::Overloaded => "TRYAGAIN",
         FailureCode::ReadOnly => "MISCONF",
@@ -403,6 +433,10 @@ impl<'a> Options<'a> {
 pub fn wrong_type() -> Reply {
     Reply::Error("WRONGTYPE Operation against a key holding the wrong kind of value".to_owned())
 }
+
+/// The way out for a client that needs lists, or several keys at once.
+pub const USE_SERIAL_BUCKET: &str = "use database 256, a serial bucket: it has transactions and lists, \
+    but needs a majority of its replicas for every command, and does not grow with the cluster";
 
 /// The reply to invalid options.
 pub fn syntax() -> Reply {

@@ -16,7 +16,7 @@ use thiserror::Error;
 use super::{
     CoordinatorChoice, Epoch, HISTORY_MAX_MS, Level, Preparation, PreparationStep, Retention,
 };
-use crate::key::{BUCKET_BYTES_MAX, is_bucket_name};
+use crate::key::{BUCKET_BYTES_MAX, is_bucket_name, is_bucket_prefix};
 
 /// The most policies of a cluster. Every ring carries all of them.
 pub const POLICIES_MAX: usize = 256;
@@ -93,15 +93,12 @@ impl BucketPattern {
     }
 }
 
-fn is_prefix(text: &str) -> bool {
-    text.is_empty() || is_bucket_name(text.as_bytes())
-}
-
 impl TryFrom<String> for BucketPattern {
     type Error = BadPattern;
 
     fn try_from(text: String) -> Result<Self, BadPattern> {
-        if text.strip_suffix('*').map_or_else(|| is_bucket_name(text.as_bytes()), is_prefix) {
+        if text.strip_suffix('*').map_or_else(|| is_bucket_name(text.as_bytes()), is_bucket_prefix)
+        {
             return Ok(BucketPattern(text));
         }
         // The text may be as long as a frame, and the error is sent back.
@@ -289,7 +286,7 @@ impl Policies {
         self.len() <= POLICIES_MAX
             && self.retentions.len() <= RETENTIONS_MAX
             && self.names.keys().all(|name| is_bucket_name(name.as_bytes()))
-            && self.prefixes.keys().all(|prefix| is_prefix(prefix))
+            && self.prefixes.keys().all(|prefix| is_bucket_prefix(prefix))
             && self.names.values().chain(self.prefixes.values()).all(BucketPolicy::is_valid)
     }
 }

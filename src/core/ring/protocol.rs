@@ -34,6 +34,8 @@ pub enum Feature {
     SortedKeys,
     /// Buckets may keep history.
     History,
+    /// Buckets may be serial, and scripts may publish.
+    Transactions,
 }
 
 impl Feature {
@@ -48,6 +50,7 @@ impl Feature {
         Feature::Coordinator,
         Feature::SortedKeys,
         Feature::History,
+        Feature::Transactions,
     ];
 
     /// The protocol of the newest feature.
@@ -62,7 +65,10 @@ impl Feature {
             | Feature::Relay
             | Feature::Types
             | Feature::Serial => 7,
-            Feature::Coordinator | Feature::SortedKeys | Feature::History => 8,
+            Feature::Coordinator
+            | Feature::SortedKeys
+            | Feature::History
+            | Feature::Transactions => 8,
         }
     }
 
@@ -86,6 +92,7 @@ impl Feature {
                 "All keys must fit into memory, and a list by prefix scans the whole bucket."
             }
             Feature::History => "No bucket can keep history.",
+            Feature::Transactions => "Serial buckets are refused, and so is PUBLISH in a script.",
         }
     }
 }

@@ -18,7 +18,9 @@ pub const SLOTS: u16 = 1 << 14;
 
 const HASH_KEY: [u8; 16] = *b"ringdove token 1";
 
-/// A key's position on the ring: SipHash-2-4 of its bucket and key under a fixed hash key.
+/// A key's position on the ring: SipHash-2-4 of its bucket and key under a fixed hash key. In a
+/// serial bucket the top 14 bits are those of the hash of the bucket's name, so all keys share a
+/// slot. In a tagged bucket they are those of the hash of the bucket and the key's tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
@@ -47,7 +49,23 @@ impl Token {
     /// The token of a key with these [`Key::as_bytes`].
     #[inline]
     pub fn of_bytes(key: &[u8]) -> Self {
-        Token(SipHasher24::new_with_key(&HASH_KEY).hash(key))
+        let hash = Token(SipHasher24::new_with_key(&HASH_KEY).hash(key));
+        match crate::key::is_serial(key) {
+            true => {
+                let (bucket, name) = key[1..].split_at_checked(key[0].into()).unwrap_or_default();
+                hash.in_slot_of(bucket, name)
+            }
+            false => hash,
+        }
+    }
+
+    #[cold]
+    fn in_slot_of(self, bucket: &[u8], key: &[u8]) -> Self {
+        let slot = match crate::key::is_tagged_bucket(bucket) {
+            true => Token::hash_of(bucket, crate::key::tag_of(key)).slot(),
+            false => Token(SipHasher24::new_with_key(&HASH_KEY).hash(bucket)).slot(),
+        };
+        Token(slot.first_token().0 | self.0 & ((1 << 50) - 1))
     }
 
     /// The token of a key in a bucket, computed without concatenating the two.
@@ -57,6 +75,12 @@ impl Token {
 
     fn of_names(bucket: &[u8], key: &[u8]) -> Self {
         let bucket = crate::key::without_history_mark(bucket);
+        let hash = Token::hash_of(bucket, key);
+        if crate::key::is_serial_bucket(bucket) { hash.in_slot_of(bucket, key) } else { hash }
+    }
+
+    #[inline]
+    fn hash_of(bucket: &[u8], key: &[u8]) -> Self {
         let mut hasher = SipHasher24::new_with_key(&HASH_KEY);
         [&[bucket.len() as u8], bucket, key].into_iter().for_each(|part| hasher.write(part));
         Token(hasher.finish())

@@ -15,12 +15,13 @@ use super::replies::{Head, ReplyTo};
 use super::watch::WatchTerms;
 use super::zones;
 use crate::causality::DotSet;
-use crate::key::VALUE_BYTES_MAX;
+use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::ring::Token;
+use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
-    self, Action, Basis, ClusterRequest, Decline, FailureReason, Header, KeyQuery, Keyed, Kind,
-    PeerMessage, Put, Question, Request, Requirement, SideEffect, Write,
+    self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyQuery, Keyed,
+    Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch, Write,
 };
 
 impl<D: Disk> Shard<D> {
@@ -119,14 +120,19 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let scope = self.apply_policy(reply_to, &mut request);
-        let keyed = request.spec().keyed();
-        let token = keyed.map_or(head.token, |keyed| Token::of(keyed.key));
+        let token = request.spec().keyed().map_or(head.token, |keyed| Token::of(keyed.key));
         let floor = match self.check_request(reply_to, &request, token) {
             Ok(floor) => floor,
             Err(failure) => {
                 return self.core.refuse(reply_to, token, failure);
             }
         };
+        let keyed = request.spec().keyed();
+        if let Some((keyed, commands)) = keyed.zip(request.commands())
+            && commands.span_slots(keyed.key)
+        {
+            return self.transactions.begin(&mut self.core, reply_to, keyed, commands);
+        }
         let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
         match (reply_to, request.options()) {
             (ReplyTo::Client(origin), options) if options.routed => {
@@ -181,7 +187,13 @@ impl<D: Disk> Shard<D> {
         token: Token,
     ) -> Result<DotSet, FailureReason> {
         let spec = request.spec();
+        let is_of_client = matches!(reply_to, ReplyTo::Client(origin) if !origin.is_step());
+        let step = request.commands().and_then(Commands::commit_step);
         match spec.keyed() {
+            _ if step.is_some() && is_of_client => return Err(FailureReason::NotForShards),
+            // A transaction was admitted as a whole, and the requests that wait for its locks must
+            // not keep it from ending.
+            Some(_) if step.is_some() && self.core.view.is_some() => {}
             Some(_) => self.admit(token, spec.bytes)?,
             None => self.admit_work(spec.bytes)?,
         }
@@ -205,7 +217,10 @@ impl<D: Disk> Shard<D> {
                 .map(|()| DotSet::EMPTY)
                 .map_err(|why| FailureReason::InvalidWrite { problem: why.to_string() }),
             Request::Operation(operation) => match &operation.action {
-                Action::Commands(commands) => commands.check_limits().map(|()| DotSet::EMPTY),
+                Action::Commands(commands) => {
+                    commands.check_limits()?;
+                    commands.check_keys(&operation.key).map(|()| DotSet::EMPTY)
+                }
                 Action::Renew(_) => Ok(DotSet::EMPTY),
                 Action::Watch(watch) => self.core.floor_of(&operation.key, &watch.floor),
             },
@@ -236,7 +251,14 @@ impl<D: Disk> Shard<D> {
     /// Gives a request to the part of the shard that coordinates its kind.
     fn coordinate(&mut self, reply_to: ReplyTo, head: Head, request: Request, floor: DotSet) {
         let core = &mut self.core;
+        let is_serial = |key: &Key| key.is_serial() && holds(Rule::PlainIsSerial);
         match request {
+            Request::Put(write) if is_serial(&write.put.key) => {
+                self.coordinator().begin_serial_write(reply_to, write);
+            }
+            Request::Get(read) if is_serial(&read.get.key) => {
+                self.coordinator().begin_serial_read(reply_to, read);
+            }
             Request::Put(write) => {
                 let Some(write) = self.coordinator().queue_put(reply_to, head.token, write) else {
                     return;
@@ -262,7 +284,13 @@ impl<D: Disk> Shard<D> {
             Request::Operation(operation) => {
                 let write = Write::from(operation.to_put()).with_options(operation.options);
                 match operation.action {
+                    Action::Renew(renew) if is_serial(&operation.key) => {
+                        self.coordinator().begin_serial_renewal(reply_to, write, &renew);
+                    }
                     Action::Renew(renew) => self.begin_renewal(reply_to, write, renew),
+                    Action::Watch(Watch { blocked: Some(blocked), wait_ms, .. }) => {
+                        self.blocked.begin(core, reply_to, &operation.key, (*blocked, wait_ms));
+                    }
                     Action::Watch(watch) => {
                         let (key, level, options) =
                             (operation.key, operation.level, operation.options);

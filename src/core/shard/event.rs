@@ -19,8 +19,7 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// Where a client's request came from, and so where its reply goes. The shard does not interpret
-/// it.
+/// Where a client's request came from, and so where its reply goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     /// The driver that owns the connection.
@@ -29,6 +28,21 @@ pub struct Origin {
     pub connection: u64,
     /// The client's request ID, which the reply repeats.
     pub request: u64,
+}
+
+impl Origin {
+    /// The connection of the steps of transactions. No real connection has it.
+    const STEPS: u64 = u64::MAX - 3;
+
+    /// The origin of a step that a shard takes.
+    pub(super) fn of_step(shard: u16, request: u64) -> Self {
+        Origin { driver: shard, connection: Origin::STEPS, request }
+    }
+
+    /// Whether the request is an [`Effect::Step`] of the shard with the number `driver`.
+    pub fn is_step(self) -> bool {
+        self.connection == Origin::STEPS
+    }
 }
 
 /// Everything that can happen to a shard.
@@ -43,6 +57,8 @@ pub enum Event {
     /// mod shards`) across all members. The server merges the `Answer::Siblings`, and builds the
     /// status from the [`Effect::Gathered`].
     Client(Origin, Frame<Request>),
+    /// The [`Effect::Step`] with this request ID has been answered.
+    StepAnswered(u64, Box<Response>),
     /// A member's frame has arrived on a data lane, which is the connection between two shards.
     Peer(MemberNumber, Frame<Payload>),
     /// This client's watch or request for changes must be answered now, if it waits here. A request
@@ -77,6 +93,9 @@ pub enum Event {
 pub enum Effect {
     /// Answer a client of this node.
     Reply(Origin, Frame<Response>),
+    /// Give a step of a transaction to this node's shard for its slot, as a client's request. Its
+    /// reply must come back as [`Event::StepAnswered`].
+    Step(Origin, Frame<Request>),
     /// Send a frame to a member's shard (`slot mod shards` there). The frame may be lost.
     Send(MemberNumber, Frame<Payload>),
     /// The totals over all members for this shard's class of slots, which are part of a `Status`.

@@ -25,12 +25,15 @@ use super::core::Core;
 use super::get::{Gets, Purpose};
 use super::hints::Hints;
 use super::in_flight::continuations::ExpiredValues;
+use super::in_flight::continuations::Ready;
 use super::in_flight::loads::Values;
+use super::in_flight::typed::{ReplyForm, TypedRequest};
 use super::put::Puts;
 use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
+use crate::rules::{Rule, holds};
 use crate::storage::{Disk, Expiry};
 use crate::types::EXPIRY_WRITER;
 use crate::wire::{Basis, Get, Level, Options, Put, Write};
@@ -134,6 +137,16 @@ pub(super) fn has_turn<D: Disk>(core: &Core<D>, at: u64, token: Token) -> bool {
     turn.is_some_and(|turn| at.saturating_add(turn as u64 * REPLICA_STAGGER_MS) <= core.now.wall_ms)
 }
 
+/// Has a turn delete what has expired of a key in a serial bucket.
+fn remove_in_turn<D: Disk>(core: &mut Core<D>, id: u64, key: Key) {
+    let to = (ReplyTo::Shard(id), ReplyForm::Sweep(Vec::new()));
+    let deadline = core.now.elapsed + core.config.timeout_default;
+    let terms = (Level::Quorum, Options::NONE);
+    let mut request = TypedRequest::reading(to, key, Vec::new(), terms, deadline);
+    EXPIRY_WRITER.clone_into(&mut request.commands.writer);
+    core.ready.push_back(Ready::Typed(Box::new((request, None))));
+}
+
 impl Removals {
     /// When the next step is due, if any value expires.
     pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
@@ -196,6 +209,9 @@ impl Removals {
         let id = core.ids.draw();
         self.in_flight.insert(id, None);
         self.removal_count += 1;
+        if key.is_serial() && holds(Rule::ExpiryInTurn) {
+            return remove_in_turn(core, id, key);
+        }
         let get =
             Get { key, floor: Bytes::new(), level: Level::Quorum, timeout_ms: 0, forwarded: false };
         gets.coordinate(

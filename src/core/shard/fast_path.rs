@@ -9,6 +9,7 @@
 //!
 //! The fast path applies if all of the following hold:
 //!
+//! - The bucket is not serial.
 //! - This node is a replica that counts, enough other replicas are up, and no hint is needed.
 //! - The level is within reach, so that an available request needs no short answer yet.
 //! - No replica is settling, or the level is quorum.
@@ -43,6 +44,7 @@ use super::replica_write::store_fast;
 use super::replies::{Head, ReplyTo};
 use super::send_buffer::To;
 use crate::causality::Resolve;
+use crate::key::is_serial;
 use crate::ring::{Feature, MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
@@ -208,6 +210,8 @@ impl<D: Disk> Shard<D> {
         }
         let bytes = match &message {
             MessageRef::Put(put) if self.core.retention(put.key).is_some() => return false,
+            MessageRef::Put(put) if is_serial(put.key) => return false,
+            MessageRef::Get(get) if is_serial(get.key) => return false,
             MessageRef::Put(put) => put.size(),
             MessageRef::Get(get) => get.key.len(),
             MessageRef::Store(_)

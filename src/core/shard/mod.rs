@@ -33,6 +33,7 @@
 //! - `renew` changes a TTL, and `expiry` deletes expired values.
 //! - `commands` coordinates the commands on data types and the serial operations, and `execution`
 //!   says what each of them does.
+//! - `transactions` commits the requests that span slots, and `blocked` holds blocked pops.
 //! - `read_repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
 //! - `handoff` keeps outgoing slots until their new replicas have the data.
 //! - `actor_gc` retires actor IDs that are out of use.
@@ -54,6 +55,7 @@ mod actor_gc;
 mod admission;
 mod anti_entropy;
 mod anti_entropy_rounds;
+mod blocked;
 mod commands;
 mod compactor;
 mod config;
@@ -90,6 +92,7 @@ mod routing;
 mod scrub;
 mod send_buffer;
 mod slot_reset;
+mod transactions;
 mod waits;
 mod watch;
 mod zones;
@@ -171,6 +174,10 @@ pub struct Shard<D: Disk> {
     commands: commands::State,
     /// The watches that this shard coordinates.
     watches: Watches,
+    /// The pops that wait for an element.
+    blocked: blocked::BlockedPops,
+    /// The transactions across slots that this shard drives.
+    transactions: transactions::Transactions,
     /// The watches that were forwarded to a replica. They are no load, unlike other forwards.
     forwarded_watches: Forwards,
     /// The requests for changes, and the reads of this shard's journal.
@@ -201,6 +208,8 @@ impl<D: Disk> Shard<D> {
             deadline_scan: DeadlineScan::default(),
             commands: commands::State::default(),
             watches: Watches::default(),
+            blocked: blocked::BlockedPops::default(),
+            transactions: transactions::Transactions::default(),
             forwarded_watches: Forwards::default(),
             feeds: Feeds::default(),
             core: Core::new(store, config),
@@ -289,6 +298,7 @@ impl<D: Disk> Shard<D> {
             wake,
             sweep,
             self.router.next_deadline(),
+            self.transactions.next_deadline(&self.core),
             self.drains.next_deadline(),
             self.next_fast_path_timer(),
             self.next_wait_timer(),

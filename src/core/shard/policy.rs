@@ -36,6 +36,10 @@ impl<D: Disk> Shard<D> {
         if let Some(policy) = policy {
             request.apply_policy(policy);
         }
+        let is_serial = request.spec().keyed().is_some_and(|it| it.key.is_serial());
+        if is_serial && matches!(reply_to, ReplyTo::Client(_)) && holds(Rule::PlainIsSerial) {
+            request.set_serial_terms();
+        }
         let is_routed = match reply_to {
             ReplyTo::Client(_) => request.wants_route() && self.routes_commands(policy),
             _ => request.options().routed,

@@ -63,6 +63,7 @@ impl<D: Disk> Shard<D> {
                 }
                 Ready::NextInQueue(slot) => self.coordinator().start_queued(slot),
                 Ready::KeyChanged(token) => self.on_key_changed(token),
+                Ready::SourceChanged(token) => self.blocked.on_key_changed(&mut self.core, token),
                 Ready::WatchRead(id, response) => self.on_watch_read(id, *response),
                 Ready::JournalChanged => self.feeds.on_journal_changed(&mut self.core),
             }

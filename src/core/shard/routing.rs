@@ -65,6 +65,9 @@ impl<D: Disk> Shard<D> {
         match event {
             Event::View(view) => self.on_view(view),
             Event::Client(origin, frame) => self.on_client(origin, frame),
+            Event::StepAnswered(id, response) => {
+                self.transactions.on_answer(&mut self.core, id, *response)
+            }
             Event::Peer(from, frame) => self.on_peer(from, frame),
             Event::EndWait(origin) => self.end_wait(ReplyTo::Client(origin)),
             Event::EndAllWaits => self.end_all_waits(),
@@ -481,6 +484,7 @@ impl<D: Disk> Shard<D> {
             }
         }
         self.on_wait_timers();
+        self.transactions.on_timers(&mut self.core);
         self.router.retry(&mut self.core, &mut self.forwards);
         self.drains.acknowledge(&mut self.core, &self.forwards);
         self.hints.deliver_all(&mut self.core);
@@ -517,12 +521,15 @@ impl<D: Disk> Shard<D> {
 
     /// How many requests are in flight on both paths, and how many bytes they hold.
     pub(super) fn in_flight(&self) -> (usize, u64) {
+        let (transactions, their_bytes) = self.transactions.load();
         let fast = self.puts.fast.len() + self.gets.fast.len() + self.forwards.fast.len();
-        let requests = each_list!(self.len()).into_iter().sum::<usize>() + self.router.len();
+        let requests =
+            each_list!(self.len()).into_iter().sum::<usize>() + self.router.len() + transactions;
         let bytes = self.puts.fast.bytes()
             + self.gets.fast.bytes()
             + self.forwards.fast.bytes()
-            + self.router.bytes();
+            + self.router.bytes()
+            + their_bytes;
         (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }
 

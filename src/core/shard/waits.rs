@@ -1,4 +1,4 @@
-//! What watches and requests for changes have in common: their limit, their timers, and ending
+//! What watches, blocked pops and requests for changes have in common: their limit, their timers, and ending
 //! their wait early.
 //!
 //! Invariant: a request that waits for a change counts against `waits_max`, and not as a request in
@@ -28,7 +28,7 @@ impl<D: Disk> Shard<D> {
         let Some(&id) = self.core.waits.get(&reply_to) else { return };
         if let Some(forward) = self.forwarded_watches.waiting.take(id) {
             self.forwarded_watches.end_watch(&mut self.core, id, forward);
-        } else if !self.end_watch(id) {
+        } else if !self.end_watch(id) && !self.blocked.wake(&mut self.core, id) {
             self.feeds.end_wait(&mut self.core, id);
         }
     }
@@ -79,22 +79,29 @@ impl<D: Disk> Shard<D> {
     /// Adapts the waiting requests to a new view.
     pub(super) fn update_waits(&mut self, view: &View, before: Option<&View>) {
         self.update_watches(view, before.unwrap_or(view));
+        self.blocked.on_view(&mut self.core, view, before.unwrap_or(view));
         self.feeds.on_view(&mut self.core, view, before);
     }
 
     /// When the next timer of a waiting request is due.
     pub(super) fn next_wait_timer(&self) -> Option<Duration> {
         let forwarded = self.forwarded_watches.waiting.next().map(|(due, _)| due);
-        [self.watches.next_deadline(), forwarded, self.feeds.next_deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.watches.next_deadline(),
+            self.blocked.next_deadline(),
+            forwarded,
+            self.feeds.next_deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Handles the timers of waiting requests that are due.
     pub(super) fn on_wait_timers(&mut self) {
         let now = self.core.now.elapsed;
         self.on_watch_timers();
+        self.blocked.on_timers(&mut self.core);
         let forwarded = &mut self.forwarded_watches;
         while let Some((id, forward)) = forwarded.waiting.take_due(now) {
             forwarded.on_timer(&mut self.core, &self.hints, id, forward);

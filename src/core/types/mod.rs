@@ -18,6 +18,7 @@
 mod amount;
 mod cell;
 mod kept_ttl;
+pub mod list;
 mod order;
 mod run;
 mod score;

@@ -23,7 +23,7 @@ impl Score {
     }
 
     /// Like [`Score::new`], but NaN becomes 0. Concurrent increments by both infinities give it.
-    pub(super) fn or_zero(value: f64) -> Self {
+    pub(crate) fn or_zero(value: f64) -> Self {
         Score::new(value).unwrap_or_default()
     }
 

@@ -9,8 +9,9 @@
 //! | the member | u16 big-endian length, bytes; empty for a TTL record and a string |
 //! | only for a run: its first dot | actor and counter, u64 big-endian each |
 //!
-//! The marks of a slot have an empty bucket name, and the slot's number as their key. Versions are the
-//! only subkeys of a key's [history](Key::history), and `version` says what their hash and member are.
+//! The marks of a slot have an empty bucket name, and the slot's number as their key. So do its
+//! intent and its commit records, which have the hashes 1 and 2 in the section of the marks. Versions
+//! are the only subkeys of a key's [history](Key::history), and `version` says what their hash and member are.
 //!
 //! The first byte of a client's key is at most 64, so no subkey equals one. In the order of their
 //! bytes, the subkeys of a key are adjacent, and so are those of a section and of a cell.
@@ -29,6 +30,9 @@ use crate::ring::Slot;
 pub const MEMBER_BYTES_MAX: usize = 4 * 1024;
 /// The number of [`Section::Marks`].
 const MARKS: u8 = 5;
+/// The hashes of the entries of transactions in that section.
+const INTENT: u64 = 1;
+const COMMIT_RECORDS: u64 = 2;
 /// The number of [`Section::Versions`].
 const VERSIONS: u8 = 6;
 /// The bits of a [`member_hash`].
@@ -88,11 +92,31 @@ impl<'a> Subkey<'a> {
 
     /// The stored key of a slot's marks.
     pub fn marks_of(slot: Slot) -> Key {
-        let marks = Subkey { section: Section::Marks, ..Subkey::ttl_record() };
-        marks.key(&Key::of_parts(b"", &slot.number().to_be_bytes()))
+        Subkey::of_slot(slot, 0)
     }
 
-    /// Whether a stored key is that of a slot's marks. No other has an empty bucket name.
+    /// The stored key of the intent that locks the tagged keys of a slot.
+    pub fn intent_of(slot: Slot) -> Key {
+        Subkey::of_slot(slot, INTENT)
+    }
+
+    /// The stored key of the commit records of the transactions whose primary slot this is.
+    pub fn commit_records_of(slot: Slot) -> Key {
+        Subkey::of_slot(slot, COMMIT_RECORDS)
+    }
+
+    fn of_slot(slot: Slot, hash: u64) -> Key {
+        let subkey = Subkey { section: Section::Marks, hash, ..Subkey::ttl_record() };
+        subkey.key(&Key::of_parts(b"", &slot.number().to_be_bytes()))
+    }
+
+    /// Whether a stored key is that of a slot's intent or commit records.
+    #[inline]
+    pub fn is_of_transactions(key: &Key) -> bool {
+        Subkey::is_marks(key) && Subkey::of(key).is_some_and(|it| it.hash != 0)
+    }
+
+    /// Whether a stored key is in the section of a slot's marks. No other has an empty bucket name.
     #[inline]
     pub fn is_marks(key: &Key) -> bool {
         key.as_bytes().first() == Some(&SUBKEY_FLAG)
@@ -140,7 +164,7 @@ impl<'a> Subkey<'a> {
             Section::Marks => {
                 bucket.is_empty()
                     && is_slot()
-                    && *hash == [0; 8]
+                    && u64::from_be_bytes(*hash) <= COMMIT_RECORDS
                     && member.is_empty()
                     && run.is_none()
             }

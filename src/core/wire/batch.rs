@@ -2,7 +2,7 @@
 //! subkeys, or a plain write with its version. Since protocol 7.
 //!
 //! Invariant: every delta of a batch belongs to its key, to that key's history, or to the marks of its
-//! slot. Not here: its bytes (`body`).
+//! slot. In a serial bucket it may belong to any key. Not here: its bytes (`body`).
 
 use crate::causality::{Delta, DotSet, Value};
 use crate::key::Key;

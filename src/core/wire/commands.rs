@@ -1,7 +1,7 @@
 //! Commands on counters, hashes, sets and sorted sets, and their results.
 //!
-//! Several commands for one key travel as one [`Operation`](super::Operation), and are applied
-//! together. Not here: how the types are stored (`types`), and running the commands
+//! Several commands for one key, or for the keys of a serial bucket, travel as one
+//! [`Operation`](super::Operation), and are applied together. Not here: how the types are stored (`types`), and running the commands
 //! (`shard::commands`).
 
 mod rest;
@@ -13,11 +13,12 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{
-    Conditions, FailureReason, HistoryCommand, HistoryError, HistoryResult, KeyState, LeaseCommand,
-    LeaseInfo, Level, NAME_BYTES_MAX, Receipt, Script, Version,
+    CommitStep, Conditions, End, FailureReason, HistoryCommand, HistoryError, HistoryResult,
+    KeyState, LeaseCommand, LeaseInfo, Level, ListCommand, NAME_BYTES_MAX, Receipt, Script,
+    Sources, Version,
 };
 use crate::fields::Malformed;
-use crate::key::VALUE_BYTES_MAX;
+use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::types::{Content, Contribution, DataType, Decimal, MEMBER_BYTES_MAX, Range, Score};
 
 /// The most bytes of one request's commands, as [`Command::size`] counts them.
@@ -77,13 +78,18 @@ pub enum Condition {
     Version(Vec<Version>),
     /// The key has none of these versions.
     OtherVersion(Vec<Version>),
+    /// This causal context covers all that the key has. It is empty if it covers nothing. Since
+    /// protocol 8.
+    Seen(Bytes),
 }
 
 impl Condition {
     fn size(&self) -> usize {
         match self {
             Condition::Absent | Condition::Present => 0,
-            Condition::Equals(value) | Condition::Differs(value) => value.len(),
+            Condition::Equals(value) | Condition::Differs(value) | Condition::Seen(value) => {
+                value.len()
+            }
             Condition::Version(all) | Condition::OtherVersion(all) => 9 * all.len(),
         }
     }
@@ -233,6 +239,26 @@ pub enum Command {
     Lease(LeaseCommand),
     /// Reads or changes the key's history: `History`. It must be the only command of its request.
     History(HistoryCommand),
+    /// Like `Script`, with these `KEYS`, and it may publish: `Script` or `Published`. In a serial
+    /// bucket it may use any key.
+    Eval { script: Box<Script>, keys: Vec<Bytes> },
+    /// Makes the later commands use this key of the serial bucket: `Count`, which is 0.
+    UseKey(Bytes),
+    /// Gives `Count` if the condition is met. Otherwise it gives `Unmet` or an error, and no later
+    /// command of the request runs.
+    Check { condition: Condition },
+    /// Moves the key with its TTL `to` another name in its serial bucket: `Count`, which is 1. It gives
+    /// `Unmet` if that key exists, unless it `replaces` it.
+    Rename { to: Bytes, replaces: bool },
+    /// Writes keys of a serial bucket with their values: `Count`, which is 1, or `Unmet` if any exists.
+    SetAllIfAbsent { pairs: Vec<(Bytes, Bytes)> },
+    /// Reads or changes the list that the key of a serial bucket is.
+    List(ListCommand),
+    /// Pops up to `count` elements of the first source that has any: `Popped`, or `Unmet`. A source of
+    /// another type is an error unless the command `skips_others`.
+    PopFirst { sources: Sources, end: End, count: u64, skips_others: bool },
+    /// Takes a step of a transaction across slots. Clients cannot send it.
+    Commit(Box<CommitStep>),
 }
 
 /// A key's type, size and deadline.
@@ -245,6 +271,9 @@ pub struct Description {
     pub members: u64,
     /// Whether the key is a string with increments.
     pub is_counter: bool,
+    /// Whether the key is a list, which has the type of a hash here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_list: bool,
     /// When the key expires, in milliseconds since 1970.
     pub expires_at: Option<u64>,
 }
@@ -286,6 +315,15 @@ pub enum CommandError {
     /// The key's history cannot serve the command.
     #[error(transparent)]
     History(HistoryError),
+    /// The key is a list, and the command is for another type.
+    #[error("the key is a list")]
+    IsList,
+    /// The key to rename, or the list to change, does not exist.
+    #[error("no such key")]
+    NoSuchKey,
+    /// The list has no element at that index.
+    #[error("index out of range")]
+    NoSuchIndex,
 }
 
 /// The result of one command.
@@ -324,6 +362,12 @@ pub enum CommandResult {
     Lease { is_done: bool, lease: Option<LeaseInfo> },
     /// The result of a command on the key's history.
     History(Box<HistoryResult>),
+    /// The `reply` of a script, and the channels and `messages` that its client's node must publish.
+    Published { reply: Bytes, messages: Vec<(Bytes, Bytes)> },
+    /// The `members` that were popped from the source with this `key`.
+    Popped { key: Bytes, members: Vec<Member> },
+    /// Indexes in a list.
+    Indexes(Vec<u64>),
     /// The command was not done.
     Error(CommandError),
 }
@@ -407,6 +451,9 @@ impl Commands {
         if !is_alone && self.commands.iter().any(|it| matches!(it, Command::History(_))) {
             return Err(Malformed("a command on history that is not a request of its own"));
         }
+        if self.commands[1..].iter().any(|it| matches!(it, Command::Commit(_))) {
+            return Err(Malformed("a step of a commit that is not the first command"));
+        }
         for command in &self.commands {
             if let Command::Lease(lease) = command {
                 lease.check()?;
@@ -416,6 +463,25 @@ impl Commands {
             true => Ok(()),
             false => Err(Malformed("a command that its data type does not have")),
         }
+    }
+
+    /// Refuses commands that name an invalid key, or that the bucket of their `key` does not have.
+    pub fn check_keys(&self, key: &Key) -> Result<(), FailureReason> {
+        for command in self.commands.iter().filter(|it| it.is_since_transactions()) {
+            let is_own = |name: &Bytes| name == key.key();
+            let fits_any_bucket = match command {
+                Command::Eval { keys, .. } => keys.iter().all(is_own),
+                _ => matches!(command, Command::Check { .. }),
+            };
+            let needs_tags = matches!(command, Command::Commit(_));
+            if !fits_any_bucket && !key.is_serial() || needs_tags && !key.is_tagged() {
+                return Err(FailureReason::NeedsSerialBucket);
+            }
+            if let Some(error) = command.other_keys().find_map(|it| key.in_same_bucket(it).err()) {
+                return Err(FailureReason::InvalidKey { problem: error.to_string() });
+            }
+        }
+        Ok(())
     }
 
     /// Refuses commands that are beyond a limit.
@@ -464,11 +530,14 @@ impl Command {
         match self {
             Command::Get { expiry } => *expiry != Expiry::Kept,
             Command::History(command) => command.writes(),
+            Command::List(command) => command.writes(),
             Command::Delete
             | Command::DeleteSeen { .. }
             | Command::DeleteIf { .. }
             | Command::Lease(LeaseCommand::Release { .. })
             | Command::Pop { .. }
+            | Command::PopFirst { .. }
+            | Command::Commit(_)
             | Command::Expire { .. }
             | Command::Remove { .. }
             | Command::RemoveRange { .. } => true,
@@ -478,8 +547,11 @@ impl Command {
 
     /// Whether the command may need more memory and disk space for the key.
     pub fn adds(&self) -> bool {
-        if let Command::Script(script) = self {
+        if let Command::Script(script) | Command::Eval { script, .. } = self {
             return !script.is_read_only;
+        }
+        if let Command::List(command) = self {
+            return command.adds();
         }
         if let Command::History(command) = self {
             return command.adds();
@@ -491,6 +563,8 @@ impl Command {
                 | Command::Increment { .. }
                 | Command::Put { .. }
                 | Command::PutIfAbsent { .. }
+                | Command::Rename { .. }
+                | Command::SetAllIfAbsent { .. }
                 | Command::Lease(LeaseCommand::Acquire { .. } | LeaseCommand::Renew { .. })
         )
     }
@@ -503,7 +577,16 @@ impl Command {
                 | Command::DeleteIf { .. }
                 | Command::PutIfAbsent { .. }
                 | Command::Lease(_)
+                | Command::SetAllIfAbsent { .. }
+                | Command::PopFirst { .. }
+                | Command::List(ListCommand::Pop { .. } | ListCommand::Move { .. })
         )
+    }
+
+    /// Whether no later command of the request runs after this result.
+    pub fn ends_request_with(&self, result: &CommandResult) -> bool {
+        matches!(self, Command::Require { .. } | Command::Check { .. })
+            && matches!(result, CommandResult::Unmet(_) | CommandResult::Error(_))
     }
 
     /// Whether the command can only be part of a serial operation.
@@ -511,6 +594,40 @@ impl Command {
         self.has_condition()
             || matches!(self, Command::Pop { .. } | Command::Version | Command::Require { .. })
             || matches!(self, Command::Script(_))
+            || self.is_since_transactions()
+    }
+
+    /// Whether only nodes with [`Feature::Transactions`](crate::ring::Feature) know the command.
+    pub fn is_since_transactions(&self) -> bool {
+        matches!(
+            self,
+            Command::Eval { .. }
+                | Command::UseKey(_)
+                | Command::Check { .. }
+                | Command::Rename { .. }
+                | Command::SetAllIfAbsent { .. }
+                | Command::List(_)
+                | Command::PopFirst { .. }
+                | Command::Commit(_)
+                | Command::SetIf { condition: Condition::Seen(_), .. }
+                | Command::DeleteIf { condition: Condition::Seen(_) }
+        )
+    }
+
+    /// The keys that the command names, besides the one that it is for.
+    pub fn other_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let (keys, pairs): (&[Bytes], &[(Bytes, Bytes)]) = match self {
+            Command::UseKey(key)
+            | Command::Rename { to: key, .. }
+            | Command::List(ListCommand::Move { target: key, .. }) => {
+                (std::slice::from_ref(key), &[])
+            }
+            Command::Eval { keys, .. }
+            | Command::PopFirst { sources: Sources { keys, .. }, .. } => (keys, &[]),
+            Command::SetAllIfAbsent { pairs } => (&[], pairs),
+            _ => (&[], &[]),
+        };
+        keys.iter().chain(pairs.iter().map(|(key, _)| key))
     }
 
     /// The type of the members that the command names, if it names any.
@@ -548,7 +665,17 @@ impl Command {
         let (own, written): (usize, &[Member]) = match self {
             Command::Set { value, .. } | Command::PutIfAbsent { value, .. } => (value.len(), &[]),
             Command::SetIf { condition, value, .. } => (condition.size() + value.len(), &[]),
-            Command::DeleteIf { condition } => (condition.size(), &[]),
+            Command::DeleteIf { condition } | Command::Check { condition } => {
+                (condition.size(), &[])
+            }
+            Command::UseKey(key) | Command::Rename { to: key, .. } => (key.len(), &[]),
+            Command::Eval { script, keys } => (
+                script.size() + keys.iter().map(|it| MEMBER_OVERHEAD + it.len()).sum::<usize>(),
+                &[],
+            ),
+            Command::SetAllIfAbsent { pairs } => (size_of_pairs(pairs), &[]),
+            Command::List(command) => (command.size(), &[]),
+            Command::PopFirst { sources, .. } => (sources.size(), &[]),
             Command::Script(script) => (script.size(), &[]),
             Command::Lease(LeaseCommand::Acquire { holder, .. }) => (holder.len(), &[]),
             Command::DeleteSeen { receipt } => (receipt.size(), &[]),
@@ -609,6 +736,10 @@ impl Command {
     }
 }
 
+fn size_of_pairs(pairs: &[(Bytes, Bytes)]) -> usize {
+    pairs.iter().map(|(one, other)| MEMBER_OVERHEAD + one.len() + other.len()).sum()
+}
+
 impl CommandResult {
     /// An upper bound of the result's bytes in a frame.
     pub fn size(&self) -> usize {
@@ -627,6 +758,11 @@ impl CommandResult {
                 members.iter().map(member).sum::<usize>() + receipt.size()
             }
             CommandResult::Script(reply) => reply.len(),
+            CommandResult::Published { reply, messages } => reply.len() + size_of_pairs(messages),
+            CommandResult::Popped { key, members } => {
+                key.len() + members.iter().map(member).sum::<usize>()
+            }
+            CommandResult::Indexes(all) => 9 * all.len(),
             CommandResult::State(state) => state.size(),
             CommandResult::History(result) => result.size(),
             CommandResult::Lease { .. } => NAME_BYTES_MAX,

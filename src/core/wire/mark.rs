@@ -24,7 +24,7 @@ pub struct Mark {
     pub ballot: Ballot,
     /// The client's key that the mark is about.
     pub key: Key,
-    /// For a proposal, what the turn writes to the key and its subkeys. That may be nothing.
+    /// For a proposal, what the turn writes to the key and its subkeys, or to its serial bucket. That may be nothing.
     pub decision: Option<Vec<(Key, Delta<Value>)>>,
 }
 

@@ -105,6 +105,28 @@ impl Request {
 }
 
 impl Request {
+    /// Gives a request for a key of a serial bucket its terms: a strict quorum of all replicas,
+    /// whatever the client and the policy have chosen.
+    pub(crate) fn set_serial_terms(&mut self) {
+        match self {
+            Request::Get(read) => read.get.level = Level::Quorum,
+            Request::Put(Write { put, .. }) => (put.level, put.strict) = (Level::Quorum, true),
+            Request::Operation(operation) => {
+                match &mut operation.action {
+                    // A purge needs all replicas.
+                    Action::Commands(it) if it.history().is_some_and(|it| it.erases()) => return,
+                    Action::Commands(commands) => commands.read = Level::Quorum,
+                    Action::Renew(renew) => renew.read = Level::Quorum,
+                    Action::Watch(_) => {}
+                }
+                (operation.level, operation.strict) = (Level::Quorum, true);
+            }
+            Request::Question(_) | Request::Cluster(_) => {}
+        }
+        let is_routed = self.wait_ms().is_none();
+        self.options_mut().into_iter().for_each(|it| *it = Options::NONE.with_routed(is_routed));
+    }
+
     /// Whether the request belongs at the preferred replica of its key. Its policy has been applied.
     pub fn wants_route(&self) -> bool {
         match self {
@@ -117,7 +139,8 @@ impl Request {
                 Action::Renew(_) => !operation.level.is_one(),
                 Action::Watch(_) => false,
             },
-            Request::Get(_) | Request::Question(_) | Request::Cluster(_) => false,
+            Request::Get(read) => read.options.routed && read.get.key.is_serial(),
+            Request::Question(_) | Request::Cluster(_) => false,
         }
     }
 }

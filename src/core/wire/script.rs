@@ -1,4 +1,4 @@
-//! Scripts on one key, their limits, and the reasons why one is abandoned.
+//! Scripts, their limits, and the reasons why one is abandoned.
 //!
 //! Not here: the commands that a script can call (`resp`), and its language (`lua`).
 
@@ -12,6 +12,9 @@ use thiserror::Error;
 pub const SCRIPT_BYTES_MAX: usize = 32 << 10;
 /// The most memory of a running script.
 pub const SCRIPT_MEMORY_MAX: usize = 8 << 20;
+
+/// The most bytes of the messages that a script publishes.
+pub const MESSAGES_BYTES_MAX: usize = 1 << 20;
 
 /// An upper bound of what an argument adds to a frame, and to its memory, besides its bytes.
 const ARGUMENT_OVERHEAD: usize = 32;
@@ -81,6 +84,9 @@ pub enum ScriptFailure {
         ScriptBudget::FULL.reply_bytes >> 20
     )]
     Reply,
+    /// The script's messages have more than [`MESSAGES_BYTES_MAX`].
+    #[error("the script published more than {} MiB", MESSAGES_BYTES_MAX >> 20)]
+    Messages,
     /// The shard could not run a command of the script, and knows the reason itself.
     #[error("a command of the script could not be run")]
     Commands,

@@ -7,9 +7,9 @@ use super::commands::{Command, CommandResult};
 use super::script::{Script, ScriptBudget, ScriptFailure};
 use crate::key::Key;
 
-/// Runs a command on the script's key, and returns its complete result. After a failure the script
+/// Runs a command on a key that the script may use, and returns its complete result. After a failure the script
 /// must end with that failure.
-pub type RunCommand<'a> = dyn FnMut(&Command) -> Result<CommandResult, ScriptFailure> + 'a;
+pub type RunCommand<'a> = dyn FnMut(&Key, &Command) -> Result<CommandResult, ScriptFailure> + 'a;
 
 /// How a script has ended.
 #[derive(Debug)]
@@ -18,16 +18,30 @@ pub struct ScriptReply {
     pub encoded: Bytes,
     /// Whether the script's writes must be undone, because it failed where Redis would go on.
     pub discards_writes: bool,
+    /// The channels and messages that the script has published.
+    pub messages: Vec<(Bytes, Bytes)>,
+}
+
+/// A script, and where and when it runs.
+#[derive(Debug, Clone, Copy)]
+pub struct ScriptRun<'a> {
+    /// The script.
+    pub script: &'a Script,
+    /// The key that the script was sent to.
+    pub key: &'a Key,
+    /// The keys of a [`Command::Eval`]. A [`Command::Script`] has none, and its sender could not
+    /// publish messages.
+    pub keys: Option<&'a [Bytes]>,
+    /// The time, in milliseconds since 1970.
+    pub now_ms: u64,
 }
 
 /// Runs scripts for a shard.
 pub trait ScriptEngine: Send + Sync {
-    /// Runs a script on `key` at the time `now_ms`, and takes what it uses from `budget`.
+    /// Runs a script, and takes what it uses from `budget`.
     fn run(
         &self,
-        script: &Script,
-        key: &Key,
-        now_ms: u64,
+        run: ScriptRun<'_>,
         budget: &mut ScriptBudget,
         run_command: &mut RunCommand<'_>,
     ) -> Result<ScriptReply, ScriptFailure>;

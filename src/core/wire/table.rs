@@ -15,12 +15,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, FeedCursor, Get, Kind, Level,
-    Operation, Options, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage, Put, Question,
-    Read, Relay, Relayed, Request, Response, StoreReason, Write,
+    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, Command, FeedCursor, Get,
+    Kind, Level, Operation, Options, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage,
+    Put, Question, Read, Relay, Relayed, Request, Response, StoreReason, Write,
 };
 use crate::causality::DotSet;
-use crate::key::Key;
+use crate::key::{Key, is_serial_bucket};
 use crate::ring::Feature;
 use crate::ring::steps::SettingChange;
 
@@ -172,6 +172,21 @@ impl Request {
         }
     }
 
+    fn names_serial_bucket(&self) -> bool {
+        match (self.spec().scope, self) {
+            (Scope::Key(keyed), _) => keyed.key.is_serial(),
+            (Scope::Bucket(bucket), _) => is_serial_bucket(bucket),
+            (
+                _,
+                Request::Cluster(ClusterRequest::Change(
+                    SettingChange::SetPolicy { pattern, .. }
+                    | SettingChange::UnsetPolicy { pattern },
+                )),
+            ) => is_serial_bucket(pattern.as_str()),
+            (Scope::AllBuckets | Scope::Cluster, _) => false,
+        }
+    }
+
     /// What this request needs of nodes, unless every release can serve it.
     pub fn requirement(&self) -> Option<Requirement> {
         let protocol = |protocol, ability| Requirement { protocol, feature: None, ability };
@@ -180,6 +195,9 @@ impl Request {
             feature: Some(feature),
             ability,
         };
+        if self.names_serial_bucket() {
+            return Some(switch(Feature::Transactions, "keep serial buckets"));
+        }
         // An older node closes the connection when it meets the flag of an option.
         if self.options().is_local_or_available() {
             return Some(switch(Feature::RequestOptions, "serve local or available requests"));
@@ -193,6 +211,11 @@ impl Request {
             Request::Operation(operation) => match &operation.action {
                 Action::Commands(commands) if commands.history().is_some() => {
                     Some(switch(Feature::History, "read or change the history of a key"))
+                }
+                Action::Commands(commands)
+                    if commands.commands.iter().any(Command::is_since_transactions) =>
+                {
+                    Some(switch(Feature::Transactions, "run this command"))
                 }
                 Action::Commands(commands) if commands.is_serial => {
                     Some(switch(Feature::Serial, "run conditional writes and serial reads"))
@@ -299,7 +322,9 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
             role: RequiredRole::Read,
             scope,
             effect: SideEffect::None,
-            bytes: key.as_bytes().len() + watch.floor.len(),
+            bytes: key.as_bytes().len()
+                + watch.floor.len()
+                + watch.blocked.as_ref().map_or(0, |it| it.sources.size()),
             epoch: EpochRule::ReplicaSet,
             label: MetricLabel::Watch,
         },

@@ -15,8 +15,10 @@ pub struct KeyTypes(pub u8);
 impl KeyTypes {
     /// Plain values that are not part of a counter.
     pub const PLAIN: KeyTypes = KeyTypes(1);
+    /// A list.
+    pub const LIST: KeyTypes = KeyTypes(1 << 5);
     /// The name of each bit, as in JSON.
-    const NAMES: [&str; 5] = ["plain", "counter", "map", "set", "sorted"];
+    const NAMES: [&str; 6] = ["plain", "counter", "map", "set", "sorted", "list"];
 
     /// A collection, or for [`DataType::String`] a counter.
     pub fn of(data_type: DataType) -> Self {
@@ -34,7 +36,7 @@ impl KeyTypes {
         all.filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, name)| name)
     }
 
-    /// Whether the key has a map, a set or a sorted set.
+    /// Whether the key has a map, a set, a sorted set or a list.
     pub fn has_collection(self) -> bool {
         self.0 >= Self::of(DataType::Hash).0
     }

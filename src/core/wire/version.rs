@@ -83,6 +83,9 @@ impl GetReply {
 pub struct KeyState {
     /// The key's type, if it exists.
     pub data_type: Option<DataType>,
+    /// Whether the key is a list, which has the type of a hash here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_list: bool,
     /// The version. A collection with more members than a serial operation may visit has none.
     pub version: Option<Version>,
     /// The values of a string by ascending dot, or the total of a counter. A collection has none.
@@ -111,6 +114,7 @@ impl KeyState {
     /// A key that does not exist.
     pub const ABSENT: KeyState = KeyState {
         data_type: None,
+        is_list: false,
         version: Some(Version::ABSENT),
         values: Vec::new(),
         context: Bytes::new(),

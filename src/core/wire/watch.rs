@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyState, Version};
+use super::{KeyState, Sources, Version};
 
 /// The longest time that a node lets a request wait for a change, in milliseconds. A longer wait is
 /// shortened to this one.
@@ -34,12 +34,26 @@ pub struct Watch {
     pub wait_ms: u32,
     /// Whether the values of the answer have their bytes.
     pub bytes: bool,
+    /// What a blocked pop waits for, in place of a version. Since protocol 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<Box<Blocked>>,
+}
+
+/// The wait of a pop that has found nothing. It takes no element: the answer is
+/// [`Watched::UNCHANGED`] when a source may have one or the time is over, and the client pops again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Blocked {
+    /// The keys of a serial bucket.
+    pub sources: Sources,
+    /// When the client began to wait, in milliseconds since 1970. The earliest is woken first.
+    pub since_ms: u64,
 }
 
 impl Watch {
     /// A watch without a floor that asks for the bytes of the values.
     pub fn new(version: Option<Version>, wait_ms: u32) -> Self {
-        Watch { version, floor: Bytes::new(), wait_ms, bytes: true }
+        Watch { version, floor: Bytes::new(), wait_ms, bytes: true, blocked: None }
     }
 
     /// Sets the causal context that the answer must cover.

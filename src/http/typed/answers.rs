@@ -63,13 +63,19 @@ pub(crate) fn response(
         add_result(&mut answer, request, result, ring)?;
     }
     let count = about.map_or(0, |about| about.members);
+    if let (Wanted::Elements(first), [CommandResult::Members { members, .. }]) =
+        (&request.wanted, others)
+    {
+        let next = first + members.len() as u64;
+        answer.set("next", if next < count { next.to_string() } else { String::new() });
+    }
     match (&request.wanted, request.shape) {
         (Wanted::Type, _) => {
             let missing = || not_found(format!("{} does not exist", request.key));
             add_type(&mut answer, &about.ok_or_else(missing)?);
         }
         (_, Shape::Counter) => {}
-        (_, Shape::Map | Shape::Set | Shape::Sorted) => answer.set("count", count),
+        (_, Shape::Map | Shape::Set | Shape::Sorted | Shape::List) => answer.set("count", count),
     }
     if request.writes() {
         answer.set("outcome", "ok");
@@ -88,7 +94,7 @@ pub(crate) fn response(
 fn add_type(answer: &mut Object, about: &Description) {
     match Shape::of_collection(about.data_type) {
         Some(shape) => {
-            answer.set("type", shape);
+            answer.set("type", if about.is_list { Shape::List } else { shape });
             answer.set("count", about.members);
         }
         None if about.is_counter => answer.set("type", Shape::Counter),
@@ -128,6 +134,15 @@ fn add_result(
         }
         (Wanted::Page(limit), CommandResult::Members { members, next }) => {
             add_page(answer, *shape, *limit, members, *next);
+        }
+        (Wanted::Elements(first), CommandResult::Members { members, .. }) => {
+            let item = |(index, (_, content)): (u64, &Member)| {
+                let mut item = Object::default();
+                item.set("index", index);
+                item.set_content(Shape::List, content);
+                item
+            };
+            answer.set("members", Vec::from_iter((*first..).zip(members).map(item)));
         }
         (Wanted::Page(_), CommandResult::Count(count)) => answer.set("in_range", count),
         (Wanted::Outcome, CommandResult::Count(count)) => answer.set("removed", count),

@@ -25,7 +25,16 @@ pub(super) fn path(prefix: &str, key: &Key) -> String {
 
 /// The error for a request at the path of another type than the key has.
 pub(crate) fn wrong_type(key: &Key, data_type: DataType) -> Problem {
-    let (noun, hint) = match Shape::of_collection(data_type) {
+    wrong_shape(key, Shape::of_collection(data_type))
+}
+
+/// The error for a request for a list at another path.
+pub(crate) fn is_list(key: &Key) -> Problem {
+    wrong_shape(key, Some(Shape::List))
+}
+
+fn wrong_shape(key: &Key, collection: Option<Shape>) -> Problem {
+    let (noun, hint) = match collection {
         Some(shape) => (shape.noun(), format!("use {}", path(shape.prefix(), key))),
         None => (
             "value or counter",
@@ -40,6 +49,7 @@ pub(crate) fn wrong_type(key: &Key, data_type: DataType) -> Problem {
 pub(crate) fn not_done(key: &Key, error: CommandError) -> Problem {
     let (code, hint) = match error {
         CommandError::WrongType(data_type) => return wrong_type(key, data_type),
+        CommandError::IsList => return is_list(key),
         CommandError::NotAnInteger | CommandError::NotANumber => {
             ("not_a_number", "read the value, and replace it by a number or delete it")
         }

@@ -46,6 +46,12 @@ fn description(reply: Response) -> Result<Option<Description>, Problem> {
 }
 
 fn verdict(key: &Key, about: &Description) -> Option<String> {
+    if about.is_list {
+        return Some(format!(
+            "The key is a list, which {} shows.",
+            path(Shape::List.prefix(), key)
+        ));
+    }
     let (shape, query, what) = match Shape::of_collection(about.data_type) {
         Some(shape) => (shape, "name=NAME&explain", "a member"),
         None if about.is_counter => (Shape::Counter, "explain", "it"),

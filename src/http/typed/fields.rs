@@ -10,12 +10,12 @@ use crate::types::{Bound, Decimal, Range, Score};
 use crate::wire::ScoreConditions;
 
 /// The error for a field or parameter.
-pub(super) fn invalid(what: impl std::fmt::Display, hint: impl Into<String>) -> Problem {
+pub(crate) fn invalid(what: impl std::fmt::Display, hint: impl Into<String>) -> Problem {
     Problem::invalid(format!("{what}; nothing was done"), hint)
 }
 
 /// The bytes of a field that is given as text under `name`, or in base64 under `name_base64`.
-pub(super) fn bytes(
+pub(crate) fn bytes(
     name: &str,
     text: Option<String>,
     base64: Option<String>,

@@ -1,4 +1,4 @@
-//! Counters, maps, sets and sorted sets, each under a path of its own.
+//! Counters, maps, sets, sorted sets and lists, each under a path of its own.
 //!
 //! | file | holds |
 //! |---|---|
@@ -15,7 +15,7 @@
 pub(crate) mod answers;
 pub(crate) mod errors;
 pub(crate) mod explain;
-mod fields;
+pub(crate) mod fields;
 pub(crate) mod reads;
 pub(crate) mod writes;
 
@@ -38,11 +38,14 @@ pub(crate) enum Shape {
     Set,
     /// A sorted set.
     Sorted,
+    /// A list, which can only be read here.
+    List,
 }
 
 impl Shape {
     /// All shapes.
-    pub(crate) const ALL: [Shape; 4] = [Shape::Counter, Shape::Map, Shape::Set, Shape::Sorted];
+    pub(crate) const ALL: [Shape; 5] =
+        [Shape::Counter, Shape::Map, Shape::Set, Shape::Sorted, Shape::List];
 
     /// The beginning of its paths.
     pub(crate) fn prefix(self) -> &'static str {
@@ -51,6 +54,7 @@ impl Shape {
             Shape::Map => "/v1/map/",
             Shape::Set => "/v1/set/",
             Shape::Sorted => "/v1/sorted/",
+            Shape::List => "/v1/list/",
         }
     }
 
@@ -60,13 +64,14 @@ impl Shape {
             Shape::Map => "map",
             Shape::Set => "set",
             Shape::Sorted => "sorted set",
+            Shape::List => "list",
         }
     }
 
     fn data_type(self) -> DataType {
         match self {
             Shape::Counter => DataType::String,
-            Shape::Map => DataType::Hash,
+            Shape::Map | Shape::List => DataType::Hash,
             Shape::Set => DataType::Set,
             Shape::Sorted => DataType::SortedSet,
         }
@@ -89,6 +94,8 @@ enum Wanted {
     Member(Bytes),
     /// A page of at most this many members.
     Page(usize),
+    /// A page of a list, which begins at this index.
+    Elements(u64),
     /// The outcome of a write.
     Outcome,
 }

@@ -9,7 +9,7 @@ use crate::http::headers::{self, CONTEXT, FLOOR};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::key::Key;
-use crate::wire::{Command, Commands};
+use crate::wire::{Command, Commands, ListCommand};
 
 /// How many members a page has if the client names no number.
 const DEFAULT_LIMIT: u32 = 100;
@@ -33,6 +33,7 @@ pub(crate) fn request(
         Some(shape @ Shape::Counter) => {
             (Wanted::Counter, explained(Command::GET, shape, Bytes::new(), &mut query)?)
         }
+        Some(Shape::List) => page(Shape::List, &mut query)?,
         Some(shape) => match bytes("name", &mut query)? {
             Some(name) => (Wanted::Member(name.clone()), member(shape, name, &mut query)?),
             None => page(shape, &mut query)?,
@@ -44,7 +45,7 @@ pub(crate) fn request(
     // Only the first result is sure to have room for a large value, so this command comes last.
     commands.push(Command::Describe);
     let mut commands = Commands::new(commands, chosen.sent_level(), "");
-    commands.is_serial = is_serial;
+    commands.is_serial |= is_serial;
     let (shape, options) = (shape.unwrap_or(Shape::Counter), chosen.options());
     // A read writes too, when it deletes what has expired.
     Ok(TypedRequest { key, shape, wanted, commands, write: chosen, options, timeout_ms })
@@ -93,6 +94,12 @@ fn page(shape: Shape, query: &mut Query) -> Result<(Wanted, Vec<Command>), Probl
     }
     let after = query.take("after").filter(|text| !text.is_empty());
     let foreign = || invalid("?after is not a cursor of this path", "send the `next` of an answer");
+    if shape == Shape::List {
+        let first = after.map_or(Ok(0), |it| it.parse::<u32>().map_err(|_| foreign()))?;
+        let start = i64::from(first);
+        let range = ListCommand::Range { start, stop: start + i64::from(limit) - 1, from: None };
+        return Ok((Wanted::Elements(first.into()), vec![Command::List(range)]));
+    }
     let commands = if shape == Shape::Sorted {
         let kind = query.take("range");
         let range = fields::range(kind.as_deref(), bytes("min", query)?, bytes("max", query)?)?;

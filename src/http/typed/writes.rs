@@ -79,6 +79,7 @@ fn example(shape: Shape) -> &'static str {
         Shape::Map => {
             r#"send {"op":"put","members":[{"name":"tea","value":"2"}]}, {"op":"remove","members":[{"name":"tea"}]} or {"op":"increment","name":"tea","by":1}"#
         }
+        Shape::List => unreachable!("a list has no POST"),
         Shape::Set => r#"send {"op":"put","members":[{"name":"tea"}]}, or the same with "remove""#,
         Shape::Sorted => {
             r#"send {"op":"put","members":[{"name":"ann","score":2}]}, {"op":"remove","members":[{"name":"ann"}]}, {"op":"increment","name":"ann","by":1} or {"op":"remove_range","max":2}"#

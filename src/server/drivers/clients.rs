@@ -130,6 +130,10 @@ impl<D: Disk> Driver<D> {
         if origin.connection == LOCAL_CONNECTION {
             return self.local_replies.push((origin.request, frame.message));
         }
+        if origin.is_step() {
+            let answer = Completion::StepAnswered(origin.request, Box::new(frame.message));
+            return self.outbox.push((origin.driver, answer));
+        }
         if origin.driver != self.context.number {
             self.context.counters.handoffs.increment();
             return self.outbox.push((origin.driver, Completion::Reply(origin, Box::new(frame))));

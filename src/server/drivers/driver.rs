@@ -345,6 +345,8 @@ impl<D: Disk> Driver<D> {
     fn complete(&mut self, completion: Completion) {
         match completion {
             Completion::Reply(origin, frame) => self.reply(origin, *frame),
+            Completion::Step(origin, frame) => self.step(Event::Client(origin, *frame)),
+            Completion::StepAnswered(id, response) => self.step(Event::StepAnswered(id, response)),
             Completion::Gathered(origin, gathered) => self.gathered(origin, gathered),
             Completion::Gather(origin, question) => {
                 let (question, parts) = *question;

@@ -13,6 +13,7 @@ use super::in_flight::InFlight;
 use crate::ring::MemberNumber;
 use crate::server::actor_gc::retirement_notices;
 use crate::server::network::lanes::Direction;
+use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::LOCAL_CONNECTION;
 use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::shard::event::{Effect, Event, Origin};
@@ -194,6 +195,10 @@ impl<D: Disk> Driver<D> {
         match effect {
             Effect::Send(member, frame) => self.send(member, frame),
             Effect::Reply(origin, frame) => self.reply(origin, frame),
+            Effect::Step(origin, frame) => {
+                let shard = frame.slot.shard(self.shards);
+                self.outbox.push((shard, Completion::Step(origin, Box::new(frame))));
+            }
             Effect::Gathered(origin, gathered) => self.gathered(origin, gathered),
             Effect::FeedPart(origin, part) => self.on_feed_part(origin, Ok(part)),
             Effect::Report(report) => {

@@ -10,7 +10,7 @@ use super::connection::Connection;
 use super::timeouts::Timeouts;
 use crate::http::problem::Problem;
 use crate::http::ring_changes;
-use crate::http::typed::errors::wrong_type;
+use crate::http::typed::errors::{is_list, wrong_type};
 use crate::http::writes;
 use crate::key::Key;
 use crate::ring::Feature;
@@ -39,8 +39,10 @@ pub(super) struct RequestContext {
 impl RequestContext {
     /// The error for the refusal of a request about a key.
     pub(super) fn refusal(&self, reason: &FailureReason, key: &Key, options: Options) -> Problem {
-        if let FailureReason::WrongType { data_type, .. } = reason {
-            return wrong_type(key, *data_type);
+        match reason {
+            FailureReason::WrongType { data_type, .. } => return wrong_type(key, *data_type),
+            FailureReason::IsList => return is_list(key),
+            _ => {}
         }
         let bucket = key.bucket();
         let policy = self.view().and_then(|view| view.ring.policies.of(bucket).copied());

@@ -23,6 +23,7 @@ use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
 use crate::http::reads::{self, Form, KeyRead};
 use crate::http::route::{Route, View};
+use crate::http::transactions;
 use crate::http::writes::{self, WriteSummary};
 use crate::http::{
     self, FullResponse, conditional, console, content, guard, json, leases, negotiation, openapi,
@@ -138,6 +139,14 @@ async fn handle_route(
         Route::Typed(shape, key) => {
             let read = http::typed::reads::request(Some(shape), key, query, &head.headers)?;
             typed::answer(context, &read).await
+        }
+        Route::Transaction(bucket) => {
+            let head = transactions::Head::of(bucket, query, &head.headers)?;
+            let (body, _reservation) =
+                read_body(context, body, transactions::BODY_BYTES_MAX).await?;
+            let (transaction, operation) = head.with_body(&body)?;
+            let results = serial::run(context, operation, transactions::unknown).await?;
+            transactions::response(&transaction, results)
         }
         Route::Type(key) => {
             let read = http::typed::reads::request(None, key, query, &head.headers)?;

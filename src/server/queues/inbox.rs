@@ -44,6 +44,11 @@ const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
 pub(in crate::server) enum Completion {
     /// The answer to a request that came in at this driver.
     Reply(Origin, Box<Frame<Response>>),
+    /// A step of a transaction for this driver's shard. It is a completion, so that it is never
+    /// refused for a full queue.
+    Step(Origin, Box<Frame<Request>>),
+    /// The answer to the step with this ID that this driver's shard has taken.
+    StepAnswered(u64, Box<Response>),
     /// A question from the local client that goes to all shards.
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP front asks one"))]
     Gather(Origin, Box<(Request, Parts)>),

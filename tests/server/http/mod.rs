@@ -12,6 +12,7 @@ mod lists;
 mod policies;
 mod protocol;
 mod tokens;
+mod transactions;
 mod ttls;
 mod types;
 mod waits;

@@ -335,6 +335,8 @@ fn every_command_with_a_plan_has_a_case() {
         let arguments = " k".repeat(arity.unsigned_abs() as usize - 1);
         match redis.ask(&format!("{CALL} k {name}{arguments}")) {
             Reply::Error(why) if why.contains("not allowed from script") => {}
+            // The commands of serial buckets have no other handler than their plan.
+            Reply::Error(why) if why.contains("database 256") => {}
             _ => planned.extend([name]),
         }
     }

@@ -94,7 +94,7 @@ fn a_script_is_refused_what_it_may_not_do_and_then_writes_nothing() {
         (&["EVAL", "redis.call('SET', 'k', 1)", "0"], "and not 'k'"),
         (&["EVAL_RO", write, "1", "k"], "not allowed from read-only scripts"),
         (&["EVAL", &flagged, "1", "k"], "not allowed from read-only scripts"),
-        (&["EVAL", "redis.call('TIME')", "1", "k"], "has no clock"),
+        (&["EVAL", "redis.call('LPUSH', 'k', 1)", "1", "k"], "database 256"),
         (&["EVAL", "redis.call('SELECT', 1)", "1", "k"], "not allowed from script"),
         (&["EVAL", "redis.call('EVAL', 'return 1', 1, 'k')", "1", "k"], "not allowed from script"),
         (&["EVAL", "redis.call('SADD', 'k', ('m'):rep(5000))", "1", "k"], "the member has 5000"),
@@ -206,15 +206,15 @@ fn a_script_that_fails_where_redis_would_go_on_writes_nothing() {
     for refused in [
         "redis.call('SET', 'other', 1)",
         "redis.call('GET', '')",
-        "redis.call('PUBLISH', 'news', 1)",
+        "redis.call('LPUSH', 'h', 1)",
         "redis.call('HPERSIST', 'h', 'FIELDS', 1, 'n')",
         "redis.call('SET', 'h', 1, 'IFDEQ', 'a')",
         "redis.call('HSET', 'h', ('f'):rep(4097), 1)",
         "redis.call('HRANDFIELD', 'h', -5000)",
         "redis.call('HINCRBYFLOAT', 'h', 'f', '1e30')",
-        "return redis.pcall('TIME')",
-        "return redis.pcall('TIME')[1] + 1",
-        "return cjson.encode({})",
+        "return redis.pcall('DBSIZE')",
+        "return redis.pcall('DBSIZE')[1] + 1",
+        "return cmsgpack.pack({})",
         "redis.setresp(3)",
         "redis.set_repl(redis.REPL_ALL)",
         "string.find(('a'):rep(300), ('a?'):rep(300))",
@@ -222,7 +222,8 @@ fn a_script_that_fails_where_redis_would_go_on_writes_nothing() {
         assert_error(redis.eval_patiently(&format!("{write} {refused}"), "h"), "discarded");
         assert_eq!(redis.ask("EXISTS h"), Reply::Number(0), "{refused}");
     }
-    for kept in ["redis.pcall('TIME')", "redis.call('MULTI')", "redis.call('no')", "return typo"] {
+    for kept in ["redis.pcall('DBSIZE')", "redis.call('MULTI')", "redis.call('no')", "return typo"]
+    {
         redis.eval_patiently(&format!("{write} {kept}"), "h");
         assert_eq!(redis.ask("DEL h"), Reply::Number(1), "{kept}");
     }
@@ -234,7 +235,7 @@ fn a_transaction_loses_only_the_writes_of_its_refused_script() {
     let mut redis = client(&cluster, 0);
     redis.pipeline(&["ZADD z 1 a", "MULTI", "ZADD z 2 b"]);
     let script = "redis.call('ZPOPMIN', 'z', 2) redis.call('ZADD', 'z', 0, 'x')
-                  redis.call('EXPIRE', 'z', 99) redis.call('ZRANK', 'z', 'x') redis.call('TIME')";
+                  redis.call('EXPIRE', 'z', 99) redis.call('ZRANK', 'z', 'x') redis.call('DBSIZE')";
     redis.eval(script, "z");
     redis.pipeline(&["ZADD z 3 c", "ZRANGE z 0 -1"]);
     let replies = redis.ask("EXEC");

@@ -19,11 +19,11 @@ pub fn race<T: Send>(cluster: &Cluster, client: impl Fn(usize, Redis) -> T + Syn
     })
 }
 
-fn ok() -> Reply {
+pub fn ok() -> Reply {
     Reply::Simple("OK".to_owned())
 }
 
-fn assert_begins(reply: &Reply, begins: &str) {
+pub fn assert_begins(reply: &Reply, begins: &str) {
     assert!(matches!(reply, Reply::Error(words) if words.starts_with(begins)), "{reply:?}");
 }
 

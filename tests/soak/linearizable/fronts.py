@@ -14,6 +14,17 @@ from redis.retry import Retry
 SWAP = "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) return old"
 ADD = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 LEASE_METHODS = {"acquire": "POST", "renew": "PUT", "release": "DELETE", "inspect": "GET"}
+# The families of keys that are in a serial or a tagged bucket, and their Redis databases.
+DATABASES = {"serial": 256, "tagged": 512}
+
+
+def copies_of(op: Operation) -> list[str]:
+    return [f"{op.key}/{copy}" for copy in range(3)]
+
+
+def one_value(copies: list[str | None]) -> str:
+    """The value that all copies have. Copies that differ give one that was never written."""
+    return " and ".join(sorted({it or "" for it in copies}))
 
 
 class Redis:
@@ -41,6 +52,7 @@ class Redis:
             if not self._is_ready:
                 self._call("RD.LEVEL", "READ", "serial")
                 self._is_ready = True
+            self._call("SELECT", DATABASES.get(op.key.split(".")[0], 0))
             op.outcome = "unknown"
             self._run(op)
         except (redis.exceptions.BusyLoadingError, redis.exceptions.TryAgainError) as error:
@@ -62,6 +74,7 @@ class Redis:
 
     def _run(self, op: Operation) -> None:
         is_done = True
+        pairs = [word for key in copies_of(op) for word in (key, op.value)]
         match op.via:
             case "GET" | "GETDEL":
                 op.seen = self._call(op.via, op.key) or ""
@@ -78,6 +91,14 @@ class Redis:
                 op.seen = self._call("EVAL", SWAP, 1, op.key, op.value) or ""
             case "EVAL add":
                 op.seen = str(self._call("EVAL", ADD, 1, op.key, op.amount))
+            case "MGET":
+                op.seen = one_value(self._call("MGET", *copies_of(op)))
+            case "MSETNX":
+                is_done = self._call("MSETNX", *pairs) == 1
+            case "MULTI swap":
+                for queued in (["MULTI"], ["MGET", *copies_of(op)], ["MSET", *pairs]):
+                    self._call(*queued)
+                op.seen = one_value(self._call("EXEC")[0])
             case _:
                 raise ValueError(op.via)
         op.outcome = "done" if is_done else "unmet"
@@ -121,6 +142,15 @@ def request_for(op: Operation, tag: str) -> tuple[str, str, dict[str, str], byte
         headers |= {"ringdove-fence": str(op.fence)} if op.fence else {}
         headers |= {"ringdove-writer": op.value} if op.value else {}
         return LEASE_METHODS[op.kind], f"/v1/lease/default/{op.key}?", headers, None
+    if op.via == "HTTP transaction":
+        family = op.key.split(".")[0]
+        step = {"op": "put", "value": op.value} if op.value else {"op": "delete"}
+        body = {
+            "if": [{"key": key, "value": op.expected} for key in copies_of(op)],
+            "then": [{"key": key, **step} for key in copies_of(op)],
+        }
+        headers = {"content-type": "application/json"}
+        return "POST", f"/v1/transactions/{family}:db{DATABASES[family]}?", headers, json.dumps(body).encode()
     path = f"/v1/kv/default/{op.key}?"
     match op.kind:
         case "read":

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 
 from cluster import Failed
-from fronts import Http, Redis
+from fronts import DATABASES, Http, Redis
 from history import History, Operation
 
 SECOND = 1_000_000_000
@@ -28,6 +28,15 @@ REGISTER = [
 COUNTER = [("read", "GET"), *[("add", "EVAL add")] * 4, ("take", "GETDEL")]
 LEASE = [(kind, f"HTTP {kind}") for kind in ("inspect", "acquire", "acquire", "renew", "release")]
 FAMILIES = {"register1": REGISTER, "register2": REGISTER, "register3": REGISTER, "counter": COUNTER}
+# A register that is kept in three keys at once. A reply that shows a part of a write refutes the history.
+SPREAD = [
+    ("read", "MGET"),
+    ("swap", "MULTI swap"),
+    ("set_if_absent", "MSETNX"),
+    ("set_if_equal", "HTTP transaction"),
+    ("delete_if", "HTTP transaction"),
+]
+FAMILIES |= dict.fromkeys(DATABASES, SPREAD)
 # Short leases expire during the faults. Long ones end only by a release.
 LEASE_TTLS = {"short-lease": SECOND // 2, "long-lease": 3600 * SECOND}
 FAMILIES |= dict.fromkeys(LEASE_TTLS, LEASE)
@@ -85,8 +94,7 @@ class Client:
             pause = 0.1 if op.error else random.uniform(0, 0.02)
 
     def read(self, key: str) -> bool:
-        is_lease = key.split(".")[0] in LEASE_TTLS
-        return self._send(Operation(key, *(LEASE if is_lease else REGISTER)[0])).outcome == "done"
+        return self._send(Operation(key, *FAMILIES[key.split(".")[0]][0])).outcome == "done"
 
     def close(self) -> None:
         self._redis.close()
@@ -100,7 +108,7 @@ class Client:
             op.value = next(self._values)
         if op.via.endswith("if-match"):
             op.expected, tag = self.workload.tagged.get(op.key, ("", ABSENT))
-        elif op.via.endswith("IFEQ"):
+        elif op.via.endswith(("IFEQ", "transaction")):
             op.expected = self.workload.values.get(op.key, "never written")
         if op.kind == "add":
             # Different amounts show which of the unknown increments have counted.

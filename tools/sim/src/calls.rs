@@ -13,6 +13,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ringdove::causality::{Actor, Dot};
 use ringdove::key::Key;
 use ringdove::types::{Content, DataType, Decimal, Score};
@@ -359,4 +360,9 @@ impl Calls {
             self.all[*id].dots.extend((before + 1..=counter).map(|it| Dot::new(actor, it)));
         }
     }
+}
+
+/// The name of a cell's member.
+pub(crate) fn member(key: &TypedKey, cell: usize) -> Bytes {
+    if key.types[cell] == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
 }

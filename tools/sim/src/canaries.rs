@@ -151,6 +151,8 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::CloseValues, "a_value_that_has_gone_without_a_marker_gets_one"),
     (Rule::RevertSpares, "a_revert_spares_a_later_write"),
     (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
+    (Rule::ExpiryInTurn, "a_key_of_a_serial_bucket_expires_only_in_a_turn"),
+    (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
@@ -308,6 +310,23 @@ const HISTORY: &[Rule] = &[
     Rule::RevertSkipsLeases,
 ];
 
+/// The rules of serial and tagged buckets.
+const TRANSACTIONS: &[Rule] = &[
+    Rule::PlainIsSerial,
+    Rule::ExpiryInTurn,
+    Rule::EndedForAll,
+    Rule::IntentLocks,
+    Rule::PrimaryFirst,
+    Rule::PrepareKnown,
+    Rule::ReadsValidate,
+    Rule::WaitDie,
+    Rule::FinishOwn,
+    Rule::RecordKept,
+    Rule::CommitInDoubt,
+    Rule::AskPrimary,
+    Rule::SweepIntents,
+];
+
 /// The rules of watches and of the feed.
 const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
 
@@ -393,6 +412,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if HISTORY.contains(&rule) => Profile::History,
+        _ if TRANSACTIONS.contains(&rule) => Profile::Transactions,
         _ if ZONES.contains(&rule) => Profile::Zones,
         _ if SITES.contains(&rule) => Profile::Sites,
         0 => Profile::Still,

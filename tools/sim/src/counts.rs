@@ -186,6 +186,14 @@ counts! {
     early_snapshots "of these during faults",
     /// Keys whose content a revert has changed.
     reverts "keys reverted",
+    /// Requests to a serial or a tagged bucket that were put in order.
+    transactions_ordered "transactions ordered",
+    /// Those of them in a run in which a minority has lost data.
+    transactions_despite_loss "of these despite a lost disk",
+    /// Requests to such a bucket whose client never learned the outcome.
+    transactions_unknown "transactions unknown",
+    /// Steps of two-phase commit.
+    commit_steps "steps of two-phase commit",
     /// Serial calls that were put in a linear order.
     ordered_calls "serial calls in order",
     /// Those of them in runs in which a disk has lost data.

@@ -42,6 +42,7 @@ pub(crate) fn may_mint_late(event: &Event) -> bool {
         Event::Client(..)
         | Event::EndWait(_)
         | Event::EndAllWaits
+        | Event::StepAnswered(..)
         | Event::Refuse(_)
         | Event::Retire(..)
         | Event::Appended(_)

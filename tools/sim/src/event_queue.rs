@@ -48,6 +48,10 @@ pub(crate) enum SimEvent {
     Lease { holder: usize },
     /// The listing client asks for a page, if this is still its turn.
     List { turn: u64 },
+    /// A client of the bank may make its next request.
+    Teller { teller: usize },
+    /// The answer to a step of a transaction reaches the shard that has taken it.
+    StepAnswered { node: usize, start: u64, origin: Origin, response: Box<Response> },
     /// The client that reads the past begins a snapshot.
     Snapshot,
     /// A shard's deadline has come.
@@ -117,6 +121,7 @@ impl SimEvent {
         match self {
             SimEvent::Arrive { to, .. } => Some((*to, None)),
             SimEvent::Request { node, start, .. }
+            | SimEvent::StepAnswered { node, start, .. }
             | SimEvent::Tick { node, start, .. }
             | SimEvent::EndWait { node, start, .. }
             | SimEvent::Flush { node, start, .. }
@@ -135,6 +140,7 @@ impl SimEvent {
             | SimEvent::Follow { .. }
             | SimEvent::List { .. }
             | SimEvent::Snapshot
+            | SimEvent::Teller { .. }
             | SimEvent::ShortPause { .. }
             | SimEvent::Detect { .. }
             | SimEvent::RetirementRound

@@ -145,6 +145,13 @@ fn routed_commands_are_exact_without_faults_and_keep_every_promise_with_them() {
 }
 
 #[test]
+fn transactions_are_strictly_serializable_and_leave_nothing_behind() {
+    let counts = clean(0..300, profile(Profile::Transactions)).counts;
+    let done = [counts.transactions_ordered, counts.transactions_unknown, counts.commit_steps];
+    assert!(done.iter().all(|count| *count > 0), "vacuous: {done:?} ordered, unknown, steps");
+}
+
+#[test]
 fn snapshots_show_what_a_read_at_their_time_could_have_shown() {
     let counts = clean(0..600, profile(Profile::History)).counts;
     let done = [counts.snapshots, counts.early_snapshots, counts.reverts];

@@ -119,7 +119,7 @@ impl Observer {
         self.event(slot, dot, Event::Value { key: key.clone(), crc: crc32c::crc32c(&bytes) });
         match history.by_operation(value.meta.operation) {
             _ if version.is_some() => {}
-            None if *key == Subkey::marks_of(slot) => {}
+            None if Subkey::is_marks(key) || key.is_serial() => {}
             None if self.is_typed(key) => {}
             // The ended renewal of a plain value is kept for a while.
             None if Subkey::of(key).is_some() && TtlRecord::renewal_in(value).is_some() => {}

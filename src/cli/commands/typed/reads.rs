@@ -160,7 +160,7 @@ impl<'a> Reader<'a> {
     }
 
     fn value(&self, members: Vec<(Bytes, Content)>, expires_at: Option<u64>) -> TypedValue {
-        TypedValue { data_type: self.data_type, members, expires_at }
+        TypedValue::new(self.data_type, members, expires_at)
     }
 
     fn no_key(&self) -> CliError {

@@ -74,6 +74,7 @@ fn request<'a>(client: &'a Client, key: &Key, args: &WatchArgs) -> WatchRequest<
 fn print_state(key: &Key, state: &Versioned, output: &mut Output) {
     let kind = match state.data_type {
         None => "absent",
+        Some(_) if state.is_list => "list",
         Some(DataType::String) if state.is_conflict() => "conflict",
         Some(DataType::String) => "value",
         Some(collection) => family(collection),

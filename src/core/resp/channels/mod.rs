@@ -36,16 +36,22 @@ pub struct Channels {
     pub(super) subscriptions: Subscriptions,
     /// The messages of the running command, or of the command that has just ended.
     pub(super) published: Vec<Publish>,
+    /// How many of them are from commands that have ended.
+    confirmed: usize,
 }
 
 impl Channels {
     /// Drops the messages of a transaction that was refused as a whole.
     #[inline]
     pub(super) fn end_command(&mut self, reply: &Reply) {
-        if !self.published.is_empty()
-            && !matches!(reply, Reply::Number(_) | Reply::Array(_) | Reply::Encoded(..))
-        {
-            self.published = Vec::new();
+        if matches!(reply, Reply::Error(_) | Reply::NullArray) {
+            self.published.truncate(self.confirmed);
         }
+        self.confirmed = self.published.len();
+    }
+
+    pub(super) fn take_published(&mut self) -> Vec<Publish> {
+        self.confirmed = 0;
+        std::mem::take(&mut self.published)
     }
 }

@@ -185,7 +185,7 @@ const CONFIG: [(&str, &str); 9] = [
     ("save", ""),
     ("appendonly", "yes"),
     ("appendfsync", "always"),
-    ("databases", "256"),
+    ("databases", "768"),
     ("maxmemory", "0"),
     ("maxmemory-policy", "noeviction"),
     ("proto-max-bulk-len", "8388608"),

@@ -1,26 +1,37 @@
 //! The numbered databases of Redis. Database `n` is the bucket `db<n>`, and database 0 is the
-//! default bucket.
+//! default bucket. From 256 on they are the serial buckets `serial:db<n>`, and from 512 on the tagged
+//! buckets `tagged:db<n>`.
 
 use bytes::Bytes;
 
 use super::connection::status;
 use super::key::delete_keys;
 use super::scan::{KEYS_PAGE, listed, listed_with_types, page, query};
-use crate::key::DEFAULT_BUCKET;
+use crate::key::{DEFAULT_BUCKET, SERIAL_PREFIX, TAGGED_PREFIX};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax, written};
 use crate::wire::{Basis, KeyPage, KeyTypes, Question, Request, TypedKey, TypedKeyPage};
 
 /// The number of databases. `CONFIG GET databases` tells it.
-const DATABASES: i64 = 256;
+const DATABASES: i64 = 768;
+/// The first database that is a serial bucket.
+const FIRST_SERIAL: i64 = 256;
+/// The first that is a tagged one.
+const FIRST_TAGGED: i64 = 512;
 
 /// The database that a bucket is, if any.
 pub fn database_of(bucket: &str) -> Option<i64> {
     if bucket == DEFAULT_BUCKET {
         return Some(0);
     }
-    number(bucket.strip_prefix("db")?.as_bytes()).ok().filter(|it| (1..DATABASES).contains(it))
+    let (name, range) =
+        match (bucket.strip_prefix(SERIAL_PREFIX), bucket.strip_prefix(TAGGED_PREFIX)) {
+            (Some(name), _) => (name, FIRST_SERIAL..FIRST_TAGGED),
+            (_, Some(name)) => (name, FIRST_TAGGED..DATABASES),
+            _ => (bucket, 1..FIRST_SERIAL),
+        };
+    number(name.strip_prefix("db")?.as_bytes()).ok().filter(|it| range.contains(it))
 }
 
 /// `SELECT index`
@@ -30,7 +41,9 @@ pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         // Client libraries send this by themselves, so it does not undo `RD.BUCKET`.
         0 if settings.database == 0 => {}
         0 => settings.bucket = DEFAULT_BUCKET.to_owned(),
-        1..DATABASES => settings.bucket = format!("db{index}"),
+        1..FIRST_SERIAL => settings.bucket = format!("db{index}"),
+        FIRST_SERIAL..FIRST_TAGGED => settings.bucket = format!("{SERIAL_PREFIX}db{index}"),
+        FIRST_TAGGED..DATABASES => settings.bucket = format!("{TAGGED_PREFIX}db{index}"),
         _ if i32::try_from(index).is_err() => {
             let range = format!("{} and {}", i32::MIN, i32::MAX);
             return Err(Reply::error(format!("value is out of range, value must between {range}")));

@@ -112,7 +112,7 @@ fn delete_uncovered(settings: &Settings, keys: Vec<Key>, reply: Reply) -> StepRe
         Box::new(move |answers, settings| {
             let mut deletes = Vec::new();
             for (key, answer) in keys.into_iter().zip(answers) {
-                if step::type_of(answer)?.is_some_and(|it| it != DataType::String) {
+                if step::type_of(answer)?.is_some_and(|it| it != DataType::String.name()) {
                     deletes.push(plan::request(settings, key, vec![Command::Delete]));
                 }
             }
@@ -185,7 +185,7 @@ pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Ask(
         get,
         Box::new(|answer, _| {
-            Ok(Step::Done(Reply::Simple(step::type_of(answer)?.map_or("none", |it| it.name()))))
+            Ok(Step::Done(Reply::Simple(step::type_of(answer)?.unwrap_or("none"))))
         }),
     ))
 }
@@ -193,7 +193,10 @@ pub fn type_of(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// The plan of [`type_of`].
 pub fn plan_type_of(settings: &Settings, arguments: &Arguments) -> PlanResult {
     Plan::new(settings, &arguments[1], Command::Describe, |result, _| {
-        Reply::Simple(description(&result).map_or("none", |about| about.data_type.name()))
+        Reply::Simple(match description(&result) {
+            Some(about) if about.is_list => "list",
+            about => about.map_or("none", |about| about.data_type.name()),
+        })
     })
 }
 
@@ -206,6 +209,16 @@ pub fn rename(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let pages = types.map(|data_type| Command::Snapshot { data_type, cursor: 0 }).collect();
     Rename { source, destination, members: BTreeMap::new(), bytes: 0, deletes: Vec::new() }
         .read(pages, settings)
+}
+
+/// `RENAME` and `RENAMENX` in a serial bucket, where they are atomic.
+pub fn plan_rename(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    settings.key(&arguments[2])?;
+    let replaces = arguments[0].eq_ignore_ascii_case(b"RENAME");
+    let rename = Command::Rename { to: arguments[2].clone(), replaces };
+    Plan::new(settings, &arguments[1], rename, move |result, settings| {
+        if replaces { Reply::OK } else { plan::whether_met(result, settings) }
+    })
 }
 
 /// A `RENAME` in progress.

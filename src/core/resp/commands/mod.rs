@@ -5,6 +5,7 @@
 //! | `string` | strings and counters |
 //! | `key`, `expire` | keys of any type, and their TTLs |
 //! | `hash`, `set`, `sorted_set` | one type each; `collection` has the handlers that they share |
+//! | `list`, `blocking` | lists, and the pops that have several keys or wait |
 //! | `transaction` | `MULTI`, `EXEC` and `WATCH` |
 //! | `scripts` | `EVAL`, which sends a script to a replica, where `script_calls` runs it |
 //! | `scan`, `databases` | listing keys, and the numbered databases |
@@ -20,6 +21,7 @@
 //! Invariant: a command's two handlers give the same reply, and leave the same values and
 //! deadlines. `tests/server/redis/handlers.rs` compares them.
 
+mod blocking;
 mod collection;
 mod command_flags;
 mod connection;
@@ -31,6 +33,7 @@ mod info;
 mod key;
 mod key_pages;
 mod keyspace;
+mod list;
 mod pubsub;
 mod rd;
 mod scan;

@@ -11,7 +11,6 @@ use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, number, refusal, syntax, type_of};
 use crate::ring::{Feature, Level, MemberNumber, Partition, Token};
-use crate::types::DataType;
 use crate::wire::{
     Answer, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
 };
@@ -111,7 +110,7 @@ impl Scan {
             gets,
             Box::new(move |answers, _| {
                 let types = answers.into_iter().map(type_of).collect::<Result<Vec<_>, _>>()?;
-                let fits = |it: &DataType| wanted.eq_ignore_ascii_case(it.name().as_bytes());
+                let fits = |it: &&str| wanted.eq_ignore_ascii_case(it.as_bytes());
                 reply(
                     keys.into_iter()
                         .zip(types)

@@ -8,7 +8,10 @@ use crate::resp::parse::Arguments;
 use crate::resp::plan::{Plan, PlanResult};
 use crate::resp::reply::{Reply, Version};
 use crate::resp::script_cache::Scripts;
-use crate::resp::step::{Settings, Step, StepResult, number, unknown_subcommand, wrong_arity};
+use crate::resp::step::{
+    Settings, Step, StepResult, USE_SERIAL_BUCKET, number, unknown_subcommand, wrong_arity,
+};
+use crate::ring::Feature;
 use crate::wire::{Command, CommandResult, Script, ScriptFailure};
 
 /// The flags of a script's first line that change nothing here.
@@ -95,20 +98,24 @@ pub fn eval(settings: &Settings, arguments: &Arguments) -> PlanResult {
     let (keys, rest) = arguments[3..]
         .split_at_checked(count)
         .ok_or_else(|| Reply::error("Number of keys can't be greater than number of args"))?;
-    let is_one_key = keys.iter().all(|key| *key == keys[0]);
-    let count = u16::try_from(count).ok().filter(|_| is_one_key).ok_or_else(|| {
-        Reply::error(
-            "a script may use only one key, because other keys have other replicas; keep its data \
-             in one hash, or run a script for each key",
-        )
-    })?;
+    if !settings.is_serial() && keys.iter().any(|key| *key != keys[0]) {
+        return Err(Reply::error(format!(
+            "a script may use only one key, because other keys have other replicas; keep its data in \
+             one hash, or {USE_SERIAL_BUCKET}"
+        )));
+    }
+    let count = u16::try_from(count)
+        .map_err(|_| Reply::error(format!("a script may have at most {} keys", u16::MAX)))?;
+    keys.iter().try_for_each(|key| settings.key(key).map(drop))?;
     let (source, digest) = if name.starts_with(b"EVALSHA") {
         (scripts.get(&arguments[1]).ok_or_else(missing)?, arguments[1].clone())
     } else {
         (arguments[1].clone(), Bytes::from(load(settings, &arguments[1])?))
     };
     let script = Script {
-        is_read_only: name.ends_with(b"_RO") || keys.is_empty() || forbids_writes(&source)?,
+        is_read_only: name.ends_with(b"_RO")
+            || keys.is_empty() && !settings.is_serial()
+            || forbids_writes(&source)?,
         source,
         keys: count,
         arguments: rest.to_vec(),
@@ -116,7 +123,12 @@ pub fn eval(settings: &Settings, arguments: &Arguments) -> PlanResult {
     };
     // A script without a key is routed by its digest, so that the same rights and limits apply.
     let key = keys.first().unwrap_or(&digest);
-    Plan::new(settings, key, Command::Script(Box::new(script)), |result, _| match result {
+    let script = Box::new(script);
+    let command = match settings.has(Feature::Transactions) {
+        true => Command::Eval { script, keys: keys.to_vec() },
+        false => Command::Script(script),
+    };
+    Plan::new(settings, key, command, |result, _| match result {
         CommandResult::Script(encoded) => Reply::Raw(encoded),
         _ => Reply::misfit(),
     })

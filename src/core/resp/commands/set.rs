@@ -8,7 +8,10 @@ use bytes::Bytes;
 use super::collection::lookup;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{Layout, List, Plan, PlanResult, fetch, request, results};
+use crate::resp::plan::{
+    Call, Combine, Layout, List, Plan, PlanResult, SetOperation as Operation, fetch, request,
+    results,
+};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, wrong_type};
 use crate::types::DataType::Set;
@@ -39,11 +42,7 @@ pub fn smismember(settings: &Settings, arguments: &Arguments) -> PlanResult {
 /// `SINTER key [key ...]`, `SDIFF` and `SUNION`. The sets have different replicas, so the
 /// connection's node reads them page by page and combines them. The result is not a snapshot.
 pub fn combine(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let operation = match arguments[0][1].to_ascii_uppercase() {
-        b'I' => Operation::Intersection,
-        b'D' => Operation::Difference,
-        _ => Operation::Union,
-    };
+    let operation = Operation::of(arguments);
     let keys = arguments[1..].iter().map(|key| settings.key(key)).collect::<Result<Vec<_>, _>>()?;
     // Counting checks all types first, as Redis does, and tells which sets need no reading.
     let count = |key: &Key| request(settings, key.clone(), vec![Command::Count { data_type: Set }]);
@@ -74,11 +73,17 @@ pub fn combine(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     ))
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Operation {
-    Intersection,
-    Difference,
-    Union,
+/// The plan of [`combine`] in a serial bucket, which reads all sets in one turn.
+pub fn plan_combine(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let combine = Combine::Sets(Operation::of(arguments), settings.version);
+    Plan::each_key(settings, &arguments[1..], combine, |key| {
+        Call::new(key, Command::all(Set, false), |result, _| match result {
+            CommandResult::Members { members, .. } => {
+                Reply::Array(members.into_iter().map(|(name, _)| Reply::Bulk(name)).collect())
+            }
+            _ => Reply::misfit(),
+        })
+    })
 }
 
 /// An `SINTER`, `SDIFF` or `SUNION` in progress.

@@ -190,7 +190,7 @@ fn get_values(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
     Ok(Step::AskAll(gets, Box::new(move |answers, _| Ok(Step::Done(then(answers)?)))))
 }
 
-/// `MSET key value [key value ...]`. This is not atomic: each key is a separate write, and after
+/// `MSET key value [key value ...]`. Outside a serial bucket this is not atomic: each key is a separate write, and after
 /// `UNKNOWN` some may be written.
 pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let pairs = arguments[1..].chunks_exact(2);
@@ -209,6 +209,14 @@ pub fn plan_mset(settings: &Settings, arguments: &Arguments) -> PlanResult {
     let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(wrong_arity("mset")) };
     let calls = pairs.iter().map(|pair| set_call(settings, pair.each_ref(), Expiry::Never, false));
     Ok(Plan { calls: calls.collect::<Result<_, _>>()?, combine: Combine::Same })
+}
+
+/// `MSETNX key value [key value ...]`
+pub fn msetnx(settings: &Settings, arguments: &Arguments) -> PlanResult {
+    let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(wrong_arity("msetnx")) };
+    pairs.iter().try_for_each(|[key, _]| settings.key(key).map(drop))?;
+    let pairs = pairs.iter().cloned().map(Into::into).collect();
+    Plan::new(settings, &arguments[1], Command::SetAllIfAbsent { pairs }, whether_met)
 }
 
 fn set_values(settings: &mut Settings, keys_and_values: &[Bytes]) -> StepResult {

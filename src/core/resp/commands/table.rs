@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::failover::{cluster, sentinel};
 use super::unsupported::reason;
 use super::{
-    collection, command_flags, connection, databases, expire, hash, info, key, pubsub, rd, scan,
-    scripts, set, sorted_set, string, transaction,
+    blocking, collection, command_flags, connection, databases, expire, hash, info, key, list,
+    pubsub, rd, scan, scripts, set, sorted_set, string, transaction,
 };
 use crate::resp::multi::Transaction;
 use crate::resp::parse::Arguments;
@@ -34,7 +34,19 @@ pub struct Command {
     /// Starts the command on its own. Without this, its plan is run.
     begin: Option<Begin>,
     /// Translates the command, so that it can travel with others for the same key.
-    pub plan: Option<Translate>,
+    plan: Option<Translate>,
+    /// Where the command or its plan needs a serial bucket.
+    serial_only: SerialOnly,
+}
+
+/// What only a serial bucket has of a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SerialOnly {
+    Nothing,
+    /// Its plan, which is atomic over several keys.
+    Plan,
+    /// All of it.
+    Command,
 }
 
 type Begin = fn(&mut Settings, &Arguments) -> StepResult;
@@ -52,6 +64,8 @@ enum Kind {
     Writes,
     /// Reads its keys and then writes them.
     Changes,
+    /// Pops from one of its keys, and may wait for an element first.
+    Blocks,
     /// Changes the TTL of its key, and reads the key first unless this node can renew it.
     Renews,
     /// Uses the connection's settings or the node's state, and therefore runs alone.
@@ -68,17 +82,72 @@ impl Command {
         kind: Kind,
         begin: Begin,
     ) -> Self {
-        Command { name, arity, keys, kind, begin: Some(begin), plan: None }
+        Command {
+            name,
+            arity,
+            keys,
+            kind,
+            begin: Some(begin),
+            plan: None,
+            serial_only: SerialOnly::Nothing,
+        }
     }
 
     /// A command on a counter or a collection.
     const fn typed(name: &'static str, arity: i64, kind: Kind, plan: Translate) -> Self {
-        Command { name, arity, keys: ONE, kind, begin: None, plan: Some(plan) }
+        Command {
+            name,
+            arity,
+            keys: ONE,
+            kind,
+            begin: None,
+            plan: Some(plan),
+            serial_only: SerialOnly::Nothing,
+        }
     }
 
     /// A command that runs a script. Its arguments say whether it has a key.
     const fn script(name: &'static str, kind: Kind) -> Self {
-        Command { name, arity: -3, keys: SCRIPT, kind, begin: None, plan: Some(scripts::eval) }
+        Command { keys: SCRIPT, ..Command::typed(name, -3, kind, scripts::eval) }
+    }
+
+    /// A command that only a serial bucket has.
+    const fn serial(
+        name: &'static str,
+        arity: i64,
+        keys: (i64, i64, i64),
+        kind: Kind,
+        plan: Translate,
+    ) -> Self {
+        Command {
+            keys,
+            serial_only: SerialOnly::Command,
+            ..Command::typed(name, arity, kind, plan)
+        }
+    }
+
+    /// A pop that waits. Its plan does not, as in a transaction or a script of Redis.
+    const fn blocking(name: &'static str, arity: i64, keys: (i64, i64, i64)) -> Self {
+        Command {
+            begin: Some(blocking::begin),
+            ..Command::serial(name, arity, keys, Kind::Blocks, blocking::plan)
+        }
+    }
+
+    /// The function that translates the command in the connection's bucket, if there is one.
+    pub fn plan(&self, settings: &Settings) -> Option<Translate> {
+        self.plan.filter(|_| self.serial_only == SerialOnly::Nothing || settings.is_serial())
+    }
+
+    /// Whether the connection's bucket has the command.
+    #[inline]
+    pub fn is_available(&self, settings: &Settings) -> bool {
+        self.serial_only != SerialOnly::Command || settings.is_serial()
+    }
+
+    /// The position of the argument that says how many keys follow it, if there is one.
+    fn key_count_at(&self) -> Option<usize> {
+        (self.keys.2 == COUNTED).then(|| self.keys.0 as usize - 1)
     }
 
     /// Whether the command takes this many arguments, including its name.
@@ -91,18 +160,25 @@ impl Command {
         Command { plan: Some(plan), ..self }
     }
 
+    const fn or_serial(self, plan: Translate) -> Self {
+        Command { serial_only: SerialOnly::Plan, ..self.or(plan) }
+    }
+
     /// The description of this command in the reply to `COMMAND`.
     pub fn info(&self) -> Reply {
         let mut flags = match self.kind {
             Kind::Reads | Kind::Waits => vec![Reply::Simple("readonly")],
             // Whether a script writes is not known before it runs.
-            _ if self.keys == SCRIPT => Vec::new(),
-            Kind::Writes | Kind::Changes | Kind::Renews => vec![Reply::Simple("write")],
+            _ if self.name.starts_with("EVAL") => Vec::new(),
+            Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews => {
+                vec![Reply::Simple("write")]
+            }
             Kind::Connection | Kind::Other => Vec::new(),
         };
         flags.extend(command_flags::of(self.name).map(Reply::Simple));
-        flags.extend((self.keys == SCRIPT).then_some(Reply::Simple("movablekeys")));
-        let (first, last, step) = if self.keys == SCRIPT { NONE } else { self.keys };
+        let are_movable = self.key_count_at().is_some();
+        flags.extend(are_movable.then_some(Reply::Simple("movablekeys")));
+        let (first, last, step) = if are_movable { NONE } else { self.keys };
         Reply::Array(vec![
             Reply::text(self.name.to_lowercase()),
             Reply::Number(self.arity),
@@ -122,8 +198,11 @@ impl Command {
 const NONE: (i64, i64, i64) = (0, 0, 0);
 const ONE: (i64, i64, i64) = (1, 1, 1);
 const ALL: (i64, i64, i64) = (1, -1, 1);
-/// In a script without a key this is an argument, whose lock does no harm.
-const SCRIPT: (i64, i64, i64) = (3, 3, 1);
+const TWO: (i64, i64, i64) = (1, 2, 1);
+const ALL_BUT_LAST: (i64, i64, i64) = (1, -2, 1);
+/// In place of the step: the argument before the first key says how many there are.
+const COUNTED: i64 = -1;
+const SCRIPT: (i64, i64, i64) = (3, -1, COUNTED);
 
 /// All commands. The most frequent come first, because look-ups search linearly.
 pub static COMMANDS: &[Command] = &[
@@ -212,9 +291,9 @@ pub static COMMANDS: &[Command] = &[
     Command::typed("ZREMRANGEBYLEX", 4, Kind::Writes, sorted_set::zremrange),
     Command::typed("ZRANDMEMBER", -2, Kind::Reads, collection::sample),
     Command::typed("ZSCAN", -3, Kind::Reads, collection::scan),
-    Command::new("SINTER", -2, ALL, Kind::Reads, set::combine),
-    Command::new("SUNION", -2, ALL, Kind::Reads, set::combine),
-    Command::new("SDIFF", -2, ALL, Kind::Reads, set::combine),
+    Command::new("SINTER", -2, ALL, Kind::Reads, set::combine).or_serial(set::plan_combine),
+    Command::new("SUNION", -2, ALL, Kind::Reads, set::combine).or_serial(set::plan_combine),
+    Command::new("SDIFF", -2, ALL, Kind::Reads, set::combine).or_serial(set::plan_combine),
     Command::new("GETRANGE", 4, ONE, Kind::Reads, string::getrange).or(string::plan_getrange),
     Command::new("SUBSTR", 4, ONE, Kind::Reads, string::getrange).or(string::plan_getrange),
     Command::script("EVALSHA", Kind::Changes),
@@ -222,7 +301,35 @@ pub static COMMANDS: &[Command] = &[
     Command::script("EVALSHA_RO", Kind::Reads),
     Command::script("EVAL_RO", Kind::Reads),
     Command::new("SCRIPT", -2, NONE, Kind::Connection, scripts::script),
-    Command::new("RENAME", 3, (1, 2, 1), Kind::Changes, key::rename),
+    Command::new("RENAME", 3, TWO, Kind::Changes, key::rename).or_serial(key::plan_rename),
+    Command::serial("LPUSH", -3, ONE, Kind::Writes, list::push),
+    Command::serial("RPUSH", -3, ONE, Kind::Writes, list::push),
+    Command::serial("LPOP", -2, ONE, Kind::Changes, list::pop),
+    Command::serial("RPOP", -2, ONE, Kind::Changes, list::pop),
+    Command::blocking("BLPOP", -3, ALL_BUT_LAST),
+    Command::blocking("BRPOP", -3, ALL_BUT_LAST),
+    Command::serial("LLEN", 2, ONE, Kind::Reads, list::length),
+    Command::serial("LRANGE", 4, ONE, Kind::Reads, list::range),
+    Command::serial("LINDEX", 3, ONE, Kind::Reads, list::index),
+    Command::serial("LPOS", -3, ONE, Kind::Reads, list::position),
+    Command::serial("LPUSHX", -3, ONE, Kind::Writes, list::push),
+    Command::serial("RPUSHX", -3, ONE, Kind::Writes, list::push),
+    Command::serial("LSET", 4, ONE, Kind::Writes, list::set),
+    Command::serial("LINSERT", 5, ONE, Kind::Writes, list::insert),
+    Command::serial("LREM", 4, ONE, Kind::Writes, list::remove),
+    Command::serial("LTRIM", 4, ONE, Kind::Writes, list::trim),
+    Command::serial("LMOVE", 5, TWO, Kind::Changes, list::move_element),
+    Command::serial("RPOPLPUSH", 3, TWO, Kind::Changes, list::move_element),
+    Command::blocking("BLMOVE", 6, TWO),
+    Command::blocking("BRPOPLPUSH", 4, TWO),
+    Command::blocking("BZPOPMIN", -3, ALL_BUT_LAST),
+    Command::blocking("BZPOPMAX", -3, ALL_BUT_LAST),
+    Command::serial("LMPOP", -4, (2, -1, COUNTED), Kind::Changes, blocking::plan),
+    Command::serial("ZMPOP", -4, (2, -1, COUNTED), Kind::Changes, blocking::plan),
+    Command::blocking("BLMPOP", -5, (3, -1, COUNTED)),
+    Command::blocking("BZMPOP", -5, (3, -1, COUNTED)),
+    Command::serial("MSETNX", -3, (1, -1, 2), Kind::Writes, string::msetnx),
+    Command::serial("RENAMENX", 3, TWO, Kind::Changes, key::plan_rename),
     Command::new("FLUSHDB", -1, NONE, Kind::Writes, databases::flushdb),
     Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
     Command::new("KEYS", 2, NONE, Kind::Reads, scan::keys),
@@ -296,7 +403,7 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
         Some(b"INFO") => Reply::Array(named(arguments)),
         Some(b"COUNT") if arguments.len() > 2 => return Err(wrong_arity("command|count")),
         Some(b"COUNT") => Reply::Number(COMMANDS.len() as i64),
-        Some(b"LIST") => list(&arguments[2..])?,
+        Some(b"LIST") => list_names(&arguments[2..])?,
         Some(b"GETKEYS") if arguments.len() < 4 => return Err(wrong_arity("command|getkeys")),
         Some(b"GETKEYS") => keys_of(&arguments[2..].to_vec())?,
         Some(b"HELP") if arguments.len() > 2 => return Err(wrong_arity("command|help")),
@@ -308,7 +415,7 @@ fn command(_: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 /// `COMMAND LIST [FILTERBY PATTERN pattern]`
-fn list(filter: &[Bytes]) -> Result<Reply, Reply> {
+fn list_names(filter: &[Bytes]) -> Result<Reply, Reply> {
     let words = Vec::from_iter(filter.iter().take(4).map(|word| word.to_ascii_lowercase()));
     let pattern = match Vec::from_iter(words.iter().map(Vec::as_slice))[..] {
         [] => &b"*"[..],
@@ -333,11 +440,7 @@ fn keys_of(arguments: &Arguments) -> Result<Reply, Reply> {
     if !command.takes(arguments.len()) {
         return Err(Reply::error("Invalid number of arguments specified for command"));
     }
-    let mut footprint = Footprint::of(arguments);
-    if command.keys == SCRIPT {
-        let count = number(&arguments[2]).ok().and_then(|count| usize::try_from(count).ok());
-        footprint.keys.1 = count.filter(|count| *count <= arguments.len() - 3).unwrap_or(0);
-    }
+    let footprint = Footprint::of(arguments);
     Ok(Reply::Array(footprint.keys(arguments).cloned().map(Reply::Bulk).collect()))
 }
 
@@ -363,6 +466,12 @@ fn reject(settings: &mut Settings, arguments: &Arguments, error: Reply) -> Reply
 pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let command = check(settings, arguments).map_err(|error| reject(settings, arguments, error))?;
     match (command.begin, command.plan) {
+        (_, Some(plan)) if settings.is_serial() && command.kind != Kind::Blocks => {
+            plan::start(plan(settings, arguments)?, settings)
+        }
+        (Some(begin), _) if command.serial_only != SerialOnly::Nothing => {
+            begin(settings, arguments)
+        }
         // Only a plan can be serial, and only a batch can run one that has several keys.
         (Some(_), Some(_)) if settings.reads_serially && command.kind == Kind::Reads => {
             begin_all(settings, vec![arguments.clone()])
@@ -374,7 +483,10 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 
 /// How batches use this table. Their commands have been checked.
 const HANDLERS: Handlers = Handlers {
-    plan: |settings, arguments| Some(find(&arguments[0])?.plan?(settings, arguments)),
+    plan: |settings, arguments| Some(find(&arguments[0])?.plan(settings)?(settings, arguments)),
+    has_plan: |settings, arguments| {
+        find(&arguments[0]).is_some_and(|it| it.plan(settings).is_some())
+    },
     begin: |settings, arguments| step::unknown_if_partly_done(begin(settings, arguments), false),
     compiles: scripts::is_script,
     writes: |arguments| Footprint::of(arguments).writes,
@@ -390,20 +502,25 @@ fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
 
 /// Starts pipelined commands together. [`can_share_request`] holds for each.
 pub fn begin_all(settings: &mut Settings, commands: Vec<Arguments>) -> StepResult {
-    Batch::new(commands, HANDLERS, false).advance(settings)
+    Batch::start_pipeline(commands, HANDLERS, settings)
 }
 
 /// Whether a command is a valid write that can travel with others for its key. A request is refused
-/// as a whole, so no command may be in it that a limit or a token would refuse for itself.
+/// as a whole, so no command may be in it that a limit or a token would refuse for itself. In a
+/// serial bucket nearly all commands can, because they are sent again one by one after a refusal.
 pub fn can_share_request(settings: &Settings, arguments: &Arguments) -> bool {
-    check(settings, arguments).is_ok_and(|it| it.begin.is_none() && it.kind == Kind::Writes)
+    let can_share = |it: &Command| match settings.is_serial() {
+        true => it.plan.is_some() && it.kind != Kind::Blocks && !scripts::is_script(arguments),
+        false => it.begin.is_none() && it.kind == Kind::Writes,
+    };
+    check(settings, arguments).is_ok_and(can_share)
         && arguments.iter().map(|it| it.len()).sum::<usize>() <= MEMBER_BYTES_MAX
 }
 
 /// Checks a command's name, login and arity.
 #[inline]
 pub fn check(settings: &Settings, arguments: &Arguments) -> Result<&'static Command, Reply> {
-    let Some(command) = find(&arguments[0]) else {
+    let Some(command) = find(&arguments[0]).filter(|it| it.is_available(settings)) else {
         settings.login.check("")?;
         let name = String::from_utf8_lossy(&arguments[0]).to_ascii_uppercase();
         return Err(reason(&name).unwrap_or_else(|| unknown(arguments)));
@@ -425,6 +542,8 @@ pub struct Footprint {
     pub renews: bool,
     /// Whether the command may change its keys.
     pub writes: bool,
+    /// Whether the command reads or writes keys, and does not just wait for a change.
+    pub uses_data: bool,
     /// Whether the command concerns all keys, or the connection.
     is_global: bool,
     /// The position of the first key, the number of keys, and the step between them.
@@ -440,14 +559,22 @@ impl Footprint {
         let (kind, (first, last, step)) = (command.kind, command.keys);
         let count = arguments.len() as i64;
         let last = if last < 0 { count + last } else { last.min(count - 1) };
-        let keys = if step == 0 || last < first { 0 } else { (last - first) / step + 1 };
+        let keys = match command.key_count_at() {
+            _ if step == 0 || last < first => 0,
+            Some(at) => number(&arguments[at])
+                .ok()
+                .filter(|it| (0..=count - first).contains(it))
+                .unwrap_or(0),
+            None => (last - first) / step + 1,
+        };
         Footprint {
             reads: matches!(kind, Kind::Reads | Kind::Changes)
                 || command.name == "SET" && string::set_reads(arguments),
             renews: kind == Kind::Renews,
-            writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Renews),
+            writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews),
+            uses_data: !matches!(kind, Kind::Waits | Kind::Connection | Kind::Other),
             is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
-            keys: (first as usize, keys as usize, step as usize),
+            keys: (first as usize, keys as usize, step.unsigned_abs() as usize),
         }
     }
 
@@ -467,6 +594,18 @@ impl Footprint {
     pub fn keys<'a>(&self, arguments: &'a Arguments) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         let (first, count, step) = self.keys;
         (0..count).map(move |key| &arguments[first + key * step])
+    }
+
+    /// In a serial bucket, the first tokens of the command's distinct slots.
+    pub fn slots(&self, settings: &Settings, arguments: &Arguments) -> Vec<Token> {
+        if !settings.is_tagged() {
+            return vec![Token(0)];
+        }
+        let slot = |key: &bytes::Bytes| Token::of_parts(&settings.bucket, key).slot().first_token();
+        let mut tokens = Vec::from_iter(self.keys(arguments).map(slot));
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens
     }
 
     /// The hashes of the command's distinct keys, or none if it runs alone.

@@ -3,12 +3,17 @@
 //!
 //! Not here: queueing the commands (`multi`), and running them (`plan::batch`).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::resp::multi::Transaction;
 use crate::resp::parse::Arguments;
-use crate::resp::plan::{Batch, Handlers, fetch};
+use crate::resp::plan::{Batch, Call, Handlers, fetch_calls};
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult, Watch};
+use crate::resp::step::{Settings, Step, StepResult, USE_SERIAL_BUCKET, Watch};
 use crate::wire::{Command, CommandResult};
+
+/// The most keys that a connection watches in a serial bucket.
+const WATCHED_MAX: usize = 4_096;
 
 /// `MULTI`
 pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
@@ -27,7 +32,8 @@ pub fn exec(settings: &mut Settings, handlers: Handlers) -> StepResult {
     let batch = Batch::new(transaction.into_commands()?, handlers, true);
     match watch {
         None => batch.advance(settings),
-        Some(Watch::Key(key, version)) => batch.advance_if(key, version, settings),
+        Some(Watch::Keys(watched)) => batch.advance_if(watched, settings),
+        Some(Watch::Changed) => Ok(Step::Done(Reply::NullArray)),
         Some(Watch::Failed | Watch::Lost) => Err(Reply::Error(
             "EXECABORT Transaction discarded because WATCH has failed.".to_owned(),
         )),
@@ -41,29 +47,42 @@ pub fn discard(settings: &mut Settings, _: &Arguments) -> StepResult {
     Ok(Step::Done(Reply::OK))
 }
 
-/// `WATCH key`
+/// `WATCH key [key ...]`
 pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if settings.transaction.is_some() {
         return Err(Reply::error("WATCH inside MULTI is not allowed"));
     }
     // A client that has sent its transaction along must not have it run unguarded after an error.
-    let has_watched = matches!(settings.watch, Some(Watch::Key(..) | Watch::Lost));
-    let before = settings.watch.replace(if has_watched { Watch::Lost } else { Watch::Failed });
-    let key = settings.key(&arguments[1])?;
-    let is_same = matches!(&before, Some(Watch::Key(watched, _)) if *watched == key);
-    if has_watched && !is_same || arguments[2..].iter().any(|other| *other != arguments[1]) {
-        return Err(Reply::error(
-            "WATCH of several keys is not supported: other keys have other replicas; keep what \
-             must change together in one hash",
-        ));
+    let (mut watched, is_lost) = match settings.watch.take() {
+        Some(Watch::Changed) => {
+            settings.watch = Some(Watch::Changed);
+            return Ok(Step::Done(Reply::OK));
+        }
+        Some(Watch::Keys(watched)) => (watched, false),
+        before => (BTreeMap::new(), matches!(before, Some(Watch::Lost))),
+    };
+    settings.watch = Some(if is_lost || !watched.is_empty() { Watch::Lost } else { Watch::Failed });
+    let mut new =
+        arguments[1..].iter().map(|it| settings.key(it)).collect::<Result<BTreeSet<_>, _>>()?;
+    new.retain(|key| !watched.contains_key(key));
+    let count = watched.len() + new.len();
+    let is_in_bucket = watched.keys().next().is_none_or(|it| it.bucket() == settings.bucket);
+    if is_lost || count > 1 && !(settings.is_serial() && is_in_bucket) {
+        return Err(Reply::error(format!(
+            "WATCH of several keys is not supported: other keys have other replicas; keep what must \
+             change together in one hash, or {USE_SERIAL_BUCKET}"
+        )));
     }
-    if is_same {
-        settings.watch = before;
-        return Ok(Step::Done(Reply::OK));
+    if count > WATCHED_MAX {
+        return Err(Reply::error(format!("a connection can watch at most {WATCHED_MAX} keys")));
     }
-    fetch(settings, &key.clone(), vec![Command::Version], |results, settings| {
-        let [CommandResult::Version(version)] = results[..] else { return Err(Reply::misfit()) };
-        settings.watch = Some(Watch::Key(key, version));
+    let calls = new.iter().map(|key| Call::standard(key.clone(), Command::Version)).collect();
+    fetch_calls(settings, calls, move |results, settings| {
+        for (key, result) in new.into_iter().zip(results) {
+            let CommandResult::Version(version) = result else { return Err(Reply::misfit()) };
+            watched.insert(key, version);
+        }
+        settings.watch = Some(Watch::Keys(watched));
         Ok(Step::Done(Reply::OK))
     })
 }

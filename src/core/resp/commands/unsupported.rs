@@ -5,16 +5,16 @@
 //! the other.
 
 use crate::resp::reply::Reply;
+use crate::resp::step::USE_SERIAL_BUCKET;
 
-const CONDITIONS: &str = "MSETNX RENAMENX";
+/// The commands that only serial buckets have.
+const SERIAL: &str = "MSETNX RENAMENX ZMPOP BZPOPMIN BZPOPMAX BZMPOP LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LMPOP LRANGE \
+    LLEN LREM LINDEX LINSERT LPOS LSET LTRIM LMOVE RPOPLPUSH BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH";
 const MOVES: &str = "COPY MOVE SWAPDB SMOVE SUNIONSTORE SINTERSTORE SINTERCARD SDIFFSTORE ZRANGESTORE ZUNION ZUNIONSTORE \
     ZINTER ZINTERSTORE ZINTERCARD ZDIFF ZDIFFSTORE LCS SORT SORT_RO";
-const POPS: &str = "ZMPOP BZPOPMIN BZPOPMAX BZMPOP HGETDEL";
 const PARTS: &str = "APPEND SETRANGE SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO PFADD PFMERGE PFCOUNT";
 const FUNCTIONS: &str = "FUNCTION FCALL FCALL_RO";
 const FIELD_TTLS: &str = "HGETEX HSETEX HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HTTL HPTTL HEXPIRETIME HPEXPIRETIME HPERSIST";
-const LISTS: &str = "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LMPOP LRANGE LLEN LREM LINDEX LINSERT LPOS LSET LTRIM LMOVE \
-    RPOPLPUSH BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH";
 const STREAMS: &str = "XADD XREAD XREADGROUP XRANGE XREVRANGE XLEN XDEL XTRIM XACK XPENDING XCLAIM XAUTOCLAIM XGROUP \
     XINFO XSETID";
 const PLACES: &str = "GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEOSEARCH \
@@ -27,18 +27,12 @@ const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY LO
 
 /// The reason why each group of commands is refused, and the alternative.
 const REASONS: [(&[&str], &str); 14] = [
-    (
-        &[CONDITIONS],
-        "a condition can cover only one key; use SET with NX for each key, or a hash with WATCH",
-    ),
+    (&[SERIAL], USE_SERIAL_BUCKET),
     (
         &[MOVES],
-        "other keys have other replicas; read the keys, and combine or write them in the client",
+        "read the keys, and combine or write them in the client, or in a script in database 256",
     ),
-    (
-        &[POPS],
-        "a pop takes members of one set, and does not wait; use ZPOPMIN or ZPOPMAX, or WATCH for a hash",
-    ),
+    (&["HGETDEL"], "use HGET and HDEL after WATCH, or in a script"),
     (
         &[PARTS],
         "values are replaced whole, so concurrent changes of their parts would get lost; use a set or a hash, or RD.GET and RD.SET",
@@ -46,8 +40,8 @@ const REASONS: [(&[&str], &str); 14] = [
     (&[FUNCTIONS], "libraries of functions are not stored; send the script with EVAL"),
     (&[FIELD_TTLS], "a TTL applies to a whole key; give such a field a key of its own"),
     (
-        &[LISTS, STREAMS],
-        "positions would shift when concurrent writes merge; use a sorted set, scored by time",
+        &[STREAMS],
+        "there are no streams; use a sorted set, scored by time, or a list in database 256",
     ),
     (&[PLACES], "there is no index of places; use a sorted set, scored by a geohash"),
     (

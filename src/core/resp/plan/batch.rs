@@ -6,10 +6,12 @@
 //! its place between the commands before and after it. In a transaction, one that depends on no key,
 //! such as `PING` or `PUBLISH`, runs last, so that it does not separate the others.
 //!
+//! In a serial bucket all keys are in one part, which is one serial operation.
+//!
 //! Invariant: nothing is sent after a part has failed, and each command's reply says whether it was
-//! done. Nothing is isolated or rolled back.
+//! done. Between two parts nothing is isolated or rolled back.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::HashMap;
 
@@ -19,7 +21,7 @@ use crate::key::Key;
 use crate::resp::multi::is_among;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
-use crate::resp::step::{STEP_BYTES, Settings, Step, StepResult, and_then};
+use crate::resp::step::{STEP_BYTES, Settings, Step, StepResult, USE_SERIAL_BUCKET, and_then};
 use crate::wire::Command;
 
 /// The commands that neither depend on the others of a transaction nor affect them.
@@ -30,6 +32,8 @@ const INDEPENDENT: [&str; 5] = ["PING", "ECHO", "TIME", "UNWATCH", "PUBLISH"];
 pub struct Handlers {
     /// Translates a command, if it has a plan.
     pub plan: fn(&Settings, &Arguments) -> Option<PlanResult>,
+    /// Whether it has one.
+    pub has_plan: fn(&Settings, &Arguments) -> bool,
     /// Starts a command on its own.
     pub begin: fn(&mut Settings, &Arguments) -> StepResult,
     /// Whether a command may compile a script, which can take a whole turn.
@@ -56,11 +60,18 @@ pub struct Batch {
     /// The error that has ended the batch.
     failure: Option<Reply>,
     wrote: bool,
+    /// Whether the commands are known to need only one serial operation.
+    is_checked: bool,
+    /// The commands of a pipeline in a serial bucket, in case their shared request is refused.
+    shared: Vec<Arguments>,
+    /// Whether it was, so that each command has its own request.
+    is_one_by_one: bool,
 }
 
 struct Planned {
     combine: Combine,
-    writes: bool,
+    /// Whether the command writes, and may do so for only some of its keys.
+    is_divisible: bool,
     /// The reply of each call that has one.
     replies: Vec<Option<Reply>>,
 }
@@ -92,6 +103,38 @@ impl Batch {
             replies: Vec::new(),
             failure: None,
             wrote: false,
+            is_checked: false,
+            shared: Vec::new(),
+            is_one_by_one: false,
+        }
+    }
+
+    /// Starts the commands of a pipeline, all of which have a plan.
+    pub fn start_pipeline(
+        commands: Vec<Arguments>,
+        handlers: Handlers,
+        settings: &mut Settings,
+    ) -> StepResult {
+        let shared = if settings.is_serial() { commands.clone() } else { Vec::new() };
+        Batch { shared, ..Batch::new(commands, handlers, false) }.advance(settings)
+    }
+
+    /// Refuses a transaction in a serial bucket whose commands on keys would not be one operation.
+    fn check_whole(&mut self, settings: &Settings) -> Result<(), Reply> {
+        if !self.is_transaction
+            || !settings.is_serial()
+            || std::mem::replace(&mut self.is_checked, true)
+        {
+            return Ok(());
+        }
+        let has_plan = |it: &&Arguments| (self.handlers.has_plan)(settings, it);
+        let mut rest = self.waiting.iter().skip_while(|it| !has_plan(it)).skip_while(has_plan);
+        match rest.next().filter(|_| rest.any(|it| has_plan(&it))) {
+            Some(between) => Err(Reply::error(format!(
+                "{:.32} cannot be a part of an atomic transaction; send it before or after the commands on keys",
+                String::from_utf8_lossy(&between[0]).to_ascii_uppercase()
+            ))),
+            None => Ok(()),
         }
     }
 
@@ -107,12 +150,24 @@ impl Batch {
             {
                 let run = if self.is_transaction { Run::of_transaction } else { Run::of };
                 return run(calls).then(settings, move |run, settings| {
+                    // The refusal may be about one of the commands, and must not hit the others.
+                    let code = run.failure.as_ref().and_then(|(error, _)| error.error_code());
+                    let is_refused = matches!(code, Some("ERR" | "NOPERM" | "OOM"));
+                    if is_refused && self.shared.len() > 1 {
+                        let again = Batch::new(self.shared, self.handlers, false);
+                        return Batch { is_one_by_one: true, ..again }.advance(settings);
+                    }
                     self.end_part(run, &places, settings);
+                    self.failure.take_if(|_| is_refused && self.is_one_by_one);
                     self.advance(settings)
                 });
             }
             if self.translating.is_none() {
                 self.collect_replies();
+            }
+            if let Err(error) = self.check_whole(settings) {
+                self.failure = Some(error);
+                break;
             }
             self.plan(settings);
             if self.translating.is_some() {
@@ -149,31 +204,47 @@ impl Batch {
         Ok(Step::Yield(Box::new(|(), settings| self.advance(settings))))
     }
 
-    /// Like [`Batch::advance`] for a transaction that runs only if a key has this version. The
-    /// check and the commands are one serial operation, so they must all be for that key.
-    pub fn advance_if(mut self, key: Key, version: u64, settings: &mut Settings) -> StepResult {
+    /// Like [`Batch::advance`] for a transaction that runs only if some keys have these versions. The
+    /// check and the commands are one serial operation, so they must all be for one key, or for one
+    /// serial bucket.
+    pub fn advance_if(
+        mut self,
+        watched: BTreeMap<Key, u64>,
+        settings: &mut Settings,
+    ) -> StepResult {
         self.plan(settings);
         if self.translating.is_some() {
             return Ok(Step::Yield(Box::new(move |(), settings| {
-                self.advance_if(key, version, settings)
+                self.advance_if(watched, settings)
             })));
         }
-        let Part { mut calls, places } = self.parts.pop_front().unwrap_or_default();
+        let Part { calls, places } = self.parts.pop_front().unwrap_or_default();
+        let first = watched.keys().next().expect("WATCH names a key");
+        let goes_along =
+            |key: &Key| key == first || first.is_serial() && key.bucket() == first.bucket();
         if !self.parts.is_empty()
-            || calls.iter().any(|call| call.key != key)
+            || !calls.iter().all(|call| goes_along(&call.key))
             || self.waiting.iter().any(self.handlers.has_keys)
         {
-            return Err(Reply::error(
-                "after WATCH, a transaction may have only commands for the watched key, followed by \
-                 commands without keys; nothing was done; keep what must change together in one hash",
-            ));
+            return Err(Reply::error(match first.is_serial() {
+                true => "after WATCH, a transaction may have only commands for keys of the same database, \
+                         followed by commands without keys; nothing was done"
+                    .to_owned(),
+                false => format!(
+                    "after WATCH, a transaction may have only commands for the watched key, followed by \
+                     commands without keys; nothing was done; keep what must change together in one hash, \
+                     or {USE_SERIAL_BUCKET}"
+                ),
+            }));
         }
-        calls.insert(0, Call::standard(key, Command::Require { version }));
+        let required = watched.len();
+        let require = |(key, version)| Call::standard(key, Command::Require { version });
+        let calls = watched.into_iter().map(require).chain(calls).collect();
         Run::of_transaction(calls).then(settings, move |mut run, settings| {
-            if let Some((reply, _)) = run.failure.take_if(|_| run.done.is_empty()) {
+            if let Some((reply, _)) = run.failure.take_if(|_| run.done.len() < required) {
                 return Ok(Step::Done(reply));
             }
-            run.done.remove(0);
+            run.done.drain(..required);
             self.end_part(run, &places, settings);
             self.advance(settings)
         })
@@ -188,20 +259,25 @@ impl Batch {
             let compiles = self.waiting.pop_front().is_some_and(|it| (self.handlers.compiles)(&it));
             let command = self.planned.len();
             self.planned.push(plan.map(|plan| {
-                let writes = plan.calls.iter().any(|call| call.command.writes());
+                let is_divisible =
+                    !settings.is_serial() && plan.calls.iter().any(|call| call.command.writes());
                 let replies = vec![None; plan.calls.len()];
                 for (place, call) in plan.calls.into_iter().enumerate() {
-                    let at = *parts.entry(call.key.clone()).or_insert_with(|| {
+                    let part = if settings.is_serial() { Key::FIRST } else { call.key.clone() };
+                    let at = *parts.entry(part).or_insert_with(|| {
                         self.parts.push_back(Part::default());
                         self.parts.len() - 1
                     });
                     self.parts[at].calls.push(call);
                     self.parts[at].places.push((command, place));
                 }
-                Planned { combine: plan.combine, writes, replies }
+                Planned { combine: plan.combine, is_divisible, replies }
             }));
             if compiles {
                 self.translating = Some(parts);
+                return;
+            }
+            if self.is_one_by_one {
                 return;
             }
         }
@@ -276,7 +352,7 @@ impl Planned {
         let replies = Vec::from_iter(self.replies.into_iter().map(|it| it.unwrap_or_else(not_run)));
         let codes = || replies.iter().map(Reply::error_code);
         let may_have_written = codes().any(|code| matches!(code, None | Some("UNKNOWN")));
-        if self.writes
+        if self.is_divisible
             && replies.len() > 1
             && may_have_written
             && codes().any(|code| code.is_some())

@@ -1,12 +1,13 @@
 //! A command for the cluster, together with the way in which its result becomes a reply.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
 use super::paged_reply::{Layout, List};
 use crate::key::Key;
-use crate::resp::reply::Reply;
+use crate::resp::parse::Arguments;
+use crate::resp::reply::{Reply, Version};
 use crate::resp::step::{Settings, wrong_type};
 use crate::types::{Content, DataType, parse_integer};
 use crate::wire::{
@@ -32,6 +33,46 @@ pub enum Combine {
     Sum,
     /// They are listed, and a key of another type has no value.
     Values,
+    /// They list the members of sets, which are combined for a client with this version.
+    Sets(SetOperation, Version),
+}
+
+/// How several sets become one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SetOperation {
+    Intersection,
+    Difference,
+    Union,
+}
+
+impl SetOperation {
+    /// The operation of `SINTER`, `SDIFF` or `SUNION`.
+    pub fn of(arguments: &Arguments) -> Self {
+        match arguments[0][1].to_ascii_uppercase() {
+            b'I' => SetOperation::Intersection,
+            b'D' => SetOperation::Difference,
+            _ => SetOperation::Union,
+        }
+    }
+
+    fn apply(self, sets: Vec<Reply>, version: Version) -> Reply {
+        let members = |set| {
+            let members = if let Reply::Array(members) = set { members } else { Vec::new() };
+            let name = |member| if let Reply::Bulk(name) = member { Some(name) } else { None };
+            BTreeSet::from_iter(members.into_iter().filter_map(name))
+        };
+        let combined = sets.into_iter().map(members).reduce(|mut all, set| {
+            match self {
+                SetOperation::Intersection => all.retain(|it| set.contains(it)),
+                SetOperation::Difference => set.iter().for_each(|it| _ = all.remove(it)),
+                SetOperation::Union => all.extend(set),
+            }
+            all
+        });
+        let mut list = List::new(Layout::Set, version);
+        combined.into_iter().flatten().for_each(|name| list.push(name, Content::EMPTY));
+        list.finish()
+    }
 }
 
 /// One command for one key.
@@ -106,6 +147,12 @@ impl Plan {
         self.calls.iter().map(|call| &call.key)
     }
 
+    /// The names of all keys that the calls use, with the targets and sources of their commands.
+    pub fn names(&self) -> impl Iterator<Item = &[u8]> {
+        let others = self.calls.iter().flat_map(|call| call.command.other_keys()).map(|it| &it[..]);
+        self.keys().map(Key::key).chain(others)
+    }
+
     /// Runs the calls for a script, on the replica that runs it, and returns the reply.
     pub fn run_at_once(
         self,
@@ -117,7 +164,7 @@ impl Plan {
             return Ok(Reply::error(reason.problem()));
         }
         let replies = self.calls.into_iter().map(|mut call| {
-            let result = run_command(&call.command)?;
+            let result = run_command(&call.key, &call.command)?;
             call.take(result);
             Ok(call.into_reply(settings))
         });
@@ -200,6 +247,7 @@ impl Combine {
                 Reply::Number(replies.iter().filter(|it| **it == Reply::Number(1)).count() as i64)
             }
             Combine::Values => Reply::Array(replies),
+            Combine::Sets(operation, version) => operation.apply(replies, version),
         }
     }
 }
@@ -255,7 +303,7 @@ pub fn whether_met(result: CommandResult, _: &Settings) -> Reply {
 fn error_reply(error: CommandError, command: &Command) -> Reply {
     let is_field = matches!(command, Command::Increment { data_type: DataType::Hash, .. });
     Reply::error(match error {
-        CommandError::WrongType(_) => return wrong_type(),
+        CommandError::WrongType(_) | CommandError::IsList => return wrong_type(),
         CommandError::NotALease => return Reply::Error(format!("WRONGTYPE {error}")),
         CommandError::Siblings => {
             let advice = "read them with RD.GET, and replace them with RD.SET";

@@ -1,10 +1,14 @@
-//! Sends the calls for one key, and asks again until all their results are complete.
+//! Sends the calls for one key or for a serial bucket, and asks again until all their results are complete.
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+
 use super::call::{Call, Plan, PlanResult};
+use super::several_keys::{Layout, keep_calls};
 use crate::key::Key;
 use crate::resp::parse::Arguments;
+use crate::resp::publishing::publish;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, read, refusal};
 use crate::wire::{
@@ -56,6 +60,8 @@ impl Run {
             limit_members: TRANSACTION_MEMBERS_MAX,
             limit_bytes: COMMANDS_BYTES_MAX,
         };
+        // The request for a serial bucket has its own limit.
+        let is_too_large = is_too_large && !calls[0].key.is_serial();
         let failure = is_too_large.then(|| (refusal(Response::Failure(reason)), calls.len()));
         Run { failure, is_transaction: true, ..Run::of(calls) }
     }
@@ -69,6 +75,9 @@ impl Run {
         let Some(first) = self.pending.front().filter(|_| self.failure.is_none()) else {
             return then(self, settings);
         };
+        if first.key.is_serial() {
+            return self.send_whole(settings, then);
+        }
         let mut bytes = first.command.size();
         let others =
             self.pending.iter().take(self.calls_per_request()).skip(1).take_while(|call| {
@@ -99,6 +108,40 @@ impl Run {
         ))
     }
 
+    /// Sends all pending calls for a serial bucket as one request. Only a single call can go on in
+    /// further ones.
+    fn send_whole(
+        mut self,
+        settings: &mut Settings,
+        then: impl FnOnce(Run, &mut Settings) -> StepResult + Send + 'static,
+    ) -> StepResult {
+        let key = self.pending[0].key.clone();
+        let sent = self.pending.len();
+        let Layout { commands, roles, .. } = Layout::of(&key, self.pending.iter(), settings);
+        if commands.iter().map(Command::size).sum::<usize>() > COMMANDS_BYTES_MAX {
+            let reason = FailureReason::SerialTooLarge {
+                limit_members: TRANSACTION_MEMBERS_MAX,
+                limit_bytes: COMMANDS_BYTES_MAX / 2,
+            };
+            self.failure = Some((refusal(Response::Failure(reason)), sent));
+            return then(self, settings);
+        }
+        Ok(Step::Ask(
+            request_of(settings, key, commands, (sent > 1, true)),
+            Box::new(move |answer, settings| {
+                self.wrote |= answer.spec().wrote;
+                match results(answer) {
+                    Ok(mut answer) => {
+                        keep_calls(&mut answer.results, &roles, settings);
+                        answer.results.into_iter().for_each(|it| self.take(it, settings));
+                    }
+                    Err(error) => self.failure = Some((error, sent)),
+                }
+                self.then(settings, then)
+            }),
+        ))
+    }
+
     /// The most calls in the next request.
     fn calls_per_request(&self) -> usize {
         // No later command may run before the first has looked up all its members.
@@ -120,6 +163,10 @@ impl Run {
             return;
         }
         let Some(call) = self.pending.front_mut() else { return };
+        let result = match result {
+            CommandResult::Published { reply, messages } => published(reply, messages, settings),
+            other => other,
+        };
         let held_before = call.held;
         let is_complete = call.take(result);
         settings.held += call.held.saturating_sub(held_before);
@@ -127,6 +174,24 @@ impl Run {
             self.done.extend(self.pending.pop_front());
         }
     }
+}
+
+/// Publishes the messages of a script whose writes are committed, and returns its result.
+fn published(
+    reply: Bytes,
+    messages: Vec<(Bytes, Bytes)>,
+    settings: &mut Settings,
+) -> CommandResult {
+    let mut messages = messages.into_iter();
+    // The script has checked the messages, so only a client that may not write is refused.
+    let Err(error) =
+        messages.try_for_each(|(channel, it)| publish(settings, channel, it).map(drop))
+    else {
+        return CommandResult::Script(reply);
+    };
+    let mut encoded = Vec::new();
+    error.encode(settings.version, &mut encoded);
+    CommandResult::Script(encoded.into())
 }
 
 /// A request with commands for one key, at the connection's levels.
@@ -180,7 +245,10 @@ pub fn results(answer: Response) -> Result<Results, Reply> {
 pub fn is_typed(answer: &Response) -> bool {
     match answer {
         Response::GetReply(got) => got.context.is_empty() && !got.values.is_empty(),
-        other => matches!(other, Response::Failure(FailureReason::WrongType { .. })),
+        other => matches!(
+            other,
+            Response::Failure(FailureReason::WrongType { .. } | FailureReason::IsList)
+        ),
     }
 }
 
@@ -202,7 +270,7 @@ pub fn read_first(
     ))
 }
 
-/// Runs a command for one key on its own.
+/// Runs a command for one key, or for the keys of a serial bucket, on its own.
 pub fn start(plan: Plan, settings: &mut Settings) -> StepResult {
     Run::of(plan.calls).then(settings, move |run, settings| {
         if let Some((error, _)) = run.failure {
@@ -222,8 +290,17 @@ pub fn fetch(
     then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
 ) -> StepResult {
     let calls = commands.into_iter().map(|command| Call::standard(key.clone(), command));
+    fetch_calls(settings, calls.collect(), then)
+}
+
+/// Like [`fetch`], for calls that may have several keys of a serial bucket.
+pub fn fetch_calls(
+    settings: &mut Settings,
+    calls: Vec<Call>,
+    then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
+) -> StepResult {
     let held_before = settings.held;
-    Run::of(calls.collect()).then(settings, move |mut run, settings| match run.failure {
+    Run::of(calls).then(settings, move |mut run, settings| match run.failure {
         Some((error, _)) => Err(error),
         None => {
             settings.held = held_before;

@@ -77,14 +77,18 @@ pub(super) fn drop_late_values<D: Disk>(
     }
     // The sender knew of such a value from the first page on, and would have sent it if it had it.
     let is_late = |dot: Dot| page.began.contains(dot) && !had.contains(dot);
-    let recent = core.store.subkeys_unknown_to(slot, had);
-    let walked = match recent {
-        Some(_) => core.store.walk_plain(slot, None),
-        None => core.store.walk(slot, None),
-    };
-    let walked = walked.filter(|(_, entry)| entry.dots().any(is_late)).map(|((_, key), _)| key);
-    let keys = walked.chain(recent.into_iter().flatten().cloned());
-    for key in Vec::from_iter(keys.filter(|key| position(key) <= after)) {
+    let recent = core.recent_writes.unknown_to(slot, core.store.clock(slot), had);
+    let mut keys = recent.unwrap_or_else(|| {
+        let subkeys = core.store.subkeys_unknown_to(slot, had);
+        let walked = match subkeys {
+            Some(_) => core.store.walk_plain(slot, None),
+            None => core.store.walk(slot, None),
+        };
+        let walked = walked.filter(|(_, entry)| entry.dots().any(is_late)).map(|((_, key), _)| key);
+        walked.chain(subkeys.into_iter().flatten().cloned()).collect()
+    });
+    keys.retain(|key| position(key) <= after);
+    for key in keys {
         let own = core.local_entry(slot, &key);
         if own.dots().any(is_late) {
             let kept = own.dots().filter(|dot| !is_late(*dot)).map(|dot| (dot, None));
@@ -224,17 +228,19 @@ fn batch_bytes<D: Disk>(core: &Core<D>, slot: Slot, page: &AntiEntropyPage) -> u
         })
     };
     let mut own: BTreeMap<Key, u64> = BTreeMap::new();
-    // Local entries count too, because the page may rewrite or strip any of them.
-    // Of a collection, only a full list can touch more than it names, and `shorten_page` bounds
-    // that.
-    let walked = if page.mark.is_some() {
-        core.store.walk(slot, None)
-    } else {
-        core.store.walk_plain(slot, None)
+    // Local entries count too. The page rewrites those that it names, and strips those with a residual
+    // context. Only a full list can touch others, and `shorten_page` bounds that.
+    let residues = core.entry_counts.few_residues_of(slot, core.config.members_per_step);
+    let walked = match (&page.mark, &residues) {
+        (Some(_), _) => Some(core.store.walk(slot, None)),
+        (None, None) => Some(core.store.walk_plain(slot, None)),
+        (None, Some(_)) => None,
     };
-    let named = page.entries.iter().filter(|(key, _)| key.is_subkey());
-    let named = named.map(|(key, _)| (key.clone(), core.local_entry(slot, key)));
-    for (key, entry) in walked.map(|((_, key), entry)| (key, entry)).chain(named) {
+    let named = page.entries.iter().map(|(key, _)| key).chain(residues.iter().flatten());
+    let named = named.map(|key| (key.clone(), core.local_entry(slot, key)));
+    for (key, entry) in
+        walked.into_iter().flatten().map(|((_, key), entry)| (key, entry)).chain(named)
+    {
         let size = dots(entry.residual()) + DOT_BYTES * 2 * entry.values().len() as u64;
         own.insert(key, size + 2 * entry.renewals().bytes());
     }

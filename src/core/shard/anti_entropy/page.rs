@@ -226,8 +226,9 @@ fn plan_page<D: Disk>(
     for (key, entry, deleted) in
         entries_and_deletes(core, (slot, after), theirs, lacked_deletes, full)
     {
-        // A page ends within a large collection even if it is empty, so that it takes little time.
-        if key.is_subkey() {
+        // A page ends within a large collection or serial bucket even if it is empty, so that it takes
+        // little time.
+        if key.is_subkey() || key.is_in_one_slot() {
             subkeys += 1;
             if subkeys > core.config.members_per_step {
                 return PagePlan { entries, deletes, wanted, upto: passed, too_large };
@@ -282,7 +283,9 @@ fn entries_and_deletes<'a, D: Disk>(
 ) -> impl Iterator<Item = (Key, Entry<ValuePointer>, Vec<Dot>)> + use<'a, D> {
     let after = after.map(position);
     let mut deleted: BTreeMap<Position, Vec<Dot>> = BTreeMap::new();
-    let changed = if full { None } else { changed_subkeys(core, slot, theirs) };
+    let recent = if full { None } else { recently_changed(core, slot, theirs) };
+    let is_listed = recent.is_some();
+    let changed = if full { None } else { recent.or_else(|| changed_subkeys(core, slot, theirs)) };
     let is_indexed = changed.is_some();
     let named = deletes.into_iter().map(|(dot, key)| (Some(dot), key));
     for (dot, key) in named.chain(changed.into_iter().flatten().map(|key| (None, key))) {
@@ -291,10 +294,11 @@ fn entries_and_deletes<'a, D: Disk>(
             deleted.entry(at).or_default().extend(dot);
         }
     }
-    let mut entries = match is_indexed {
-        true => core.store.walk_plain(slot, after.as_ref()).peekable(),
-        false => core.store.walk(slot, after.as_ref()).peekable(),
-    };
+    let walk = (!is_listed).then(|| match is_indexed {
+        true => core.store.walk_plain(slot, after.as_ref()),
+        false => core.store.walk(slot, after.as_ref()),
+    });
+    let mut entries = walk.into_iter().flatten().peekable();
     std::iter::from_fn(move || {
         let next = entries.peek().map(|(at, _)| at);
         let emptied = deleted.first_key_value().map(|(at, _)| at);
@@ -308,6 +312,14 @@ fn entries_and_deletes<'a, D: Disk>(
         let dots = deleted.remove(&at).unwrap_or_default();
         Some((at.1, entry, dots))
     })
+}
+
+/// All keys of a slot that a requester with this clock may need, if it lacks only the latest writes to
+/// a serial bucket.
+fn recently_changed<D: Disk>(core: &Core<D>, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>> {
+    let mut keys = core.recent_writes.unknown_to(slot, core.store.clock(slot), theirs)?;
+    keys.extend(core.entry_counts.few_residues_of(slot, core.config.members_per_step)?);
+    Some(keys)
 }
 
 /// The subkeys of a slot that a requester with this clock may need, unless there are so many that

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::Coordinator;
 use super::group::{Group, Job};
+use super::{Coordinator, plain_in_serial};
 use crate::causality::{DotSet, Meta, Value};
 use crate::ring::Token;
 use crate::shard::get::Purpose;
@@ -64,6 +64,9 @@ impl<D: Disk> Coordinator<'_, D> {
         self.core.gate.forget(token);
         self.release_key(id, token);
         self.leave_queue(id, token.slot());
+        if self.state.lock_waits.get(&token.slot()) == Some(&id) {
+            self.state.lock_waits.remove(&token.slot());
+        }
     }
 
     /// Ends a group, and all of its requests.
@@ -91,6 +94,9 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Refuses a request, or reports its outcome as unknown if it has written something.
     pub(super) fn fail_job(&mut self, job: Job, token: Token, reason: FailureReason) {
+        let token = job.token(token);
+        let is_late = job.is_locked && reason == FailureReason::SerialNotDecided;
+        let reason = if is_late { FailureReason::SlotLocked } else { reason };
         let response = match job.request.has_written {
             true => Response::PutReply(put_reply(Outcome::Unknown, (0, 1))),
             false => Response::Failure(reason),
@@ -136,7 +142,9 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     fn answer(&mut self, group: &Group, job: Job, batch: Option<&PutReply>) {
+        let token = job.token(group.token);
         let Job { request, results, last_dot, context, is_short, .. } = job;
+        let is_serial = request.key.is_serial() && group.turn.is_some();
         let below_level = |count: u8, needed: u8| {
             if is_short { count.min(needed.saturating_sub(1)) } else { count }
         };
@@ -149,11 +157,18 @@ impl<D: Disk> Coordinator<'_, D> {
             Some(reply) => {
                 put_reply(Outcome::Ok, (below_level(reply.owners, reply.needed), reply.needed))
             }
+            None if is_serial => put_reply(Outcome::Ok, group.survey.answered),
             None => put_reply(Outcome::Ok, (0, is_short.into())),
         };
         let response = match request.form {
             ReplyForm::Results | ReplyForm::Sweep(_) => {
                 Response::Results(Results { results, wrote: request.has_written, is_short })
+            }
+            ReplyForm::Overwrite(_) if is_serial => {
+                plain_in_serial::written(results, acknowledged())
+            }
+            ReplyForm::Read(_) if is_serial => {
+                plain_in_serial::read(results, group.survey.answered)
             }
             ReplyForm::Overwrite(_) => {
                 let slot = group.token.slot();
@@ -193,7 +208,7 @@ impl<D: Disk> Coordinator<'_, D> {
                 }
             }
         };
-        self.respond(request.reply_to, group.token, response);
+        self.respond(request.reply_to, token, response);
     }
 
     /// Repeats a plain read of a key that has turned out to have neither members nor increments.

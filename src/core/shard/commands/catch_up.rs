@@ -111,6 +111,7 @@ impl<D: Disk> Coordinator<'_, D> {
         match group.stage {
             Stage::Gathering => self.begin_survey(id, group),
             Stage::Queued => self.on_queued_timer(id, group),
+            Stage::Locked => self.on_locked_timer(id, group),
             Stage::Paused | Stage::BehindOwner => self.run_group(id, group),
             Stage::CatchingUp(until) => {
                 let (now, clock) =
@@ -141,6 +142,7 @@ impl<D: Disk> Coordinator<'_, D> {
             Stage::CatchingUp(_) => self.begin_survey(id, group),
             Stage::Gathering
             | Stage::Queued
+            | Stage::Locked
             | Stage::Surveying
             | Stage::Paused
             | Stage::BehindOwner => self.state.groups.restore(id, group),

@@ -1,4 +1,4 @@
-//! A group of requests for one key with the same terms, and how far it has got.
+//! A group of requests for one key or one serial bucket with the same terms, and how far it has got.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,9 +30,16 @@ pub(super) struct Job {
     pub(super) is_short: bool,
     /// The earliest deadline that a serial request has extended.
     pub(super) extended: Option<u64>,
+    /// Whether the request has found its slot locked when it last ran.
+    pub(super) is_locked: bool,
 }
 
 impl Job {
+    /// The token of the request's key, given that of its group.
+    pub(super) fn token(&self, of_group: Token) -> Token {
+        if self.request.key.is_serial() { Token::of(&self.request.key) } else { of_group }
+    }
+
     pub(super) fn new(request: TypedRequest) -> Self {
         let (results, progress) = (Vec::new(), Progress::default());
         Job {
@@ -45,6 +52,7 @@ impl Job {
             context: DotSet::EMPTY,
             is_short: false,
             extended: None,
+            is_locked: false,
         }
     }
 }
@@ -56,6 +64,8 @@ pub(super) enum Stage {
     Gathering,
     /// The end of the earlier serial groups of its slot. Meanwhile requests can join it.
     Queued,
+    /// The end of a transaction that has locked its slot. Another group then runs its requests.
+    Locked,
     /// The replicas' clocks.
     Surveying,
     /// The writes that other replicas have, at most until this time.

@@ -26,6 +26,7 @@ mod group;
 mod history_pass;
 mod key_queue;
 mod paxos;
+mod plain_in_serial;
 mod replica;
 mod run;
 mod survey;
@@ -66,6 +67,8 @@ pub(super) struct State {
     history: history_pass::HistoryPass,
     /// The groups of serial requests in each slot. Only the first one runs.
     queues: BTreeMap<Slot, VecDeque<u64>>,
+    /// For each locked slot, the group that holds the requests which wait for it.
+    lock_waits: BTreeMap<Slot, u64>,
     next_sweep_of_marks: Duration,
     /// The queues of the keys that a group owns.
     key_queues: foldhash::HashMap<Token, KeyQueue>,

@@ -230,7 +230,8 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         let (key, now_ms) = ((group.token, &group.key), group.survey.began_ms);
         let epoch = self.core.replica_set_epoch(group.token.slot());
-        let mut has_expired = !job.has_deleted_expired && {
+        let is_left_to_turns = group.key.is_serial() && holds(Rule::ExpiryInTurn);
+        let mut has_expired = !job.has_deleted_expired && !is_left_to_turns && {
             let commands = &job.request.commands;
             let time = (now_ms, self.state.stable_clock(group.slot(), epoch));
             match Execution::new(self.core, key, commands, time, &mut round.draft).has_expired() {
@@ -352,7 +353,9 @@ impl<D: Disk> Coordinator<'_, D> {
                 limit_members: self.core.config.members_per_transaction,
                 limit_bytes: self.core.config.frame_values_max as usize,
             }),
-            Stop::Script(_) => unreachable!("a request with a script is serial"),
+            Stop::Script(_) | Stop::Undeleted | Stop::Locked => {
+                unreachable!("only a serial request stops like this")
+            }
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         }
     }

@@ -28,7 +28,7 @@ impl<D: Disk> Coordinator<'_, D> {
     pub(in crate::shard) fn begin_typed(&mut self, request: TypedRequest, survey: Option<Survey>) {
         let token = Token::of(&request.key);
         let bytes = (request.key.as_bytes().len() + request.commands.size()) as u64;
-        if request.commands.is_serial {
+        if request.is_serial() {
             return self.begin_serial(request, token.slot(), bytes);
         }
         let of_token =

@@ -1,8 +1,8 @@
 //! Tells watches and the feed that a key of the local replica has changed, by whatever path.
 //!
-//! Invariant: while nobody watches and no journal is kept, a change costs two tests.
+//! Invariant: while nobody watches and no journal is kept, a change costs three tests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Core;
@@ -23,6 +23,8 @@ const LONG_WAIT_MS: u32 = 10_000;
 pub(in crate::shard) struct Listeners {
     /// The tokens of the watched keys, each with whether a [`Ready::KeyChanged`] is queued.
     pub(in crate::shard) watched: BTreeMap<Token, bool>,
+    /// The tokens of the keys that blocked pops wait for.
+    pub(in crate::shard) awaited: BTreeSet<Token>,
     pub(in crate::shard) journal: Option<Box<Journal>>,
     /// Whether readers wait for the journal, and no [`Ready::JournalChanged`] is queued.
     pub(in crate::shard) wakes_readers: bool,
@@ -32,7 +34,7 @@ impl Listeners {
     /// Whether a change must be told to anybody.
     #[inline]
     pub(in crate::shard) fn exist(&self) -> bool {
-        !self.watched.is_empty() || self.journal.is_some()
+        !self.watched.is_empty() || !self.awaited.is_empty() || self.journal.is_some()
     }
 }
 
@@ -52,6 +54,11 @@ impl<D: Disk> Core<D> {
         }
         if holds(Rule::WatchWakes) {
             self.wake_watchers(token);
+        }
+        // The changes of one command follow each other.
+        let is_queued = matches!(self.ready.back(), Some(Ready::SourceChanged(it)) if *it == token);
+        if !is_queued && self.listeners.awaited.contains(&token) {
+            self.ready.push_back(Ready::SourceChanged(token));
         }
         if let Some(journal) = &mut self.listeners.journal {
             journal.push(key::parts(key), &self.config);

@@ -12,6 +12,7 @@ pub(super) mod entry_counts;
 pub(super) mod hybrid_clock;
 pub(super) mod journal;
 pub(super) mod orders;
+pub(super) mod recent_writes;
 pub(super) mod recovery;
 pub(super) mod relay_groups;
 pub(super) mod replica_table;
@@ -96,6 +97,10 @@ pub(super) struct Core<D: Disk> {
     pub(super) abandoned_runs: BTreeSet<Slot>,
     /// The slots that may have marks of serial operations, and when those last changed.
     pub(super) marked: BTreeMap<Slot, Duration>,
+    /// The slots that may have an intent or a commit record.
+    pub(super) in_transactions: BTreeSet<Slot>,
+    /// The latest writes to serial buckets.
+    pub(super) recent_writes: recent_writes::RecentWrites,
     /// The last dot of this shard's decisions in each slot, since the process started.
     pub(super) decided: BTreeMap<Slot, Dot>,
     /// The slots that a page or a repair has changed since their last serial read began. Those may
@@ -130,6 +135,15 @@ fn marked_slots<D: Disk>(store: &Store<D>) -> BTreeMap<Slot, Duration> {
     store.occupied().filter(has_marks).map(|slot| (slot, Duration::ZERO)).collect()
 }
 
+/// The slots in which an earlier process has left an intent or a commit record.
+fn slots_in_transactions<D: Disk>(store: &Store<D>) -> BTreeSet<Slot> {
+    let has_any = |slot: &Slot| {
+        let keys = [Subkey::intent_of(*slot), Subkey::commit_records_of(*slot)];
+        keys.iter().any(|key| store.entry(*slot, key).is_some())
+    };
+    store.occupied().filter(|slot| store.has_collections(*slot)).filter(has_any).collect()
+}
+
 impl<D: Disk> Core<D> {
     /// Creates the core of a shard that keeps its data in `store`.
     pub(super) fn new(store: Store<D>, config: ShardConfig) -> Self {
@@ -160,6 +174,8 @@ impl<D: Disk> Core<D> {
             slots_with_runs: BTreeSet::new(),
             abandoned_runs: BTreeSet::new(),
             marked: marked_slots(&store),
+            in_transactions: slots_in_transactions(&store),
+            recent_writes: recent_writes::RecentWrites::default(),
             decided: BTreeMap::new(),
             patched: BTreeSet::new(),
             transitions: Transitions::default(),

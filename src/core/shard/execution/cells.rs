@@ -9,7 +9,7 @@ use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::Key;
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{Authorship, Cell, Content, DataType, Run, Section, Subkey, versions_of};
+use crate::types::{Authorship, Cell, Content, DataType, Run, Section, Subkey, list, versions_of};
 use crate::wire::CommandError;
 
 /// Reading this many bytes counts as one more step.
@@ -60,8 +60,15 @@ impl<D: Disk> Execution<'_, D> {
         DataType::ALL.into_iter().find(|data_type| self.has(*data_type))
     }
 
+    pub(super) fn is_list(&self) -> bool {
+        self.key.is_serial() && self.has(list::HEAD) && self.has(list::ELEMENTS)
+    }
+
     /// Concurrent writes can give a key several types. A command then sees its own.
     pub(super) fn check_type(&self, wanted: DataType) -> Result<(), Stop> {
+        if self.is_list() {
+            return Err(CommandError::IsList.into());
+        }
         let other = if self.has(wanted) { None } else { self.data_type() };
         other.map_or(Ok(()), |other| Err(CommandError::WrongType(other).into()))
     }

@@ -70,7 +70,7 @@ impl<D: Disk> Execution<'_, D> {
             Restart::Always => true,
             Restart::Never => false,
         };
-        if can_restart && self.core.gate.may_wait_for(self.token, value.0) {
+        if can_restart && self.core.gate.may_wait_for(self.gate_token, value.0) {
             let mut wanted = vec![value];
             wanted.extend(self.named_values());
             wanted.extend(self.neighbours_of(key));
@@ -96,18 +96,18 @@ impl<D: Disk> Execution<'_, D> {
         let mut is_waiting = false;
         for (dot, pointer) in values {
             let is_stored = self.scratch().is_none_or(|it| it.value(pointer).is_none());
-            let is_new = self.core.gate.may_wait_for(self.token, dot) && !dots.contains(&dot);
+            let is_new = self.core.gate.may_wait_for(self.gate_token, dot) && !dots.contains(&dot);
             if is_stored && is_new && bytes < WARMED_BYTES_MAX {
                 dots.insert(dot);
                 bytes += u64::from(pointer.len);
                 if let Some(ticket) = self.core.store.warm_value(pointer) {
-                    self.core.gate.close_for(self.token, ticket);
+                    self.core.gate.close_for(self.gate_token, ticket);
                     is_waiting = true;
                 }
             }
         }
         if is_waiting {
-            self.core.gate.note_attempt(self.token, dots.into_iter().collect());
+            self.core.gate.note_attempt(self.gate_token, dots.into_iter().collect());
             return Err(Stop::Cold);
         }
         Ok(())

@@ -20,7 +20,8 @@ use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{
-    Amount, Cell, Content, DataType, Decimal, Run, RunState, Score, Subkey, base_of, parse_integer,
+    Amount, Cell, Content, DataType, Decimal, Precedence, Run, RunState, Score, Subkey, base_of,
+    encode_member, parse_integer,
 };
 use crate::wire::{CommandError, CommandResult, Increment, ScoreConditions};
 
@@ -52,6 +53,16 @@ fn amount_of(
     before.checked_add(step).map(|_| Amount::Decimal(step)).ok_or(CommandError::Overflow)
 }
 
+/// A content after an amount that [`amount_of`] has accepted for it was added.
+fn sum_of(content: Option<Content>, amount: Amount) -> Content {
+    if let Amount::Score(step) = amount {
+        let before = content.and_then(|it| it.score()).unwrap_or_default();
+        return Content::Score(Score::or_zero(before.get() + step.get()));
+    }
+    let before = content.and_then(|it| Decimal::parse(&it.into_bytes())).unwrap_or(0.into());
+    Content::Bytes((Amount::Decimal(before) + amount).to_string().into())
+}
+
 /// The plain value on top of which a counter's increments count, or 0. If that value is gone, the
 /// runs still name it.
 fn base(cell: &Cell) -> u128 {
@@ -78,7 +89,7 @@ impl<D: Disk> Execution<'_, D> {
         let before = cell.content(self.core.store.retired());
         let amount = amount_of(by, before.as_ref(), cell.has_increments())?;
         if let Increment::Score(step) = by {
-            let old = before.and_then(|it| it.score());
+            let old = before.as_ref().and_then(Content::score);
             let new = Score::new(old.unwrap_or_default().get() + step.get());
             // Redis tests whether the member exists before it adds.
             let is_wanted = if old.is_some() { !conditions.absent } else { !conditions.present };
@@ -90,6 +101,13 @@ impl<D: Disk> Execution<'_, D> {
             self.begin_anew()?;
         }
         let deadline = self.deadline_for_write()?;
+        // Nothing is concurrent with this write, so the sum replaces the value, and needs no run.
+        if self.key.is_serial() {
+            let sum = sum_of(before, amount);
+            let context = self.context_of(&stored.key, &stored.entry);
+            self.write(stored.key, encode_member(&sum, Precedence::Newest), deadline, context);
+            return Ok(CommandResult::Content(Some(sum)));
+        }
         self.add(&mut cell, (member, &stored), amount, deadline);
         Ok(CommandResult::Content(cell.content(self.core.store.retired())))
     }

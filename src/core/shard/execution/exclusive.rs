@@ -22,35 +22,70 @@ impl<D: Disk> Execution<'_, D> {
         })
     }
 
+    /// Like [`Execution::run_serially`], but only deletes a part of what has expired. Returns whether
+    /// anything has.
+    pub(in crate::shard) fn run_deletion(&mut self) -> Result<bool, Stop> {
+        self.steps = self.core.config.members_per_transaction;
+        self.restart = Restart::Always;
+        self.delete_some_expired()
+    }
+
     fn run_whole(&mut self) -> Result<Vec<CommandResult>, Stop> {
-        if self.has_expired()? {
+        let request = self.request;
+        if let Some(step) = request.commit_step() {
+            return self.run_commit_step(step);
+        }
+        // A sweep leaves a locked slot as it is, and comes again.
+        if self.is_locked() {
+            return if request.commands.is_empty() { Ok(Vec::new()) } else { Err(Stop::Locked) };
+        }
+        if request.commands.is_empty() && self.key.is_serial() {
+            self.delete_some_expired()?;
+        } else if !self.key.is_serial() && self.has_expired()? {
             self.delete_expired(&mut Progress::default())?;
         }
-        let (commands, mut results) = (&self.request.commands, Vec::new());
+        self.run_commands(&request.commands)
+    }
+
+    pub(super) fn run_commands(
+        &mut self,
+        commands: &[Command],
+    ) -> Result<Vec<CommandResult>, Stop> {
+        let request = self.request;
+        // Commands that are serial only because of their bucket may end early, as they do elsewhere.
+        let is_atomic = request.is_serial || request.is_transaction;
+        let mut key = self.key.clone();
+        let mut results = Vec::new();
         for command in commands {
-            if !results.is_empty() && !self.has_room_for_answer_of(command) {
-                return Err(Stop::TooLarge);
+            if let Command::UseKey(name) = command {
+                key = self.other_key(name);
             }
-            let result = match self.run_one(command, &mut Progress::default()) {
-                Err(Stop::Error(error)) => CommandResult::Error(error),
-                other => other?,
-            };
+            if !results.is_empty() && !self.with_key(&key, |it| it.has_room_for_answer_of(command))
+            {
+                return if is_atomic { Err(Stop::TooLarge) } else { Ok(results) };
+            }
+            let result = self.run_for(&key, command)?;
             // The rest of a result comes from a later state, which only a single read can bear.
-            if command.rest(&result).is_some() && commands.len() > 1 {
+            let is_incomplete = command.rest(&result).is_some();
+            let is_last = results.len() + 1 == commands.len();
+            let is_single = results.is_empty() || key.is_serial() && !request.is_transaction;
+            if is_incomplete && is_atomic && !(is_last && is_single) {
                 return Err(Stop::TooLarge);
             }
-            let ends =
-                matches!((command, &result), (Command::Require { .. }, CommandResult::Unmet(_)));
-            self.answer_bytes += result.size();
+            let is_unmet = command.ends_request_with(&result);
+            self.answer_bytes += match key.is_serial() {
+                true => self.size_in_answer(&result),
+                false => result.size(),
+            };
             results.push(result);
-            if ends {
+            if is_unmet || is_incomplete {
                 break;
             }
         }
         Ok(results)
     }
 
-    fn is_met(&mut self, condition: &Condition) -> Result<bool, Stop> {
+    pub(super) fn is_met(&mut self, condition: &Condition) -> Result<bool, Stop> {
         Ok(match condition {
             Condition::Absent => self.data_type().is_none(),
             Condition::Present => self.data_type().is_some(),
@@ -61,6 +96,12 @@ impl<D: Disk> Execution<'_, D> {
             }
             Condition::OtherVersion(all) => {
                 !all.contains(&self.content_version()?.ok_or(Stop::TooLarge)?)
+            }
+            Condition::Seen(context) => {
+                let seen = self.core.floor_of(self.key, context);
+                let seen = seen.map_err(|_| CommandError::BadContext)?;
+                self.data_type().is_none_or(|it| it == DataType::String)
+                    && self.entry(self.key).dots().all(|dot| seen.contains(dot))
             }
         })
     }

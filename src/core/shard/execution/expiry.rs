@@ -85,7 +85,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// The key's TTL records, if any member or increment may have expired.
-    fn ttl_records_if_due(&mut self) -> Result<Option<TtlRecords>, Stop> {
+    pub(super) fn ttl_records_if_due(&mut self) -> Result<Option<TtlRecords>, Stop> {
         let live = self.collection().filter(|it| it.is_live());
         let Some(earliest) = live.map(|it| it.earliest_deadline()) else { return Ok(None) };
         Ok(Some(self.ttl_records()?).filter(|it| it.may_have_expired(earliest, self.now_ms)))
@@ -219,7 +219,7 @@ impl<D: Disk> Execution<'_, D> {
     /// Keeps the renewal of an expired value as a TTL record, if a write that has missed it may
     /// still be on its way.
     fn record_ended_renewal(&mut self, expired: &[Dot]) -> Result<(), Stop> {
-        if expired.is_empty() {
+        if expired.is_empty() || self.key.is_serial() {
             return Ok(());
         }
         // The ended renewal of an earlier value may still be there, and says nothing about these.
@@ -312,7 +312,8 @@ impl<D: Disk> Execution<'_, D> {
         // A running record reaches late writes too.
         let is_superseded = has_members && records.iter().any(|(_, value)| is_running(value));
         // A long outage of one replica must not fill the others with the records of expired keys.
-        let makes_room = !has_members && self.core.is_short_of_room();
+        // A serial bucket has no late writes to wait for.
+        let makes_room = !has_members && (self.core.is_short_of_room() || self.key.is_serial());
         let is_unused = |(dot, value): &&(Dot, Value)| {
             let may_go = match is_running(value) {
                 // A value with `KEEPTTL` may arrive after the deletes of the members that it replaces.

@@ -15,7 +15,13 @@ impl<D: Disk> Execution<'_, D> {
         let members = self.member_count(data_type);
         let is_counter = data_type == DataType::String && members > 0;
         let expires_at = self.deadline()?.flatten();
-        Ok(Some(Description { data_type, members: members.max(1), is_counter, expires_at }))
+        Ok(Some(Description {
+            data_type,
+            members: members.max(1),
+            is_counter,
+            is_list: self.is_list(),
+            expires_at,
+        }))
     }
 
     /// The deadline that an expiry stands for, given the key's `current` one. A TTL starts after
@@ -24,19 +30,27 @@ impl<D: Disk> Execution<'_, D> {
         match expiry {
             Expiry::Kept => current,
             Expiry::Never => None,
-            Expiry::In(ms) => Some(self.core.now.wall_ms.saturating_add(ms)),
+            Expiry::In(ms) => Some(self.time_of_write().saturating_add(ms)),
             Expiry::At(at) => Some(at),
         }
     }
 
     fn has_passed(&self, deadline: Option<u64>) -> bool {
-        deadline.is_some_and(|at| at <= self.core.now.wall_ms)
+        deadline.is_some_and(|at| at <= self.time_of_write())
+    }
+
+    /// A request to a serial bucket has one time, also when a commit runs it again.
+    fn time_of_write(&self) -> u64 {
+        if self.key.is_serial() { self.now_ms } else { self.core.now.wall_ms }
     }
 
     /// Removes the members, increments and TTL record that the key had when the command began.
     fn delete_subkeys(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         if self.collection().is_none() {
             return Ok(());
+        }
+        if self.key.is_serial() && self.deletable_entries().is_some() {
+            return self.end_collection();
         }
         if progress.cursor.is_some() {
             self.shorten_step();
@@ -140,7 +154,8 @@ impl<D: Disk> Execution<'_, D> {
             return self.delete_all(progress);
         }
         self.step(0)?;
-        if self.scratch().is_some() {
+        // In a serial bucket, expiry waits for the turn.
+        if self.scratch().is_some() && !self.key.is_serial() {
             let old = self.deadline()?.flatten().filter(|old| deadline.is_none_or(|it| it > *old));
             self.extended = self.extended.into_iter().chain(old).min();
         }
@@ -211,9 +226,11 @@ impl<D: Disk> Execution<'_, D> {
             return self.delete_all(progress);
         }
         self.delete_subkeys(progress)?;
+        self.check_deleted()?;
         self.step(value.len())?;
         let context = self.context_of(self.key, &self.entry(self.key));
-        match progress.kept.filter(|_| self.request.operation.is_none()) {
+        // No write to a serial bucket can have missed a change of the TTL.
+        match progress.kept.filter(|_| self.request.operation.is_none() && !self.key.is_serial()) {
             Some(kept) => {
                 let meta = self.meta(deadline, context);
                 let meta = Meta { operation: kept.operation(self.next_dot(), meta.stamp), ..meta };

@@ -4,7 +4,8 @@
 //! see it. Values are read synchronously, from the page cache (`cold_values`). Work that would hold up other keys for long stops after a
 //! bounded number of steps, and goes on from its [`Progress`] when it is called again.
 //!
-//! The commands of a serial request run on a scratch copy instead (`scratch`), and all at once.
+//! The commands of a serial request run on a scratch copy instead (`scratch`), and all at once. In a serial
+//! bucket they may go from one key to another (`several_keys`).
 //!
 //! Invariant: a command that fails has written nothing. Not here: bringing the copy up to date
 //! before, and replicating the batch afterwards (`commands`).
@@ -15,12 +16,16 @@ mod counters;
 mod exclusive;
 mod expiry;
 mod history;
+mod intents;
 mod keys;
 mod lease;
+mod list;
 mod members;
 mod sample;
 mod scratch;
 mod script;
+mod serial_expiry;
+mod several_keys;
 mod snapshot;
 mod sorted;
 mod state;
@@ -60,6 +65,10 @@ pub(super) enum Stop {
     TooLarge,
     /// A script of a serial request was abandoned.
     Script(ScriptFailure),
+    /// The command adds to the key [`Draft::undeleted`], whose old members must be deleted first.
+    Undeleted,
+    /// A transaction across slots has locked the key's slot. Nothing has run.
+    Locked,
 }
 
 impl From<CommandError> for Stop {
@@ -99,6 +108,8 @@ pub(super) struct Draft {
     scratch: Option<Box<scratch::Scratch>>,
     /// The fencing number of a decision, until a lease has been given it.
     pub(super) fence: Option<u64>,
+    /// The key that [`Stop::Undeleted`] is about.
+    pub(super) undeleted: Option<Key>,
 }
 
 impl Draft {
@@ -134,6 +145,8 @@ pub(super) struct Execution<'a, D: Disk> {
     core: &'a mut Core<D>,
     key: &'a Key,
     token: Token,
+    /// The token under which the request waits for the disk. It is that of its group.
+    gate_token: Token,
     request: &'a Commands,
     /// The time by which expiry is judged, in milliseconds since 1970.
     now_ms: u64,
@@ -179,6 +192,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             core,
             key,
             token,
+            gate_token: token,
             request,
             now_ms,
             draft,
@@ -192,6 +206,11 @@ impl<'a, D: Disk> Execution<'a, D> {
             extended: None,
             script_budget: ScriptBudget::FULL,
         }
+    }
+
+    /// Lets the request wait for the disk under the token of another key.
+    pub(super) fn waiting_at(self, gate_token: Token) -> Self {
+        Execution { gate_token, ..self }
     }
 
     /// How many steps were taken.
@@ -319,7 +338,8 @@ impl<'a, D: Disk> Execution<'a, D> {
                 self.increment(data_type, member, by, conditions)
             }
             Command::Put { data_type, ref members, conditions, beside } => {
-                if progress.done == 0 && !beside {
+                // In a serial bucket, two types would make a list.
+                if progress.done == 0 && (!beside || self.key.is_serial()) {
                     self.check_type(data_type)?;
                 }
                 self.put(data_type, members, conditions, progress)
@@ -353,7 +373,20 @@ impl<'a, D: Disk> Execution<'a, D> {
                 self.put_if_absent(field, value, progress)
             }
             Command::Pop { data_type, count, reverse } => self.pop(data_type, count, reverse),
-            Command::Script(ref script) => self.script(script),
+            Command::Script(ref script) => self.script(script, None),
+            Command::Eval { ref script, ref keys } => self.script(script, Some(keys)),
+            // The caller changes the key, and takes the steps of a commit.
+            Command::UseKey(_) | Command::Commit(_) => Ok(CommandResult::Count(0)),
+            Command::Check { ref condition } => Ok(match self.is_met(condition)? {
+                true => CommandResult::Count(1),
+                false => CommandResult::Unmet(None),
+            }),
+            Command::Rename { ref to, replaces } => self.rename(to, replaces),
+            Command::SetAllIfAbsent { ref pairs } => self.set_all_if_absent(pairs),
+            Command::List(ref command) => self.list(command),
+            Command::PopFirst { ref sources, end, count, skips_others } => {
+                self.pop_first(sources, (end, count), skips_others)
+            }
             Command::Read { bytes } => Ok(CommandResult::State(Box::new(self.key_state(bytes)?))),
             Command::Lease(ref command) => self.lease(command),
             Command::History(ref command) => self.history(command, &mut progress.history),

@@ -1,4 +1,4 @@
-//! A scratch copy of a key: changes that later commands see, and the store does not.
+//! A scratch copy of a key, or of a serial bucket: changes that later commands see, and the store does not.
 //!
 //! It holds only the entries that have changed, so it costs the same for a key of any size.
 //!
@@ -26,7 +26,7 @@ pub(super) struct Scratch {
     /// The new values. A pointer's offset is the index here.
     values: Vec<Value>,
     deadlines: BTreeMap<Dot, Option<u64>>,
-    changes: SummaryChanges,
+    changes: BTreeMap<Key, SummaryChanges>,
 }
 
 /// How the summary of the key's subkeys differs from that of the store.
@@ -108,7 +108,7 @@ impl Scratch {
             entries: BTreeMap::new(),
             values: Vec::new(),
             deadlines: BTreeMap::new(),
-            changes: SummaryChanges::default(),
+            changes: BTreeMap::new(),
         }
     }
 
@@ -130,13 +130,20 @@ impl<D: Disk> Execution<'_, D> {
     /// The summary of the key's subkeys, if it has any.
     pub(super) fn collection(&self) -> Option<Summary<'_>> {
         let stored = self.core.store.loaded_collection(self.token, self.key);
-        let summary = Summary { stored, changes: self.scratch().map(|it| &it.changes) };
+        let summary =
+            Summary { stored, changes: self.scratch().and_then(|it| it.changes.get(self.key)) };
         (summary.entries() > 0).then_some(summary)
     }
 
     pub(super) fn entry(&self, key: &Key) -> Entry<ValuePointer> {
         let changed = self.scratch().and_then(|it| it.entries.get(key)).cloned();
-        changed.or_else(|| self.core.store.entry_at(self.token, key)).unwrap_or_default()
+        changed.or_else(|| self.stored_entry(key)).unwrap_or_default()
+    }
+
+    fn stored_entry(&self, key: &Key) -> Option<Entry<ValuePointer>> {
+        let token =
+            if Subkey::is_marks(key) { self.token.slot().first_token() } else { self.token };
+        self.core.store.entry_at(token, key)
     }
 
     /// The key's subkeys with their entries, in order, from a subkey or a position on.
@@ -147,7 +154,8 @@ impl<D: Disk> Execution<'_, D> {
         let mut stored = self.core.store.subkeys(self.token, from).peekable();
         // The plain key sorts before all subkeys.
         let changed = self.scratch().map(|it| it.entries.range(from.clone()..));
-        let mut changed = changed.into_iter().flatten().peekable();
+        let is_own = |(key, _): &(&Key, _)| key.parts() == self.key.parts();
+        let mut changed = changed.into_iter().flatten().take_while(is_own).peekable();
         std::iter::from_fn(move || {
             loop {
                 let Some(&(next, entry)) = changed.peek() else { return stored.next() };
@@ -198,7 +206,8 @@ impl<D: Disk> Execution<'_, D> {
     pub(in crate::shard) fn replay(&mut self, deltas: Vec<(Key, Delta<Value>)>) {
         for (key, delta) in deltas {
             delta.dots().for_each(|_| _ = self.mint_one());
-            self.apply_one(key, delta);
+            let owner = if Subkey::is_marks(&key) { self.key.clone() } else { key.owner() };
+            self.with_key(&owner, |it| it.apply_one(key, delta));
         }
     }
 
@@ -209,13 +218,14 @@ impl<D: Disk> Execution<'_, D> {
             return delta.dots().for_each(|dot| scratch.clock.insert(dot));
         }
         let before = self.entry(key);
-        let subkey = Subkey::of(key);
+        let subkey = Subkey::of(key).filter(|it| it.section != Section::Marks);
         let was_live = subkey.is_some_and(|it| self.has_live_cell(&it));
         let deadlines = |it: &Self, entry: &Entry<ValuePointer>| {
             let live = entry.dots().filter(|dot| subkey.is_some_and(|it| it.is_live(*dot)));
             Vec::from_iter(live.map(|dot| it.expires(key, dot)))
         };
         let live_before = deadlines(self, &before);
+        let is_stored = self.stored_entry(key).is_some();
 
         let scratch = self.draft.scratch.as_mut().expect("the commands run on a scratch copy");
         let delta = delta.map(|dot, value| {
@@ -227,7 +237,7 @@ impl<D: Disk> Execution<'_, D> {
         let mut entry = before.clone();
         entry.apply(&mut scratch.clock, delta);
         // An empty entry only hides a stored one. Others would slow down every later pass.
-        if entry.is_empty() && self.core.store.entry_at(self.token, key).is_none() {
+        if entry.is_empty() && !is_stored {
             scratch.entries.remove(key);
         } else {
             scratch.entries.insert(key.clone(), entry.clone());
@@ -236,7 +246,8 @@ impl<D: Disk> Execution<'_, D> {
         let Some(subkey) = subkey else { return };
         self.core.orders.note_change(key);
         let (is_live, live) = (self.has_live_cell(&subkey), deadlines(self, &entry));
-        let changes = &mut self.draft.scratch.as_mut().expect("it was there above").changes;
+        let scratch = self.draft.scratch.as_mut().expect("it was there above");
+        let changes = scratch.changes.entry(self.key.clone()).or_default();
         changes.entries += i64::from(before.is_empty()) - i64::from(entry.is_empty());
         changes.values += live.len() as i64 - live_before.len() as i64;
         match subkey.section {

@@ -1,11 +1,17 @@
-//! Runs a script, which calls further commands on the same key.
+//! Runs a script, which calls further commands on the same key, or on any key of its serial bucket.
 //!
 //! Invariant: a script never pauses. It runs only in a serial request, whose writes are dropped
 //! when it is abandoned.
 
-use super::{Draft, Execution, Progress, Stop};
+use bytes::Bytes;
+
+use super::{Draft, Execution, Stop};
+use crate::key::Key;
 use crate::storage::Disk;
-use crate::wire::{Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure};
+use crate::wire::{
+    Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure, ScriptReply,
+    ScriptRun,
+};
 
 /// How many steps of a script take about as long as visiting a member.
 const STEPS_PER_MEMBER: u64 = 200;
@@ -16,7 +22,11 @@ const STEPS_PER_REPLAY: u64 = 50;
 const SHORT_SCRIPT_BYTES: usize = 4 << 10;
 
 impl<D: Disk> Execution<'_, D> {
-    pub(super) fn script(&mut self, script: &Script) -> Result<CommandResult, Stop> {
+    pub(super) fn script(
+        &mut self,
+        script: &Script,
+        keys: Option<&[Bytes]>,
+    ) -> Result<CommandResult, Stop> {
         let engine = self.core.scripts.clone().ok_or(Stop::Script(ScriptFailure::NoEngine))?;
         if script.source.len() > SCRIPT_BYTES_MAX {
             return Err(Stop::Script(ScriptFailure::Source));
@@ -30,8 +40,9 @@ impl<D: Disk> Execution<'_, D> {
         let (mut budget, mut stop) = (ScriptBudget { time, ..self.script_budget }, None);
         let deltas_before = self.draft.deltas.len();
         let extended_before = self.extended;
-        let reply = engine.run(script, key, now.wall_ms, &mut budget, &mut |command| {
-            self.called_by(script, command).map_err(|why| {
+        let run = ScriptRun { script, key, keys, now_ms: now.wall_ms };
+        let reply = engine.run(run, &mut budget, &mut |key, command| {
+            self.called_by(script, key, command).map_err(|why| {
                 stop = Some(why);
                 ScriptFailure::Commands
             })
@@ -46,7 +57,11 @@ impl<D: Disk> Execution<'_, D> {
         // They count as taken, so that fewer further requests run before other keys get a turn.
         self.steps_given += ((self.script_budget.steps - budget.steps) / STEPS_PER_MEMBER) as usize;
         self.script_budget = ScriptBudget { time: left - took, ..budget };
-        reply.map(|it| CommandResult::Script(it.encoded)).map_err(|failure| match (failure, stop) {
+        let result = |ScriptReply { encoded, messages, .. }| match messages.is_empty() {
+            true => CommandResult::Script(encoded),
+            false => CommandResult::Published { reply: encoded, messages },
+        };
+        reply.map(result).map_err(|failure| match (failure, stop) {
             (_, Some(stop)) => stop,
             (ScriptFailure::Time, _) if time < left => Stop::Script(ScriptFailure::Busy),
             _ => Stop::Script(failure),
@@ -54,7 +69,7 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Builds the scratch copy again from its first `count` deltas.
-    fn keep_only_deltas(&mut self, count: usize) {
+    pub(super) fn keep_only_deltas(&mut self, count: usize) {
         let clock = self.core.store.clock(self.token.slot()).clone();
         let empty =
             Draft { fence: self.draft.fence, ..Draft::on_scratch(self.next_dot().actor, clock) };
@@ -65,15 +80,20 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// The complete result of a command that a script calls.
-    fn called_by(&mut self, script: &Script, command: &Command) -> Result<CommandResult, Stop> {
+    fn called_by(
+        &mut self,
+        script: &Script,
+        key: &Key,
+        command: &Command,
+    ) -> Result<CommandResult, Stop> {
         assert!(
-            !(script.is_read_only && command.writes() || matches!(command, Command::Script(_))),
+            !(script.is_read_only && command.writes()
+                || matches!(command, Command::Script(_) | Command::Eval { .. })),
             "the engine refuses scripts in scripts, and writes in read-only ones"
         );
-        match self.run_one(command, &mut Progress::default()) {
-            Ok(result) if command.rest(&result).is_some() => Err(Stop::TooLarge),
-            Err(Stop::Error(error)) => Ok(CommandResult::Error(error)),
-            other => other,
+        match self.run_for(key, command)? {
+            result if command.rest(&result).is_some() => Err(Stop::TooLarge),
+            result => Ok(result),
         }
     }
 }

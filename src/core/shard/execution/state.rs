@@ -36,7 +36,7 @@ impl<D: Disk> Execution<'_, D> {
         } else if values.len() > 1 && bytes as u64 > self.core.config.frame_values_max {
             return Err(Stop::TooLarge);
         }
-        Ok(KeyState { data_type, version, values, context })
+        Ok(KeyState { data_type, is_list: self.is_list(), version, values, context })
     }
 
     /// The plain values, as a plain read shows them.

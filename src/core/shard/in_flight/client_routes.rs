@@ -21,7 +21,9 @@ pub(in crate::shard) struct ClientKey {
 
 impl ClientKey {
     pub(in crate::shard) fn of(origin: Origin, token: Token) -> Self {
-        ClientKey { driver: origin.driver, connection: origin.connection, token }
+        // The steps of transactions have no order, and one may wait for another.
+        let connection = if origin.is_step() { !origin.request } else { origin.connection };
+        ClientKey { driver: origin.driver, connection, token }
     }
 }
 

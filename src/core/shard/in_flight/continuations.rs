@@ -134,6 +134,8 @@ pub(in crate::shard) enum Ready {
     NextInQueue(Slot),
     /// The local replica has changed a watched key with this token.
     KeyChanged(Token),
+    /// The local replica has changed a key with this token that blocked pops wait for.
+    SourceChanged(Token),
     /// The read of the watched key with this ID has ended.
     WatchRead(u64, Box<Response>),
     /// The journal has grown, or has news about a gap, while readers wait for it.

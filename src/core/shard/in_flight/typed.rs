@@ -9,6 +9,7 @@ use super::reply_to::ReplyTo;
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::ring::MemberNumber;
+use crate::rules::{Rule, holds};
 use crate::wire::{
     Action, Command, Commands, Expiry, Level, Operation, Options, Put, Read, Renew, Request, Write,
 };
@@ -138,6 +139,17 @@ impl TypedRequest {
             Commands::new(commands, renew.read, ""),
             deadline,
         )
+    }
+
+    /// Whether the request takes part in the turns of its slot. In a serial bucket all do, except
+    /// those that only read or prune versions.
+    pub(in crate::shard) fn is_serial(&self) -> bool {
+        let is_exempt = match self.form {
+            ReplyForm::Sweep(_) => !holds(Rule::ExpiryInTurn),
+            _ => false,
+        };
+        let is_about_versions = self.commands.history().is_some_and(|it| !it.adds());
+        self.commands.is_serial || self.key.is_serial() && !is_about_versions && !is_exempt
     }
 
     /// The request as its client has sent it, apart from the timeout. A sweep has no client.

@@ -66,6 +66,11 @@ impl<T> Waiting<T> {
         self.waiters.contains_key(&id)
     }
 
+    /// The request with this ID, unless it has been taken.
+    pub(in crate::shard) fn get(&self, id: u64) -> Option<&T> {
+        self.waiters.get(&id)?.request.as_ref()
+    }
+
     /// Takes a request out to work on it. Its ID and timer stay registered, and the caller must
     /// follow with [`Waiting::restore`] or [`Waiting::remove`].
     pub(in crate::shard) fn take(&mut self, id: u64) -> Option<T> {

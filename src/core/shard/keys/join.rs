@@ -15,7 +15,7 @@ use crate::ring::{MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::config::ShardConfig;
 use crate::shard::replica_sets::votes::is_reader;
-use crate::types::{DataType, Section, Subkey};
+use crate::types::{DataType, Section, Subkey, list};
 use crate::wire::{KeyInfo, KeyPage, KeyTypes, Level, ListedSlot, TypedKey, TypedKeyPage};
 
 impl PageDraft {
@@ -176,9 +176,17 @@ fn add_type(key: &Key, data_type: DataType, lines: &mut Vec<TypedKey>) {
     match lines.last_mut().filter(is_same) {
         // A counter includes the plain value.
         Some(last) if data_type == DataType::String => last.types = types,
+        Some(last) if key.is_serial() && is_list(last.types, data_type) => {
+            last.types = KeyTypes::LIST
+        }
         Some(last) => last.types = last.types | types,
         None => lines.push(line(key, 1, types)),
     }
+}
+
+/// Whether a key of a serial bucket that has these types, and this one too, is a list.
+fn is_list(before: KeyTypes, data_type: DataType) -> bool {
+    before == KeyTypes::of(list::ELEMENTS) && data_type == list::HEAD
 }
 
 /// Whether a counter or a collection exists. A copy that lists it is overruled by one that does

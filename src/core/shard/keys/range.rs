@@ -6,6 +6,7 @@
 //! sample tells how long a range should be.
 
 use super::PageRequest;
+use crate::key::SERIAL_PREFIX;
 use crate::ring::{MemberNumber, Ring, SLOTS, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::storage::Disk;
@@ -18,6 +19,10 @@ const SLOT_TOKENS: u128 = 1 << 50;
 
 /// The last token of a range that has about as many wanted keys as the page may have.
 pub(super) fn last_token<D: Disk>(core: &Core<D>, view: &View, asked: &PageRequest) -> Token {
+    // All keys of a serial bucket are in one slot, so only the replicas can tell where a page ends.
+    if asked.wanted.bucket.as_ref().is_some_and(|it| it.starts_with(SERIAL_PREFIX)) {
+        return Token(u64::MAX);
+    }
     let slots = own_slots(&view.ring, view.me) / u128::from(core.config.shards);
     let keys = match &asked.wanted.bucket {
         Some(it) => core.store.slots_of_bucket(it, Slot::FIRST).map(|(_, it)| u128::from(it)).sum(),

@@ -59,8 +59,10 @@ impl<D: Disk> Core<D> {
         value: (Dot, ValueRef<'_>),
         replaces: impl FnOnce(Dot) -> bool,
     ) -> bool {
-        let is_staged = self.store.try_stage_subkey(at, value, replaces);
+        let is_staged =
+            !Subkey::is_of_transactions(&at.1) && self.store.try_stage_subkey(at, value, replaces);
         if is_staged {
+            self.recent_writes.note(at.0.slot(), &at.1, &[value.0]);
             self.observe_value(&at.1, value.1.stamp());
             self.orders.note_stored_change(&at.1, &self.store);
             self.staged();

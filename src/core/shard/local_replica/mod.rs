@@ -151,10 +151,13 @@ impl<D: Disk> Core<D> {
         }
         // Contexts get the turns of serial operations from the clock. Only the marks need them, and
         // turns that a majority has lost would keep the entry of a deleted key alive.
-        if !is_marks {
+        let is_of_transactions = Subkey::is_of_transactions(key);
+        if !is_marks || is_of_transactions {
             entry.forget_actor(Actor::TURNS);
         }
-        if is_marks {
+        if is_of_transactions {
+            self.in_transactions.insert(slot);
+        } else if is_marks {
             match after {
                 0 => self.marked.remove(&slot),
                 _ => self.marked.insert(slot, self.now.elapsed),
@@ -167,6 +170,7 @@ impl<D: Disk> Core<D> {
             );
         }
         self.entry_counts.changed(slot, key, before, &entry);
+        self.recent_writes.note(slot, key, dots);
         // A deleted key leaves no entry. The delete log lets anti-entropy tell a replica which key
         // a missing dot deleted.
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };

@@ -4,21 +4,39 @@
 //! Invariant: a turn enters the clock after all of its deltas. Not here: how a turn is decided
 //! (`commands::paxos`).
 
+use bytes::Bytes;
 use rand::RngExt;
 
 use crate::causality::{Actor, Delta, Dot, DotSet, Value};
 use crate::key::Key;
 use crate::ring::steps::{Report, Stage};
-use crate::ring::{Epoch, Feature, Scope, Slot};
+use crate::ring::{Epoch, Feature, Scope, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::recovery::NewEpoch;
 use crate::shard::event::Effect;
-use crate::storage::Disk;
+use crate::storage::{Disk, ValuePointer};
 use crate::types::Subkey;
 use crate::wire::{Mark, WriteBatch};
 
 impl<D: Disk> Core<D> {
+    /// Reads a value in the section of a slot's marks. It is `None` if no replica can read it, and an
+    /// error while it is being repaired.
+    pub(in crate::shard) fn read_mark(
+        &mut self,
+        key: &Key,
+        (dot, pointer): (Dot, ValuePointer),
+    ) -> Result<Option<Bytes>, Dot> {
+        match self.store.read_now(pointer) {
+            Ok(value) => Ok(Some(value.bytes)),
+            Err(_) if self.unreadable.get(key).is_some_and(|lost| lost.contains(&dot)) => Ok(None),
+            Err(_) => {
+                self.report_corrupt(Token::of(key).slot(), key);
+                Err(dot)
+            }
+        }
+    }
+
     /// Applies the deltas of a serial batch. `turn` is the turn that they decide, or 0.
     pub(in crate::shard) fn commit(
         &mut self,

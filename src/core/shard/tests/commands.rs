@@ -11,7 +11,7 @@ use crate::wire::{
     Increment, LeaseCommand, PastMember, ShownValue,
 };
 
-/// Parses `get`, `getex MS`, `setnx V`, `setxx V`, `keepttl V`, `incr N`, `del`, `expire MS`,
+/// Parses `use KEY`, `get`, `getex MS`, `set V`, `setnx V`, `setxx V`, `keepttl V`, `incr N`, `del`, `expire MS`,
 /// `persist`, `ttl`, `sadd M …`, `srem M`, `smembers`, `scard`, `acquire HOLDER`, `past @TIME`,
 /// `revert @TIME @UNTIL`, `ancestry`, `purge` or `sweep`.
 pub(super) fn parse(text: &str, times: &BTreeMap<String, u64>) -> Result<Command, Box<dyn Error>> {
@@ -26,6 +26,8 @@ pub(super) fn parse(text: &str, times: &BTreeMap<String, u64>) -> Result<Command
             let condition = if name == "setnx" { Condition::Absent } else { Condition::Present };
             Command::SetIf { condition, value: member, expiry: Expiry::Never, get: false }
         }
+        "use" => Command::UseKey(member),
+        "set" => Command::Set { value: member, expiry: Expiry::Never, get: false },
         "keepttl" => Command::Set { value: member, expiry: Expiry::Kept, get: false },
         "persist" => Command::Expire { expiry: Expiry::Never, conditions: Conditions::default() },
         "incr" => {

@@ -211,6 +211,8 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::CloseValues, "a_value_that_has_gone_without_a_marker_gets_one"),
     (Rule::RevertSpares, "a_revert_spares_a_later_write"),
     (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
+    (Rule::ExpiryInTurn, "a_key_of_a_serial_bucket_expires_only_in_a_turn"),
+    (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
 ];
 
 /// The scripts share two threads, because in unoptimised code one would take longer than all other

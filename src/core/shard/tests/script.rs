@@ -17,6 +17,7 @@
 //!                                  with `begin`, no time passes
 //!                                  with `plain`, they stand for a plain read and write
 //!                                  all of these take [local] [available]
+//!                                  a key such as "tagged:b/k" is in that bucket
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
 //! hold n1 n2 · hold kind=Page      holds messages back
@@ -56,7 +57,7 @@
 //!
 //! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1
 //! mark NAME                        notes the time, which commands name as @NAME, and lets 10 ms pass
-//! versions k · diverted n1 · explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
+//! intents k · versions k · diverted n1 · explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
 //! ```
 
 use std::collections::BTreeMap;
@@ -70,7 +71,7 @@ use super::cluster::{Cluster, Plan, keep_history};
 use super::steps::member;
 use super::{commands, trace};
 use crate::causality::Actor;
-use crate::key::Key;
+use crate::key::{Key, is_serial_bucket};
 use crate::ring::{Epoch, Token};
 use crate::storage::{DiskCall, Options, Store};
 use crate::types::{Subkey, VersionName};
@@ -116,7 +117,10 @@ impl Args {
     }
 
     fn key(&self, at: usize) -> Result<Key, Box<dyn Error>> {
-        Ok(Key::new("default", self.plain.get(at).ok_or("a key is missing")?.as_bytes())?)
+        let name = self.plain.get(at).ok_or("a key is missing")?;
+        let in_serial = name.split_once('/').filter(|(bucket, _)| is_serial_bucket(bucket));
+        let (bucket, key) = in_serial.unwrap_or(("default", name));
+        Ok(Key::new(bucket, key.as_bytes())?)
     }
 
     fn has(&self, word: &str) -> bool {
@@ -333,6 +337,17 @@ impl ScriptRunner {
             writeln!(out, "n{node} holds [{dots}] clock={clock}{residual}{log}{mark}")?;
         }
         Ok(out)
+    }
+
+    /// Shows how many intents and commit records the first replica of a key's slot has.
+    fn intents(&mut self, key: &Key) -> String {
+        let slot = Token::of(key).slot();
+        let cluster = self.cluster();
+        let node = cluster.ring.replica_set(slot)[0].0;
+        let store = cluster.shard(node, slot).store();
+        let count = |key: Key| store.entry(slot, &key).map_or(0, |it| it.values().len());
+        let intents = count(Subkey::intent_of(slot));
+        format!("{key}: intents={intents} records={}\n", count(Subkey::commit_records_of(slot)))
     }
 
     /// Shows the versions that each node has of a key.
@@ -556,6 +571,7 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "ring" => self.cluster().step_ring(&args.plain, &args.late()?)?,
             "show" => shown = self.show(&args.key(0)?)?,
+            "intents" => shown = self.intents(&args.key(0)?),
             "versions" => shown = self.versions(&args.key(0)?)?,
             "mark" => {
                 let now_ms = self.cluster().now(1).wall_ms;

@@ -285,6 +285,7 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
             let Report { first, since, stage, by: _ } = report;
             format!("n{node} => node {stage:?} partition {first} since epoch {since}")
         }
+        Effect::Step(_, frame) => format!("n{node} => node step in slot {}", frame.slot),
         Effect::Retired(old, new) => format!("n{node} => node gives up {old} for {new}"),
         Effect::Seen(actors) => format!("n{node} => node sees {}", list(actors.iter())),
         Effect::Refused(verdicts) => format!("n{node} => node {verdicts:?}"),

@@ -11,20 +11,54 @@ use crate::causality::{Dot, Entry, Value, as_shown, later};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{Disk, Store, StoreError, ValuePointer};
-use crate::types::{Cell, Content, DataType, Run, Section, Subkey, TtlRecord, TtlRecords};
+use crate::types::{Cell, Content, DataType, Run, Section, Subkey, TtlRecord, TtlRecords, list};
 
 /// All that a key holds of one type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TypedValue {
     /// The type. [`DataType::String`] stands for a counter.
     pub data_type: DataType,
-    /// The members. A counter has one, with an empty name.
+    /// Whether this is a list, which has the type of a hash.
+    pub is_list: bool,
+    /// The members. A counter has one, with an empty name. The elements of a list are in their order,
+    /// and named by their indexes.
     pub members: Vec<(Bytes, Content)>,
     /// When the last of them expires, in milliseconds since 1970.
     pub expires_at: Option<u64>,
 }
 
 impl TypedValue {
+    /// A counter, or a collection that is no list.
+    pub fn new(
+        data_type: DataType,
+        members: Vec<(Bytes, Content)>,
+        expires_at: Option<u64>,
+    ) -> Self {
+        TypedValue { data_type, is_list: false, members, expires_at }
+    }
+
+    /// The elements of a list, from the one with the index `first` on.
+    pub fn list(
+        first: u64,
+        elements: impl IntoIterator<Item = Bytes>,
+        expires_at: Option<u64>,
+    ) -> Self {
+        let named = (first..)
+            .zip(elements)
+            .map(|(index, it)| (index.to_string().into(), Content::Bytes(it)));
+        TypedValue { is_list: true, ..TypedValue::new(list::ELEMENTS, named.collect(), expires_at) }
+    }
+
+    /// What a key with these stored types holds: a list if they are its parts, and otherwise themselves.
+    pub fn assembled(key: &Key, mut stored: Vec<TypedValue>) -> Vec<TypedValue> {
+        let types = stored.iter().map(|it| it.data_type);
+        if !key.is_serial() || !types.eq([list::ELEMENTS, list::HEAD]) {
+            return stored;
+        }
+        let TypedValue { members, expires_at, .. } = stored.swap_remove(0);
+        vec![TypedValue::list(0, list::elements(members), expires_at)]
+    }
+
     /// Whether this is a counter. Its sum includes the plain value of its key.
     pub fn is_counter(&self) -> bool {
         self.data_type == DataType::String
@@ -44,7 +78,10 @@ pub fn typed_values<D: Disk>(
         let values = StoredKey::read(store, token, &key).map(|stored| {
             let values = stored.values_at(store, now_ms);
             let has_expired = values.is_empty() && stored.plain.is_empty();
-            if has_expired { stored.values_at(store, 0) } else { values }
+            TypedValue::assembled(
+                &key,
+                if has_expired { stored.values_at(store, 0) } else { values },
+            )
         });
         (key, values)
     };
@@ -107,7 +144,7 @@ impl StoredKey {
                     last.members.push(member);
                     last.expires_at = later(last.expires_at, expires_at);
                 }
-                None => values.push(TypedValue { data_type, members: vec![member], expires_at }),
+                None => values.push(TypedValue::new(data_type, vec![member], expires_at)),
             }
         }
         values

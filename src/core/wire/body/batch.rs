@@ -6,7 +6,7 @@ use super::parts::WriteParts;
 use super::{Body, BodyReader};
 use crate::causality::{Actor, Delta, Dot, Value};
 use crate::fields::{Malformed, WriteFields};
-use crate::key::{Key, without_history_mark};
+use crate::key::{Key, is_tagged_bucket, without_history_mark};
 use crate::ring::{MemberNumber, Token};
 use crate::types::Subkey;
 use crate::wire::{Ballot, FLAG_LOCAL, FLAG_OVERWRITES, Mark, WriteBatch};
@@ -44,7 +44,8 @@ fn put_deltas(out: &mut Vec<u8>, deltas: &[(Key, Delta<Value>)]) {
     }
 }
 
-/// Reads deltas, each of which must belong to `key` or its history, or be for the entry `also`.
+/// Reads deltas, each of which must belong to `key`, to another key of its serial bucket, or to their
+/// history, or be for the entry `also`.
 fn take_deltas(
     fields: &mut BodyReader<'_>,
     key: &Key,
@@ -57,7 +58,15 @@ fn take_deltas(
         let stored = fields.key()?;
         let delta = fields.delta()?;
         let (bucket, name) = stored.parts();
-        if (without_history_mark(bucket), name) != key.parts() && Some(&stored) != also.as_ref() {
+        let belongs =
+            without_history_mark(bucket) == key.parts().0 && (name == key.key() || key.is_serial());
+        // A turn serves all tagged buckets of its slot.
+        let is_of_slot = || {
+            (is_tagged_bucket(without_history_mark(bucket)) || Subkey::is_of_transactions(&stored))
+                && Token::of(&stored).slot() == Token::of(key).slot()
+        };
+        let belongs = if key.is_tagged() { is_of_slot() } else { belongs };
+        if !belongs && Some(&stored) != also.as_ref() {
             return Err(Malformed("a delta of another key"));
         }
         if let Some((_, version)) = deltas.last_mut().filter(|_| is_shared) {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Command, CommandResult};
+use super::{Command, CommandResult, ListCommand};
 use crate::types::Range;
 
 /// The least number of members that a continued lookup asks for.
@@ -61,6 +61,10 @@ impl Command {
                 let after = Some((content.score()?, name.clone()));
                 Some(Command::Range { range, reverse: *reverse, after, skip: 0, limit })
             }
+            (
+                &Command::List(ListCommand::Range { start, stop, .. }),
+                CommandResult::Members { next, .. },
+            ) => Some(Command::List(ListCommand::Range { start, stop, from: Some((*next)?) })),
             _ => None,
         }
     }

@@ -93,6 +93,18 @@ pub enum FailureReason {
     },
     /// No majority has agreed on a serial operation before its deadline.
     SerialNotDecided,
+    /// The request has a list or several keys, and its bucket is not serial.
+    NeedsSerialBucket,
+    /// The request has keys in several slots of a tagged bucket, and commands that need a single one.
+    CrossSlot,
+    /// The request has keys in more slots of a tagged bucket than a transaction may have.
+    TooManySlots,
+    /// A transaction across slots has held the lock of the key's slot until the request's deadline.
+    SlotLocked,
+    /// A write to a serial bucket has not seen all that its key has, and so would become a sibling.
+    NotSeen,
+    /// A plain read has found a list.
+    IsList,
     /// A plain read has found a collection.
     #[non_exhaustive]
     WrongType {
@@ -372,6 +384,10 @@ impl FailureReason {
             | Self::SerialTooLarge { .. }
             | Self::ScriptAbandoned { .. }
             | Self::WrongType { .. }
+            | Self::IsList
+            | Self::NeedsSerialBucket
+            | Self::CrossSlot
+            | Self::TooManySlots
             | Self::LevelTooHigh { .. }
             | Self::StrictLocalWrite
             | Self::OperationIdReused
@@ -382,7 +398,7 @@ impl FailureReason {
             | Self::WrongShard
             | Self::NotForShards => FailureCode::Refused,
             Self::ForeignContext | Self::UnknownContextFormat { .. } => FailureCode::BadContext,
-            Self::TooManySiblings { .. } => FailureCode::TooManySiblings,
+            Self::TooManySiblings { .. } | Self::NotSeen => FailureCode::TooManySiblings,
             Self::TooFewReplicasForRead { .. }
             | Self::TooFewReplicasForWrite { .. }
             | Self::TooFewReplicasInZone { .. }
@@ -393,6 +409,7 @@ impl FailureReason {
             | Self::ExpiryInDoubt
             | Self::NoMajority { .. }
             | Self::SerialNotDecided
+            | Self::SlotLocked
             | Self::NoHintsWhileLeaving => FailureCode::LevelNotMet,
             Self::FloorNotReached
             | Self::FloorNotOnAllReplicas

@@ -115,7 +115,7 @@ impl FailureReason {
                     limit_bytes >> 20
                 ),
                 NOT_DONE,
-                "use a smaller key for the condition, or write without one",
+                "use fewer or smaller keys at once, or in an ordinary bucket write without a condition",
             ),
             Self::ScriptAbandoned { cause } => full(
                 cause.to_string(),
@@ -137,6 +137,39 @@ impl FailureReason {
                 "no majority of the replicas agreed on the serial operation in time",
                 NOT_DONE,
                 "try again",
+            ),
+            Self::NeedsSerialBucket => full(
+                "only a serial bucket has lists, and requests for several keys",
+                NOT_DONE,
+                "use a bucket whose name begins with serial:",
+            ),
+            Self::CrossSlot => full(
+                "the keys are in several slots, and a script, SPOP, or a command that moves data or waits needs them in one",
+                NOT_DONE,
+                "give the keys the same {tag}, or use a bucket whose name begins with serial:",
+            ),
+            Self::TooManySlots => full(
+                format!(
+                    "the keys are in more than {} slots",
+                    crate::wire::two_phase::TRANSACTION_SLOTS_MAX
+                ),
+                NOT_DONE,
+                "use fewer keys at once, or give them the same {tag}",
+            ),
+            Self::SlotLocked => full(
+                "a transaction across slots has locked the key's slot for too long",
+                NOT_DONE,
+                "try again; the lock stays while another slot of that transaction has no majority",
+            ),
+            Self::NotSeen => full(
+                "the key has a value that the write has not seen, and a serial bucket keeps no siblings",
+                NOT_WRITTEN,
+                "read the key again, or overwrite it without a context",
+            ),
+            Self::IsList => full(
+                "the key is a list, which has no single value",
+                NOT_DONE,
+                "read it with LRANGE, or export it",
             ),
             Self::WrongType { data_type } => full(
                 format!("the key is a {data_type}, which has no single value"),

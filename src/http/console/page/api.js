@@ -14,7 +14,7 @@ import { hex, percentEncoded } from './bytes.js';
  *   value?: string, value_base64?: string, score?: number | string, bytes: number, expires_at?: string}} Version
  * @typedef {{versions: Version[], next: string, readable_from: string | null}} VersionPage
  * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor}} Explanation
- * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string}} Item a member of a collection
+ * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string, index?: number}} Item a member of a collection
  * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
  * @typedef {{health: string, node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
@@ -156,7 +156,7 @@ export const renew = async (key, seen, ttl, level) => request(`v1/ttl/${pathOf(k
 
 /** @param {string} path */
 const get = async (path) => (await request(`v1/${path}`)).json();
-/** @type {(key: Key) => Promise<{type: 'value' | 'counter' | 'map' | 'set' | 'sorted', expires_at?: string}>} */
+/** @type {(key: Key) => Promise<{type: 'value' | 'counter' | 'map' | 'set' | 'sorted' | 'list', expires_at?: string}>} */
 export const typeOf = (key) => get(`type/${pathOf(key)}`);
 /** @type {(type: string, key: Key, query: Record<string, string>) => Promise<{members: Item[], next: string, count: number, short?: boolean}>} */
 export const page = (type, key, query) => get(`${type}/${pathOf(key)}?${new URLSearchParams(query)}`);

@@ -9,7 +9,9 @@ const PAGE_ROWS = 50;
 const SHOWN_MAX = 200;
 
 /** The title of each collection, and the column for what its members have beside their names. */
-const COLLECTIONS = { map: ['Map', 'Value'], set: ['Set'], sorted: ['Sorted set', 'Score'] };
+const COLLECTIONS = { map: ['Map', 'Value'], set: ['Set'], sorted: ['Sorted set', 'Score'], list: ['List', 'Element'] };
+/** What orders the members of each collection. */
+const ORDERS = { map: "the names' hashes", set: "the names' hashes", sorted: 'the scores', list: 'the list' };
 
 /** @type {(member: api.Item) => string} */
 const nameOf = ({ name, name_base64 }) => keyText(bytesOf(name, name_base64)) || '(empty name)';
@@ -69,6 +71,7 @@ async function collection(key, type) {
   };
   /** @param {api.Item} member */
   const row = (member) => {
+    if (type === 'list') return [String(member.index), html('bdi', {}, contentOf(member))];
     const why = button('Why?', () => attempt(() => explain(member), () => detail.querySelector('h2')));
     why.ariaLabel = `Why? ${nameOf(member)}`;
     return [html('bdi', {}, nameOf(member)), ...(column ? [html('bdi', {}, contentOf(member))] : []), why];
@@ -79,9 +82,9 @@ async function collection(key, type) {
   const show = async (cursors) => {
     const page = await api.page(type, key, { after: cursors.at(-1) ?? '', limit: String(PAGE_ROWS) });
     detail.replaceChildren();
-    section.replaceChildren(html('div', {}, html('h2', { tabindex: -1 }, `${title} with ${counted(page.count, 'member')}`), ifShort(page),
-      html('div', { class: 'members listed' }, table(['Name', ...(column ? [column] : []), 'Writes'], page.members.map(row))),
-      html('p', { class: 'row' }, html('span', { class: 'quiet' }, `${cursors.length || page.next ? `Page ${cursors.length + 1}, in` : 'In'} the order of ${type === 'sorted' ? 'the scores' : "the names' hashes"}`),
+    section.replaceChildren(html('div', {}, html('h2', { tabindex: -1 }, `${title} with ${counted(page.count, type === 'list' ? 'element' : 'member')}`), ifShort(page),
+      html('div', { class: 'members listed' }, table(type === 'list' ? ['Index', column] : ['Name', ...(column ? [column] : []), 'Writes'], page.members.map(row))),
+      html('p', { class: 'row' }, html('span', { class: 'quiet' }, `${cursors.length || page.next ? `Page ${cursors.length + 1}, in` : 'In'} the order of ${ORDERS[type]}`),
         cursors.length > 0 && turn('Previous', cursors.slice(0, -1)), page.next && turn('Next', [...cursors, page.next]))), detail);
   };
   await show([]);
@@ -93,5 +96,5 @@ export async function typed(key) {
   const { type, expires_at } = await api.typeOf(key);
   if (type === 'value') throw new Error('The key was replaced by a value just now. Reload the page to see it.');
   return html('div', {}, await (type === 'counter' ? counter(key) : collection(key, type)),
-    html('p', { class: 'quiet' }, `Concurrent writes to this key merge by themselves.${expires_at ? ` It expires ${moment(expires_at)}.` : ''}`));
+    html('p', { class: 'quiet' }, `${key.bucket.startsWith('serial:') ? 'The writes to this key take effect one after the other.' : 'Concurrent writes to this key merge by themselves.'}${expires_at ? ` It expires ${moment(expires_at)}.` : ''}`));
 }

@@ -58,7 +58,7 @@ const FORMS: &[(u32, &str)] = &[
     (1, "RD.BUCKET default?"),
     (2, "PUBLISH news|jobs $value"),
     (2, "PING|ECHO $value?"),
-    (1, "SELECT 0|0|0|0|1|255|256|-1|x"),
+    (1, "SELECT 0|0|0|0|1|255|768|-1|x"),
     (2, "GETRANGE|SUBSTR $key $rank $rank"),
     (4, "RENAME $key $key"),
     (1, "FLUSHDB ASYNC|SYNC|x|x|x|x|x|x|x|x"),
@@ -103,6 +103,55 @@ const FORMS: &[(u32, &str)] = &[
     (2, "ZRANGE names $place $place BYLEX REV? $limit|$limit|WITHSCORES?"),
     (3, "ZLEXCOUNT|ZLEXCOUNT|ZREMRANGEBYLEX names $place $place"),
 ];
+
+/// The further commands of a serial bucket. A blocked one waits for ten milliseconds.
+const SERIAL_FORMS: &[(u32, &str)] = &[
+    (14, "LPUSH|RPUSH|RPUSH|LPUSH|LPUSHX|RPUSHX $list $members"),
+    (4, "LPOP|RPOP $list 0|1|2|100|-1|x?"),
+    (2, "LLEN $list"),
+    (6, "LRANGE $list 0,-1|$rank,$rank"),
+    (2, "LINDEX $list $rank"),
+    (3, "LPOS $list $member RANK,$rank? COUNT,0|COUNT,2|COUNT,-1? MAXLEN,3|MAXLEN,0?"),
+    (2, "LSET $list $rank $member"),
+    (4, "LINSERT $list BEFORE|AFTER|AFTER|x $member $member"),
+    (3, "LREM $list $rank $member"),
+    (1, "LTRIM $list $rank $rank"),
+    (3, "LMOVE $list $list $end $end"),
+    (2, "RPOPLPUSH $list $list"),
+    (2, "BLPOP|BRPOP $list $list? $timeout"),
+    (1, "BLMOVE $list $list $end $end $timeout"),
+    (1, "BRPOPLPUSH $list $list $timeout"),
+    (2, "BZPOPMIN|BZPOPMAX $sorted $sorted? $timeout"),
+    (2, "LMPOP|BLMPOP,$timeout 1,$list|2,$list,$list|0 $end COUNT,2|COUNT,0?"),
+    (2, "ZMPOP|BZMPOP,$timeout 1,$sorted|2,$sorted,$sorted MIN|MAX|x COUNT,2?"),
+    (2, "MSETNX $key $value $key,$value?"),
+    (2, "RENAME|RENAMENX $list|$key $list|$key"),
+    (2, "EXPIRE $list $seconds"),
+    (4, "TYPE|TTL|GET|HLEN|ZCARD|DEL $list"),
+    (3, "EVAL $keys_script 2 $list $list"),
+];
+
+/// The scripts on several keys, of which some are not declared.
+const KEYS_SCRIPTS: [&str; 4] = [
+    "return {redis.call('RPOPLPUSH', KEYS[1], KEYS[2]), redis.call('LRANGE', KEYS[2], 0, -1)}",
+    "return {redis.pcall('INCR', 'n1'), redis.call('MGET', 'a', KEYS[1]), redis.pcall('LPOP', KEYS[2])}",
+    "return redis.call('LPUSH', KEYS[1], cjson.encode({bit.bxor(#KEYS, 7), cjson.decode('{\"a\":null}')}))",
+    "return {#redis.call('TIME'), redis.call('PUBLISH', 'news', KEYS[1]), redis.call('EXISTS', unpack(KEYS))}",
+];
+
+/// The commands that are left out in a serial bucket. Some cannot be in an atomic transaction.
+const NOT_SERIAL: [&str; 6] = ["SELECT", "RD.", "SCAN", "KEYS", "DBSIZE", "FLUSHDB"];
+/// Those that are also left out across slots.
+const NOT_ACROSS_SLOTS: [&str; 11] =
+    ["EVAL", "RENAME", "SPOP", "LMOVE", "RPOPLPUSH", "BL", "BR", "BZ", "LMPOP", "ZMPOP", "MSETNX"];
+
+/// The kind of bucket that the commands are for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bucket {
+    Ordinary,
+    Serial,
+    Tagged,
+}
 
 /// The commands that are not sent in a transaction. A node refuses some of them there, and Redis
 /// checks the subcommands of others when it queues them.
@@ -150,6 +199,9 @@ const DAY_MS: i64 = 86_400_000;
 /// Makes the commands of one seed.
 pub struct Generator {
     pub rng: StdRng,
+    bucket: Bucket,
+    /// The commands on keys.
+    forms: Vec<(u32, &'static str)>,
     /// The days on which a deadline lies.
     days: BTreeSet<i64>,
     /// A whole second near the start of the test, in milliseconds since 1970.
@@ -157,19 +209,35 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, bucket: Bucket) -> Self {
         let start_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64 * 1000;
-        Generator { rng: StdRng::seed_from_u64(seed), days: BTreeSet::new(), start_ms }
+        let mut forms = FORMS.to_vec();
+        let is_among = |names: &[&str], form: &str| names.iter().any(|name| form.starts_with(name));
+        if bucket != Bucket::Ordinary {
+            forms.retain(|(_, form)| !is_among(&NOT_SERIAL, form));
+            forms.extend(SERIAL_FORMS.iter().map(|(weight, form)| (3 * weight, *form)));
+        }
+        forms.retain(|(_, form)| bucket != Bucket::Tagged || !is_among(&NOT_ACROSS_SLOTS, form));
+        Generator {
+            rng: StdRng::seed_from_u64(seed),
+            bucket,
+            forms,
+            days: BTreeSet::new(),
+            start_ms,
+        }
     }
 
     /// The next command, or the commands of a whole transaction.
     pub fn commands(&mut self) -> Vec<Command> {
+        let is_ordinary = self.bucket == Bucket::Ordinary;
         match self.rng.random_range(0..20) {
-            0 => vec![self.command(CONNECTION_FORMS)],
+            0 if is_ordinary => vec![self.command(CONNECTION_FORMS)],
+            0 => self.transaction_on_watched_keys(),
+            3 if !is_ordinary => vec![self.expand("HELLO,2|HELLO,3|KEYS,*|MSETNX,$key,1,$key,2")],
             1 => self.transaction(),
             2 if self.rng.random_ratio(1, 3) => self.watched_transaction(),
-            _ => vec![self.command(FORMS)],
+            _ => vec![self.command(&self.forms.clone())],
         }
     }
 
@@ -181,15 +249,28 @@ impl Generator {
         forms.concat().into_iter().map(|form| self.expand(form)).collect()
     }
 
+    /// A transaction on any keys after `WATCH` of several, one of which may have been written since.
+    fn transaction_on_watched_keys(&mut self) -> Vec<Command> {
+        let between =
+            self.pick(&["MGET n1 l1", "SET n1|a|n2 $integer", "RPUSH l1|l2 a", "UNWATCH"]);
+        let mut commands =
+            Vec::from(["WATCH n1 l1 n2?", between, "MULTI"].map(|it| self.expand(it)));
+        commands.extend([(); 3].map(|()| self.expand("INCR,$counter|RPOP,$list|MGET,$key,$key")));
+        commands.push(self.expand("EXEC"));
+        commands
+    }
+
     fn transaction(&mut self) -> Vec<Command> {
         let mut commands = vec![self.expand("MULTI")];
         for _ in 0..self.pick(&[0, 1, 2, 3, 5, 12]) {
             commands.push(match self.rng.random_range(0..40) {
                 0 => self.expand("MULTI|NOTHING"),
-                _ => self.command(FORMS),
+                _ => self.command(&self.forms.clone()),
             });
         }
-        commands.push(self.expand("EXEC|EXEC|EXEC|EXEC|EXEC|EXEC|DISCARD|RESET"));
+        // `RESET` would leave the database.
+        let last = if self.bucket == Bucket::Ordinary { "RESET" } else { "DISCARD" };
+        commands.push(self.expand(&format!("EXEC|EXEC|EXEC|EXEC|EXEC|EXEC|DISCARD|{last}")));
         commands
     }
 
@@ -232,6 +313,10 @@ impl Generator {
             }
             // Most commands meet a key of their own type.
             "counter" => return self.expand("n1|n1|n1|n2|n2|$key"),
+            "list" => return self.expand("l1|l1|l1|l1|l2|l2|l2|$key"),
+            "end" => return self.expand("LEFT|LEFT|LEFT|RIGHT|RIGHT|RIGHT|x"),
+            "timeout" => return self.expand("0.01|0.01|0.01|0.01|-1|x"),
+            "keys_script" => self.pick(&KEYS_SCRIPTS).into(),
             "hash" => return self.expand("h1|h1|h1|h2|h2|$key"),
             "set" => return self.expand("s1|s1|s1|s2|s2|$key"),
             "sorted" => return self.expand("z1|z1|z1|z2|z2|$key"),
@@ -282,6 +367,8 @@ impl Generator {
     /// A few keys, or now and then more than a node has in flight for one command.
     fn many(&mut self, with_values: bool) -> Command {
         let count = self.pick(&[1, 1, 1, 2, 2, 2, 3, 3, 3, 5, 5, 5, 5, 60, 200]);
+        // A transaction may have 128 slots.
+        let count = if self.bucket == Bucket::Tagged { count.min(10) } else { count };
         let mut words = Command::new();
         for _ in 0..count {
             match count > 5 && self.rng.random_ratio(19, 20) {

@@ -1,7 +1,7 @@
 //! Where the replies of a node may differ from those of Redis, and why.
 //!
 //! What a node refuses on purpose is not sent: the commands under "Not supported" in `redis.md`,
-//! `WATCH` with several keys, empty keys, and keys and values beyond the limits.
+//! `WATCH` with several keys of an ordinary bucket, empty keys, and keys and values beyond the limits.
 
 use std::time::Duration;
 

@@ -15,7 +15,13 @@ fn each_command_has_the_flags_and_the_keys_that_it_has_in_redis() {
         let name = info.items()[0].text();
         let expected = theirs.ask(&format!("COMMAND INFO {name}"));
         let [Reply::Array(expected)] = expected.items() else { continue };
-        assert_eq!(info.items()[2..6], expected[2..6], "{name}");
+        let mut flags = expected[2].items().to_vec();
+        // Since Redis 7.2 a script may call a blocking command, which then does not block.
+        if flags.iter().any(|it| it.text() == "blocking") {
+            flags.retain(|it| it.text() != "noscript");
+        }
+        assert_eq!(info.items()[2].items(), flags, "{name}");
+        assert_eq!(info.items()[3..6], expected[3..6], "{name}");
         compared += 1;
         // Redis 7.0 lacks an option of the ranks, and looks subcommands up by themselves.
         if name.ends_with("rank") || !expected[9].items().is_empty() {

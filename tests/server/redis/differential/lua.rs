@@ -166,3 +166,84 @@ fn replaced_functions_behave_as_in_redis() {
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
+
+#[test]
+#[ignore = "needs redis-server"]
+fn cjson_and_bit_behave_as_in_redis() {
+    let (cluster, real) = (Cluster::start(&[1]), RealRedis::start());
+    let mut sides = [cluster.addrs[0], real.addr].map(Redis::to);
+    let encoded_values = [
+        "{}",
+        "{1, 2.5, 'a', true, cjson.null}",
+        "{[1] = 1, [3] = 3}",
+        "{[1] = 1, [100] = 3}",
+        "{[2.5] = 1}",
+        "{a = {b = {}}}",
+        "1e15",
+        "0.1",
+        "2^53",
+        "0/0",
+        "1/0",
+        "nil",
+        r#"'/"\\\n\0\127é'"#,
+        "type",
+        "{[true] = 1}",
+    ];
+    let texts = [
+        "[1, -2.5e3, null, true]",
+        r#"{"a": {"b": []}}"#,
+        r#""\u00e9\ud83d\ude00\/""#,
+        " 1 ",
+        "12345678901234567890",
+        "",
+        "[1,]",
+        "{1: 2}",
+        "[1] x",
+        "tru",
+    ];
+    let operations = [
+        "tobit(2^32 + 5)",
+        "tobit(2^31)",
+        "tobit(1.5)",
+        "tobit(2.5)",
+        "tobit(-1)",
+        "bnot(0)",
+        "band(0xff, 0x3c, 0x0f)",
+        "bor(1, '2', 2^31)",
+        "bxor(5, 3)",
+        "lshift(1, 31)",
+        "lshift(1, 33)",
+        "rshift(-1, 1)",
+        "arshift(-256, 4)",
+        "rol(0x12345678, 12)",
+        "ror(0x12345678, 12)",
+        "bswap(0x12345678)",
+        "tohex(255)",
+        "tohex(-1, -4)",
+        "tohex(255, 20)",
+        "band()",
+        "band('x')",
+    ];
+    let expressions = (encoded_values.iter().map(|it| format!("cjson.encode({it})")))
+        .chain(texts.iter().map(|it| format!("cjson.encode(cjson.decode([==[{it} ]==]))")))
+        .chain(operations.iter().map(|it| format!("bit.{it}")));
+    let mut differences = Vec::new();
+    for expression in expressions {
+        // The words of an error are each server's own.
+        let script = format!(
+            "local ok, it = pcall(function() return {expression} end) return ok and tostring(it)"
+        );
+        let [ours, theirs] = sides.each_mut().map(|side| {
+            eventually("the script runs", || {
+                side.send_raw(&encoded(&["EVAL", &script, "0"]));
+                Some(Raw::read(side))
+                    .filter(|it| !it.bytes.starts_with(b"TRYAGAIN"))
+                    .ok_or_else(String::new)
+            })
+        });
+        differences.extend(
+            (ours != theirs).then(|| format!("{expression}: {ours:?}, and in Redis {theirs:?}")),
+        );
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}

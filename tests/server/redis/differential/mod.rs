@@ -21,7 +21,7 @@ use rand::RngExt;
 
 use super::{Redis, encoded};
 use crate::{Cluster, eventually, free_addr, histories};
-use commands::Generator;
+use commands::{Bucket, Generator};
 
 /// A command's name and arguments.
 type Command = Vec<Vec<u8>>;
@@ -91,7 +91,7 @@ impl RealRedis {
         let (addr, directory) = (free_addr(), tempfile::tempdir().unwrap());
         let process = std::process::Command::new("redis-server")
             .args(["--bind", "127.0.0.1", "--port", &addr.port().to_string()])
-            .args(["--save", "", "--databases", "256"])
+            .args(["--save", "", "--databases", "768"])
             .current_dir(&directory)
             .stdout(Stdio::null())
             .spawn()
@@ -192,8 +192,9 @@ impl Run {
 /// Deletes all keys of a server.
 fn empty(addr: SocketAddr) {
     let mut redis = Redis::to(addr);
-    for command in ["FLUSHDB", "SELECT 1", "FLUSHDB", "SELECT 255", "FLUSHDB"] {
-        assert_eq!(redis.ask(command).text(), "OK");
+    for database in [0, 1, 255, 256, 512] {
+        assert_eq!(redis.ask(&format!("SELECT {database}")).text(), "OK");
+        assert_eq!(redis.ask("FLUSHDB").text(), "OK");
     }
 }
 
@@ -202,9 +203,11 @@ fn empty(addr: SocketAddr) {
 fn random_commands_have_the_replies_of_redis() {
     let (cluster, real) = (Cluster::start(&[1, 2, 4, 1, 1]), RealRedis::start());
     let (mut worked, mut endings) = (BTreeSet::new(), ENDINGS.iter().cycle());
-    for seed in histories::some_of(0..40) {
+    let seeds = |bucket, seeds| histories::some_of(seeds).map(move |seed| (bucket, seed));
+    let runs = seeds(Bucket::Ordinary, 0..40).chain(seeds(Bucket::Serial, 100..110));
+    for (bucket, seed) in runs.chain(seeds(Bucket::Tagged, 200..204)) {
         [cluster.addrs[0], real.addr].into_iter().for_each(empty);
-        let generator = Generator::new(seed);
+        let generator = Generator::new(seed, bucket);
         let mut run =
             Run { seed, generator, began: Instant::now(), log: Vec::new(), queued: Vec::new() };
         // Each node sees what was done through the one before.
@@ -213,6 +216,8 @@ fn random_commands_have_the_replies_of_redis() {
             // Each node has its own script cache. This is the script that `EVALSHA` names.
             let load = ["SCRIPT", "LOAD", "return KEYS[1]"].map(Vec::from).into();
             worked.extend(run.batch(&mut sides, vec![load]));
+            let database = [0, 256, 512][bucket as usize].to_string();
+            run.batch(&mut sides, vec![vec!["SELECT".into(), database.into()]]);
             for _ in 0..BATCHES {
                 let size = run.generator.pick(&BATCH_SIZES);
                 let commands = (0..size).flat_map(|_| run.generator.commands()).collect();
@@ -244,7 +249,8 @@ fn the_manual_lists_each_command_of_redis_in_the_right_table() {
         let quoted = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
         quoted.filter(|command| !command.contains(' ')).map(str::to_owned).collect()
     };
-    let (supported, refused) = (named_under("Commands"), named_under("Not supported"));
+    let supported = &named_under("Commands") | &named_under("In serial buckets");
+    let refused = named_under("Not supported");
     let (cluster, real) = (Cluster::start(&[1]), RealRedis::start());
     let listed_by = |addr| -> BTreeSet<String> {
         let names =

@@ -50,6 +50,7 @@ mod resurrection;
 pub(crate) mod serial;
 mod session;
 pub(crate) mod snapshots;
+pub(crate) mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

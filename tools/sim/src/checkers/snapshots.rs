@@ -14,13 +14,11 @@ use std::time::Duration;
 use ringdove::causality::DotSet;
 use ringdove::key::Key;
 use ringdove::types::{Content, DataType, VersionName};
-use ringdove::wire::Level;
+use ringdove::wire::{Level, PastPage};
 
 use super::Violation;
 use super::commands::{Circumstances, TICK, check_addition};
-use crate::calls::{Call, CallId, Calls, Deed, TypedKey};
-use crate::clients::commands::member;
-use crate::clients::snapshots::Snapshot;
+use crate::calls::{Call, CallId, Calls, Deed, TypedKey, member};
 use crate::counts::Counts;
 use crate::history::Outcome;
 
@@ -30,6 +28,25 @@ pub(crate) struct SeenVersion {
     pub(crate) key: Key,
     pub(crate) name: VersionName,
     pub(crate) context: DotSet,
+}
+
+/// A key that is read through a node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Target {
+    pub(crate) key: usize,
+    pub(crate) node: usize,
+}
+
+/// A key as it was at a time.
+#[derive(Debug, Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) target: Target,
+    /// The time, on a clock without skew.
+    pub(crate) at: Duration,
+    /// Whether the cluster had converged when it was read.
+    pub(crate) is_final: bool,
+    /// All its pages.
+    pub(crate) content: PastPage,
 }
 
 impl Snapshot {
@@ -113,8 +130,11 @@ fn as_read(calls: &Calls, snapshot: &Snapshot, skew: Duration, saw: BTreeSet<Cal
 }
 
 /// Finds a write that has an earlier stamp than one that it has replaced.
-pub(crate) fn check_stamps(versions: &[SeenVersion]) -> Result<(), Violation> {
-    for later in versions {
+///
+/// The second write of an overwrite learns the time of what it replaces only from a frame that comes
+/// before the replica's answer. So it is checked only if the network keeps frames in order, as TCP does.
+pub(crate) fn check_stamps(versions: &[SeenVersion], is_ordered: bool) -> Result<(), Violation> {
+    for later in versions.iter().filter(|it| is_ordered || !it.context.contains(it.name.dot)) {
         let is_replaced = |it: &&SeenVersion| {
             it.name.stamp > later.name.stamp
                 && it.name.dot != later.name.dot

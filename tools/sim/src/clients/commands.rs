@@ -15,7 +15,7 @@ use ringdove::wire::{
     Options, Put, Renew, Request, Version, Write,
 };
 
-use crate::calls::{Call, CallId, Calls, Deed, TypedKey};
+use crate::calls::{Call, CallId, Calls, Deed, TypedKey, member};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::Outcome;
@@ -316,11 +316,6 @@ fn as_from_redis(cluster: &Cluster, mut request: Request, id: usize) -> Request 
         _ => {}
     }
     request
-}
-
-/// The name of a cell's member.
-pub(crate) fn member(key: &TypedKey, cell: usize) -> Bytes {
-    if key.types[cell] == DataType::String { Bytes::new() } else { format!("m{cell}").into() }
 }
 
 fn request(calls: &Calls, parts: &[Call], wall_start_ms: u64, timeout_ms: u32) -> Request {

@@ -4,6 +4,7 @@
 //!
 //! Not here: how requests and responses travel, and how responses are checked (`requests`).
 
+pub(crate) mod bank;
 pub(crate) mod commands;
 pub(crate) mod followers;
 pub(crate) mod leases;

@@ -9,8 +9,9 @@ use std::time::Duration;
 use ringdove::types::{Content, DataType};
 use ringdove::wire::{self, CommandError, CommandResult, FailureCode, FailureReason, Response};
 
-use super::commands::{Callers, member};
+use super::commands::Callers;
 use super::requests::may_have_corrupt_value;
+use crate::calls::member;
 use crate::calls::{Call, CallId, Calls, Deed};
 use crate::checkers::Violation;
 use crate::cluster::Cluster;

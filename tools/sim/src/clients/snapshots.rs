@@ -17,6 +17,7 @@ use ringdove::wire::{
     HistoryResult, Level, Operation, PastPage, Request, Response,
 };
 
+use crate::checkers::snapshots::{Snapshot, Target};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::node::WALL_START_MS;
@@ -28,25 +29,6 @@ pub(crate) const DRIVER: u16 = 5;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How far back a snapshot goes during the faults, at most. That is beyond the shorter periods.
 const AGE_MAX_MS: u64 = 7_000;
-
-/// A key that is read through a node.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Target {
-    pub(crate) key: usize,
-    pub(crate) node: usize,
-}
-
-/// A key as it was at a time.
-#[derive(Debug, Clone)]
-pub(crate) struct Snapshot {
-    pub(crate) target: Target,
-    /// The time, on a clock without skew.
-    pub(crate) at: Duration,
-    /// Whether the cluster had converged when it was read.
-    pub(crate) is_final: bool,
-    /// All its pages.
-    pub(crate) content: PastPage,
-}
 
 /// The client that reads the past.
 #[derive(Debug)]

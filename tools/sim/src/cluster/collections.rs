@@ -14,6 +14,7 @@ use ringdove::types::{Section, Subkey, VersionName};
 
 use crate::calls::TypedKey;
 use crate::cluster::Cluster;
+use crate::history::RunKey;
 use crate::mix::CommandMix;
 use crate::node::Node;
 
@@ -21,8 +22,8 @@ use crate::node::Node;
 const FOLDED_RUNS_MAX: usize = 1;
 
 /// The plain entry of a key, and its subkeys.
-fn entries(shard: &Shard<MemoryDisk>, key: &TypedKey) -> Vec<(Key, Entry<ValuePointer>)> {
-    let (store, at) = (shard.store(), &key.at);
+fn entries(shard: &Shard<MemoryDisk>, at: &RunKey) -> Vec<(Key, Entry<ValuePointer>)> {
+    let store = shard.store();
     let plain = store.entry(at.slot, &at.key).filter(|it| !it.is_empty());
     let first = Subkey::position(&at.key, Section::TtlRecord, 0);
     let subkeys = store.subkeys(at.token, &first).map(|(key, entry)| (key.into_owned(), entry));
@@ -41,15 +42,15 @@ impl Cluster {
 
     /// Each key with each running node, and that node's shard for it.
     fn typed_copies(&self) -> impl Iterator<Item = (&TypedKey, &Node, &Shard<MemoryDisk>)> {
-        self.calls.keys.iter().flat_map(|key| {
-            self.nodes.iter().filter_map(move |node| {
-                let shards = &node.process.as_ref()?.shards;
-                Some((
-                    key,
-                    node,
-                    &shards[usize::from(key.at.slot.shard(shards.len() as u16))].shard,
-                ))
-            })
+        let keys = self.calls.keys.iter();
+        keys.flat_map(|key| self.copies_of(&key.at).map(move |(node, shard)| (key, node, shard)))
+    }
+
+    /// Each running node, and its shard for a key.
+    fn copies_of(&self, key: &RunKey) -> impl Iterator<Item = (&Node, &Shard<MemoryDisk>)> {
+        self.nodes.iter().filter_map(move |node| {
+            let shards = &node.process.as_ref()?.shards;
+            Some((node, &shards[usize::from(key.slot.shard(shards.len() as u16))].shard))
         })
     }
 
@@ -123,7 +124,8 @@ impl Cluster {
     pub(crate) fn unequal_collections(&self) -> Option<String> {
         let replicas = self.typed_copies().filter(|(key, node, _)| node.is_replica(key.at.slot));
         let copies = Vec::from_iter(replicas.map(|(key, node, shard)| {
-            let filled = entries(shard, key).into_iter().filter(|(_, it)| !it.values().is_empty());
+            let filled =
+                entries(shard, &key.at).into_iter().filter(|(_, it)| !it.values().is_empty());
             let dots = filled.map(|(key, it)| format!("{key} {:?}", Vec::from_iter(it.dots())));
             (&key.at.name, node.number, Vec::from_iter(dots))
         }));
@@ -134,7 +136,7 @@ impl Cluster {
     /// Describes a cell with too many runs of folded actors, if there is one.
     pub(crate) fn bloated_counter(&self) -> Option<String> {
         self.typed_copies().find_map(|(key, node, shard)| {
-            let (clock, entries) = (shard.store().clock(key.at.slot), entries(shard, key));
+            let (clock, entries) = (shard.store().clock(key.at.slot), entries(shard, &key.at));
             let runs = entries.iter().filter_map(|(key, _)| Subkey::of(key));
             let is_folded =
                 |it: &Subkey<'_>| it.run.is_some_and(|it| clock.covers_all_of(it.actor));
@@ -148,28 +150,31 @@ impl Cluster {
     /// Describes a difference between the versions of a key and its live writes, if there is one.
     /// Without a period no version may be left.
     pub(crate) fn remains_of_history(&self) -> Option<String> {
-        self.typed_copies().find_map(|(key, node, shard)| {
-            let live = entries(shard, key).into_iter().filter(|_| self.ring.policies.has_history());
-            let live = BTreeSet::from_iter(live.flat_map(|(_, entry)| {
-                Vec::from_iter(entry.dots().chain(entry.renewals().dots()))
-            }));
-            let rows = shard.store().walk(key.at.slot, None).filter(|((_, it), entry)| {
-                it.key() == key.at.key.key() && !entry.values().is_empty()
-            });
-            // Like the context of its delete, a marker waits for lost writes until their actor is retired.
-            let awaits_lost_write = |name: &VersionName| {
-                let entry = shard.store().entry(key.at.slot, &name.subject.stored_key(&key.at.key));
-                name.is_marker
-                    && !self.disks_kept()
-                    && entry.is_some_and(|it| !it.residual().is_empty())
-            };
-            let versions = rows.filter_map(|((_, it), _)| VersionName::of(&it));
-            let versions = Vec::from_iter(versions.filter(|it| !awaits_lost_write(it)));
-            let is_equal = BTreeSet::from_iter(versions.iter().map(|it| it.dot)) == live;
-            let name = &key.at.name;
-            (!is_equal)
-                .then(|| format!("n{} has {live:?} of {name}, and {versions:?}", node.number))
-        })
+        let keys = self.calls.keys.iter().map(|it| &it.at).chain(&self.history.keys);
+        keys.flat_map(|key| self.copies_of(key).map(move |(node, shard)| (key, node, shard)))
+            .find_map(|(key, node, shard)| {
+                let live =
+                    entries(shard, key).into_iter().filter(|_| self.ring.policies.has_history());
+                let live = BTreeSet::from_iter(live.flat_map(|(_, entry)| {
+                    Vec::from_iter(entry.dots().chain(entry.renewals().dots()))
+                }));
+                let rows = shard.store().walk(key.slot, None).filter(|((_, it), entry)| {
+                    it.key() == key.key.key() && !entry.values().is_empty()
+                });
+                // Like the context of its delete, a marker waits for lost writes until their actor is retired.
+                let awaits_lost_write = |name: &VersionName| {
+                    let entry = shard.store().entry(key.slot, &name.subject.stored_key(&key.key));
+                    name.is_marker
+                        && !self.disks_kept()
+                        && entry.is_some_and(|it| !it.residual().is_empty())
+                };
+                let versions = rows.filter_map(|((_, it), _)| VersionName::of(&it));
+                let versions = Vec::from_iter(versions.filter(|it| !awaits_lost_write(it)));
+                let is_equal = BTreeSet::from_iter(versions.iter().map(|it| it.dot)) == live;
+                let name = &key.name;
+                (!is_equal)
+                    .then(|| format!("n{} has {live:?} of {name}, and {versions:?}", node.number))
+            })
     }
 
     /// Describes what is left of the keys after they were deleted, if anything is. Without
@@ -181,7 +186,7 @@ impl Cluster {
                 let is_floor = |dot: Dot| run_of(key).is_some_and(|run| run.actor != dot.actor);
                 (misses_a_turn || self.may_keep_void_run(key)) && entry.dots().all(is_floor)
             };
-            let (key, entry) = entries(shard, key).into_iter().find(|it| !may_stay(it))?;
+            let (key, entry) = entries(shard, &key.at).into_iter().find(|it| !may_stay(it))?;
             Some(format!("n{} keeps {key} with {entry:?}", node.number))
         })
     }

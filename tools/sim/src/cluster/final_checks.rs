@@ -17,7 +17,7 @@ use crate::node::{Node, WALL_START_MS};
 impl Cluster {
     /// What every running node holds of the run's keys.
     pub(crate) fn dumps(&self) -> Vec<Dump> {
-        let slots: BTreeSet<Slot> = self.history.keys.iter().map(|place| place.slot).collect();
+        let slots = self.busy_slots();
         let dump = |(place, node): (usize, &Node)| {
             let mut dump = Dump { node: place, ..Dump::default() };
             let Some(process) = &node.process else { return dump };

@@ -74,7 +74,7 @@ impl Cluster {
         next.highest = next.highest.max(number.0);
         next.away.retain(|away| self.nodes.index_of(away.number) != node);
         let keys: Vec<usize> =
-            self.history.keys.iter().map(|at| next.partition_index(at.slot)).collect();
+            self.busy_slots().into_iter().map(|it| next.partition_index(it)).collect();
         let gone =
             |member: &MemberNumber| self.nodes.index_of(*member) == node && *member != number;
         for (index, partition) in next.partitions.iter_mut().enumerate() {
@@ -95,7 +95,13 @@ impl Cluster {
     /// or by a member that is recovering lost data.
     pub(crate) fn awaited_lost_members(&self) -> Vec<MemberNumber> {
         let mut lost = Vec::new();
-        let with_keys = self.history.keys.iter().map(|at| self.ring.partition(at.slot));
+        let with_keys = self
+            .history
+            .keys
+            .iter()
+            .map(|at| at.slot)
+            .chain(self.mix.bank.iter().flat_map(crate::mix::BankMix::slots));
+        let with_keys = with_keys.map(|slot| self.ring.partition(slot));
         // A partition without keys takes real steps, too, if it was split off during one.
         let is_in_step = |partition: &&Partition| self.healed && partition.change.is_some();
         for partition in with_keys.chain(self.ring.partitions.iter().filter(is_in_step)) {

@@ -3,6 +3,7 @@
 //!
 //! Not here: the promises themselves (`promises`), and the operator's changes (`moves::operator`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ringdove::ring::{Epoch, Member, MemberNumber, Ring, Slot};
@@ -13,11 +14,17 @@ use crate::cluster::Cluster;
 use crate::cluster::members::line;
 use crate::counts::Counts;
 use crate::history::Answered;
+use crate::mix::BankMix;
 use crate::mix::ZONES;
 use crate::promises::{Group, Handover, HandoverKind, handovers};
 
 impl Cluster {
-    /// The slots of the run's keys, each once.
+    /// The slots that have data: those of the plain keys, and those of the bank.
+    pub(crate) fn busy_slots(&self) -> BTreeSet<Slot> {
+        self.slots().into_iter().chain(self.mix.bank.iter().flat_map(BankMix::slots)).collect()
+    }
+
+    /// The slots of the run's plain keys, each once.
     pub(crate) fn slots(&self) -> Vec<Slot> {
         let mut slots = Vec::from_iter(self.history.keys.iter().map(|key| key.slot));
         slots.dedup();

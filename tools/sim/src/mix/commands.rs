@@ -13,7 +13,7 @@ use crate::random::SimRng;
 pub(crate) const KEYS_PER_SLOT_MAX: usize = 4;
 
 /// The profiles whose faults a run of `types` draws from.
-const FAULTS_OF: [Profile; 12] = [
+pub(super) const FAULTS_OF: [Profile; 12] = [
     Profile::Calm,
     Profile::Splits,
     Profile::Splits,

@@ -168,7 +168,8 @@ pub(super) fn draw_faults(
             | Profile::Watches
             | Profile::All
             | Profile::Routed
-            | Profile::History => older || some_more,
+            | Profile::History
+            | Profile::Transactions => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),
             Profile::Crashes => !fault.of_network() && !fault.of_disks(),

@@ -13,6 +13,7 @@ mod index;
 mod routed;
 mod sites;
 mod stages;
+mod transactions;
 mod watches;
 mod workload;
 
@@ -33,6 +34,7 @@ pub(crate) use history::HistoryMix;
 pub(crate) use index::IndexMix;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use stages::{Change, Stage, Target};
+pub(crate) use transactions::{ACCOUNTS, BankMix, LISTS};
 pub(crate) use watches::WatchMix;
 pub(crate) use workload::Workload;
 
@@ -88,6 +90,8 @@ pub enum Profile {
     Routed,
     /// Like `types`, `serial` or `all`, but the bucket keeps history, and a client reads its past.
     History,
+    /// A bank and a queue in a serial or a tagged bucket, under the faults of another profile.
+    Transactions,
 }
 
 /// How the network behaves apart from splits.
@@ -141,6 +145,8 @@ pub(crate) struct Mix {
     pub(crate) lists: Option<ListMix>,
     /// The history that the bucket keeps, if any.
     pub(crate) history: Option<HistoryMix>,
+    /// The clients of a serial or a tagged bucket, if the run has any.
+    pub(crate) bank: Option<BankMix>,
     /// The mean time between pauses that are too short for failure detection, if the run has any.
     pub(crate) short_pauses: Option<Duration>,
     /// The network during the safety phase.
@@ -186,6 +192,7 @@ impl Mix {
             Profile::All => return Mix::draw_with_all(seed, nodes),
             Profile::Routed => return Mix::draw_routed(seed, nodes),
             Profile::History => return Mix::draw_with_history(seed, nodes),
+            Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
@@ -224,6 +231,7 @@ impl Mix {
             watches: None,
             lists: None,
             history: None,
+            bank: None,
             short_pauses: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
@@ -317,7 +325,8 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::Watches
         | Profile::All
         | Profile::Routed
-        | Profile::History => 0.3,
+        | Profile::History
+        | Profile::Transactions => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
         Profile::Restores => 0.7,
@@ -342,7 +351,8 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::Watches
         | Profile::All
         | Profile::Routed
-        | Profile::History => false,
+        | Profile::History
+        | Profile::Transactions => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
     moves.then_some(every)
@@ -402,7 +412,8 @@ impl Conditions {
             | Profile::Watches
             | Profile::All
             | Profile::Routed
-            | Profile::History => rng.chance(0.6),
+            | Profile::History
+            | Profile::Transactions => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,
         };

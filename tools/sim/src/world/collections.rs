@@ -15,8 +15,9 @@ use crate::checkers::{Violation, exact, kept_ttl, leases, listings, serial};
 use crate::history::Outcome;
 use crate::world::World;
 
-/// How often a call is tried. A node with small limits may be busy with its own repairs.
-const TRIES: u32 = 6;
+/// How often a call is tried. A node with small limits may be busy with its own repairs, or with
+/// pruning history.
+const TRIES: u32 = 15;
 /// An increment begins a run, asks for a stable clock, inherits, asks again, or deletes.
 const INCREMENTS_TO_SHRINK: usize = 6;
 /// Long enough for two of the slowest fsyncs.
@@ -143,7 +144,7 @@ impl World {
                 break;
             }
             self.report("convergence", (tries == TRIES).then(|| format!("{call} keeps failing")));
-            self.run_until(self.cluster.now + Duration::from_secs(1), |_| false);
+            self.run_until(self.cluster.now + Duration::from_millis(730), |_| false);
         }
         self.cluster.calls.all.last().expect("a call was made").clone()
     }

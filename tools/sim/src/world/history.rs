@@ -13,15 +13,15 @@ use ringdove::wire::{
     Command, CommandResult, HistoryCommand, HistoryResult, Response, RevertOutcome,
 };
 
+use crate::calls::member;
 use crate::checkers::commands::Circumstances;
-use crate::checkers::snapshots::{check, check_stamps};
-use crate::clients::commands::member;
-use crate::clients::snapshots::{Snapshot, TIMEOUT, Target, wall_ms};
+use crate::checkers::snapshots::{Snapshot, Target, check, check_stamps};
+use crate::clients::snapshots::{TIMEOUT, wall_ms};
 use crate::setup::keep_history;
 use crate::world::World;
 
 /// How often a request is tried. A node with small limits may be busy with its own repairs.
-const TRIES: u32 = 6;
+const TRIES: u32 = 15;
 /// How many times of each key are read.
 const SNAPSHOTS: usize = 6;
 /// After this time every node may read the present.
@@ -41,6 +41,11 @@ impl World {
             self.examine_past(key);
         }
         self.check_snapshots();
+        // The versions that follow a lost write stay until its actor is retired.
+        if !self.cluster.disks_kept() && self.cluster.mix.retirement.is_none() {
+            self.cluster.mix.retirement = Some(PRUNED_EVERY);
+            self.actor_gc.schedule_next_round(&mut self.cluster);
+        }
         let mut ring = Ring::clone(&self.cluster.ring);
         keep_history(&mut ring, self.historian.rng.chance(0.7).then_some(LAST_PERIOD_MS));
         self.decide(ring, []);
@@ -70,7 +75,11 @@ impl World {
         let mut snapshots = self.historian.snapshots.iter();
         let checked =
             snapshots.try_for_each(|it| check(&cluster.calls, it, run, &mut cluster.counts));
-        let stamps = if run.disks_kept { check_stamps(&cluster.observer.versions) } else { Ok(()) };
+        let stamps = if run.disks_kept {
+            check_stamps(&cluster.observer.versions, cluster.mix.conditions.ordered)
+        } else {
+            Ok(())
+        };
         cluster.violations.extend(checked.and(stamps).err());
     }
 

@@ -11,6 +11,7 @@
 //! thread, and no map with a random order.
 
 mod actor_gc;
+mod bank;
 mod collections;
 mod export;
 mod history;
@@ -37,6 +38,7 @@ use crate::Options;
 use crate::calls::Calls;
 use crate::checkers::Violation;
 use crate::clients::Clients;
+use crate::clients::bank::{Bank, DRIVER as BANK_DRIVER};
 use crate::clients::commands::{Callers, DRIVER};
 use crate::clients::followers::{self, Followers};
 use crate::clients::leases::{self, Holders};
@@ -61,6 +63,8 @@ use crate::world::watches::checks::Copies;
 
 /// A run does not take more steps than this: a cluster that never comes to rest is a violation.
 const STEPS_MAX: u64 = 300_000;
+/// How long a step of a transaction takes from one shard of a node to another.
+const HANDOFF: Duration = Duration::from_micros(20);
 
 /// A run: the cluster and everything around it.
 pub(crate) struct World {
@@ -71,6 +75,7 @@ pub(crate) struct World {
     pub(crate) followers: Followers,
     pub(crate) lister: Lister,
     pub(crate) historian: Historian,
+    pub(crate) bank: Bank,
     /// The parts of the pages that nodes collect for consumers of the feed.
     feed_parts: BTreeMap<Origin, Vec<FeedPart>>,
     /// In a run with followers, when each node has last changed each key.
@@ -130,6 +135,7 @@ impl World {
             followers: Followers::new(seed, &cluster),
             lister: Lister::new(seed, &cluster),
             historian: Historian::new(seed),
+            bank: Bank::new(seed, cluster.mix.bank),
             feed_parts: BTreeMap::new(),
             copies: Copies::default(),
             holders: Holders::new(seed, lease, &cluster.mix),
@@ -192,6 +198,21 @@ impl World {
                     self.arrive(from, to, members.0, *frame);
                 }
             }
+            SimEvent::Request { node, origin, frame, .. } if origin.is_step() => {
+                let shard = frame.slot.shard(self.cluster.mix.shards[node]);
+                self.cluster.trace.line(self.cluster.now, || {
+                    format!("n{} takes a step {}", node + 1, brief(&frame))
+                });
+                self.step(node, usize::from(shard), Event::Client(origin, *frame));
+            }
+            SimEvent::StepAnswered { node, origin, response, .. } => {
+                self.step(
+                    node,
+                    origin.driver.into(),
+                    Event::StepAnswered(origin.request, response),
+                );
+            }
+            SimEvent::Teller { teller } => self.bank.act(&mut self.cluster, teller),
             SimEvent::Request { node, origin, frame, .. } if origin.driver == followers::DRIVER => {
                 self.begin_wait(node, origin, &frame);
             }
@@ -341,6 +362,23 @@ impl World {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Send(member, frame) => self.cluster.send(node, member, frame),
+                Effect::Step(origin, frame) => {
+                    self.cluster.counts.commit_steps += 1;
+                    let (start, frame) = (self.cluster.nodes[node].starts, Box::new(frame));
+                    self.cluster
+                        .schedule_in(HANDOFF, SimEvent::Request { node, start, origin, frame });
+                }
+                Effect::Reply(origin, frame) if origin.is_step() => {
+                    self.cluster.trace.line(self.cluster.now, || {
+                        format!("n{} has its step answered {}", node + 1, brief(&frame))
+                    });
+                    let (start, response) =
+                        (self.cluster.nodes[node].starts, Box::new(frame.message));
+                    self.cluster.schedule_in(
+                        HANDOFF,
+                        SimEvent::StepAnswered { node, start, origin, response },
+                    );
+                }
                 Effect::Reply(origin, frame) if origin.driver == followers::DRIVER => {
                     self.answer_follower(node, origin, &frame);
                 }
@@ -388,6 +426,10 @@ impl World {
                 origin.connection as usize,
                 &frame.message,
             );
+        }
+        if origin.driver == BANK_DRIVER {
+            let Some(frame) = self.cluster.round_trip(&frame) else { return };
+            return self.bank.hear(&mut self.cluster, origin.connection as usize, &frame.message);
         }
         if origin.driver == snapshots::DRIVER {
             let Some(frame) = self.cluster.round_trip(&frame) else { return };

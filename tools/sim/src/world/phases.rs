@@ -61,7 +61,9 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     world.begin();
     world.run_stages();
     world.run_until(SAFETY_MAX, |world| {
-        (world.clients.done() || world.is_time_to_cut_zones()) && world.callers.done(&world.cluster)
+        (world.clients.done() || world.is_time_to_cut_zones())
+            && world.callers.done(&world.cluster)
+            && world.bank.is_done()
     });
     world.heal_everything();
     if world.cluster.mix.sites.is_some() {
@@ -89,6 +91,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         world.finish_collections();
     }
     world.check_calls();
+    world.finish_bank();
     if world.cluster.has_no_violation() && world.cluster.mix.history.is_some() {
         world.finish_history();
     }
@@ -130,6 +133,7 @@ impl World {
         }
         self.followers.begin(&mut self.cluster);
         self.holders.begin(&mut self.cluster);
+        self.bank.begin(&mut self.cluster);
         self.lister.think(&mut self.cluster);
         self.historian.think(&mut self.cluster);
         self.faults.schedule_short_pause(&mut self.cluster);
@@ -207,7 +211,9 @@ impl World {
             return Some(("unclosed", why));
         }
         let unmoved = cluster.pending_ring_change().map(|why| ("unmoved", why));
-        unmoved.or_else(|| cluster.unswept().map(|why| ("residue", why)))
+        unmoved.or_else(|| {
+            cluster.unswept().or_else(|| self.remains_of_transactions()).map(|why| ("residue", why))
+        })
     }
 
     /// Work that a client or a node has not finished yet, if there is any.
@@ -285,7 +291,8 @@ impl World {
                     if self.cluster.history.op(read).outcome == Outcome::Ok {
                         break;
                     }
-                    self.run_until(self.cluster.now + Duration::from_secs(1), |_| false);
+                    // Whole seconds would keep meeting the same background work.
+                    self.run_until(self.cluster.now + Duration::from_millis(1_270), |_| false);
                     read = self.clients.start_final_read(&mut self.cluster, key, node);
                 }
                 reads.push(read);

@@ -5,7 +5,6 @@
 //!
 //! Not here: which steps partitions take (`moves`), and which actor IDs are listed (`actor_gc`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,8 +32,7 @@ impl World {
         if let Some(next) = self.moves.other_members(&mut self.cluster) {
             return self.decide(next, []);
         }
-        let slots: BTreeSet<Slot> =
-            self.cluster.history.keys.iter().map(|place| place.slot).collect();
+        let slots = self.cluster.busy_slots();
         let Cluster { mix, ring, nodes, healed, .. } = &mut self.cluster;
         let round = Round { moves: &mut self.moves, mix, ring, nodes, healed: *healed };
         if let Some((next, whole)) = round.play(&slots) {
@@ -69,9 +67,10 @@ impl World {
         if let Err(why) = ring.check() {
             return self.cluster.violate("ring", format!("{why}"));
         }
+        let slots = self.cluster.busy_slots();
         self.cluster.trace.line(self.cluster.now, || {
             let mut busy: Vec<usize> =
-                self.cluster.history.keys.iter().map(|at| ring.partition_index(at.slot)).collect();
+                slots.into_iter().map(|it| ring.partition_index(it)).collect();
             busy.dedup();
             let lines: Vec<String> = busy.iter().map(|index| line(&ring, *index)).collect();
             format!("ring {epoch}: {}", lines.join("; "))
@@ -166,7 +165,7 @@ impl World {
         {
             return self.cluster.violate("ring", why.to_string());
         }
-        let slots: Vec<Slot> = self.cluster.history.keys.iter().map(|place| place.slot).collect();
+        let slots = self.cluster.busy_slots();
         let busy: Vec<usize> = slots.iter().map(|slot| next.partition_index(*slot)).collect();
         let epoch = next.epoch;
         for (index, at) in next.partitions.iter_mut().enumerate() {

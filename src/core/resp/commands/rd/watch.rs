@@ -57,7 +57,14 @@ fn shown(watched: Watched) -> Reply {
     let fields = [
         ("version", version),
         ("floor", Reply::text(BASE64URL_NOPAD.encode(&watched.floor))),
-        ("type", Reply::text(state.data_type.map_or("none", DataType::name))),
+        (
+            "type",
+            Reply::text(if state.is_list {
+                "list"
+            } else {
+                state.data_type.map_or("none", DataType::name)
+            }),
+        ),
         ("values", Reply::Array(state.into_reply().values.iter().map(value_shown).collect())),
     ];
     marked(fields, watched.is_short)

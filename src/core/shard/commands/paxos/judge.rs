@@ -4,11 +4,13 @@
 
 use crate::causality::{Actor, Delta, Value};
 use crate::key::Key;
+use crate::ring::Token;
 use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job};
 use crate::shard::execution::{Draft, Execution, Stop};
 use crate::storage::Disk;
-use crate::wire::{Command, FailureReason};
+use crate::types::EXPIRY_WRITER;
+use crate::wire::{Command, Commands, FailureReason, Level};
 
 /// The failure of a request that has not been in a decision before its deadline.
 pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
@@ -19,8 +21,8 @@ const FENCES_PER_EPOCH: u64 = 1_000_000_000;
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those
-    /// requests are then finished. If none is although some are left, an order is being built or
-    /// the disk is being read.
+    /// requests are then finished. If none is although some are left, an order is being built, the
+    /// disk is being read, or the decision deletes members that a request waits for.
     pub(super) fn judge(&mut self, group: &mut Group) -> Vec<(Key, Delta<Value>)> {
         let actor = self.core.next_dot(group.slot()).actor.serial();
         let (mut draft, mut steps) = (self.draft_of(group, actor, Vec::new()), 0);
@@ -30,15 +32,22 @@ impl<D: Disk> Coordinator<'_, D> {
             let before = draft.deltas.len();
             let ended = self.run_on_scratch(group, &mut job, &mut draft);
             if let Ok(taken) = ended {
-                steps += taken.max(1);
+                // A request that waits must be looked at before any later one, however many wait.
+                steps += if job.is_locked { 0 } else { taken.max(1) };
                 job.request.has_written =
                     draft.deltas.len() > before && job.request.commands.writes();
+                job.last_dot = draft.deltas[before..].last().and_then(|(_, it)| it.dots().next());
                 group.finished.push(job);
                 continue;
             }
+            let undeleted = draft.undeleted.take();
             let mut kept = self.close(draft);
             kept.truncate(before);
             draft = self.draft_of(group, actor, kept);
+            let ended = match undeleted {
+                Some(key) => Err(self.delete_some_of(group, &key, &mut draft)),
+                None => ended,
+            };
             match ended {
                 // It may fit into a decision of its own.
                 Err(Some(FailureReason::SerialTooLarge { .. })) if before > 0 => {}
@@ -52,6 +61,38 @@ impl<D: Disk> Coordinator<'_, D> {
             break;
         }
         self.close(draft)
+    }
+
+    /// Deletes members of an ended collection that a request wants to write. Returns the request's
+    /// failure, if it has any.
+    fn delete_some_of(
+        &mut self,
+        group: &Group,
+        key: &Key,
+        draft: &mut Draft,
+    ) -> Option<FailureReason> {
+        let commands = Commands::new(Vec::new(), Level::Quorum, EXPIRY_WRITER);
+        let time = (self.core.now.wall_ms, None);
+        let execution = Execution::new(self.core, (Token::of(key), key), &commands, time, draft);
+        match execution.waiting_at(group.token).run_deletion() {
+            Err(Stop::Unreadable(dot)) => Some(FailureReason::CorruptValue { dot }),
+            // The request has ended the collection itself.
+            Ok(false) => Some(self.too_large()),
+            Ok(true) | Err(_) => None,
+        }
+    }
+
+    /// The most bytes of a decision. The proposal must fit into a frame, and so must a page of
+    /// anti-entropy with it.
+    fn decision_bytes_max(&self) -> usize {
+        self.core.config.frame_values_max as usize / 2
+    }
+
+    fn too_large(&self) -> FailureReason {
+        FailureReason::SerialTooLarge {
+            limit_members: self.core.config.members_per_transaction,
+            limit_bytes: self.decision_bytes_max(),
+        }
     }
 
     /// A scratch copy of the group's key to which `actor` has made these changes.
@@ -87,38 +128,39 @@ impl<D: Disk> Coordinator<'_, D> {
         if job.request.deadline <= self.core.now.elapsed {
             return Err(Some(NO_TURN));
         }
-        let config = &self.core.config;
-        // The proposal must fit into a frame, and so must a page of anti-entropy with it.
-        let limit_bytes = config.frame_values_max as usize / 2;
-        let too_large = FailureReason::SerialTooLarge {
-            limit_members: config.members_per_transaction,
-            limit_bytes,
-        };
+        let too_large = self.too_large();
         let (slot, commands, before) = (group.slot(), &job.request.commands, draft.deltas.len());
         let epoch = self.core.replica_set_epoch(slot);
         let stable = self.state.stable_clock(slot, epoch);
-        let (key, time) = ((group.token, &group.key), (group.survey.began_ms, stable));
-        let mut execution = Execution::new(self.core, key, commands, time, draft);
+        let key = (job.token(group.token), &job.request.key);
+        // In a serial bucket, whatever a turn finds expired is deleted by it, so any time will do.
+        let now_ms = if key.1.is_serial() { self.core.now.wall_ms } else { group.survey.began_ms };
+        let mut execution = Execution::new(self.core, key, commands, (now_ms, stable), draft)
+            .waiting_at(group.token);
         let results = execution.run_serially();
         let (steps, wants_stable) = (execution.steps_taken(), execution.wants_stable());
         job.extended = execution.extended_deadline();
         if results != Err(Stop::Cold) {
             self.core.gate.note_progress(group.token);
         }
+        job.is_locked = results == Err(Stop::Locked);
+        if job.is_locked {
+            return Ok(0);
+        }
         job.results = results.map_err(|stop| match stop {
-            Stop::Pause | Stop::Cold => None,
+            Stop::Pause | Stop::Cold | Stop::Undeleted | Stop::Locked => None,
             Stop::Unreadable(dot) => Some(FailureReason::CorruptValue { dot }),
             Stop::TooLarge => Some(too_large.clone()),
             Stop::Script(cause) => Some(FailureReason::ScriptAbandoned { cause }),
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         })?;
-        if draft.bytes() > limit_bytes as u64 {
+        if draft.bytes() > self.decision_bytes_max() as u64 {
             return Err(Some(too_large));
         }
         if draft.deltas.len() > before && commands.commands.iter().any(Command::adds) {
             // The values are logged twice: in the proposal, and in the commit.
             self.core.check_disk(2 * draft.bytes(), true)?;
-            self.core.check_key_memory(&group.key)?;
+            self.core.check_key_memory(&job.request.key)?;
             if draft.deltas[before..].iter().any(|(key, _)| key.is_subkey()) {
                 self.core.check_member_memory()?;
             }

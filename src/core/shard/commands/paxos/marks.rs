@@ -42,16 +42,9 @@ impl<D: Disk> Core<D> {
         let key = Subkey::marks_of(slot);
         let mut marks = Vec::new();
         for &(dot, pointer) in self.local_entry(slot, &key).values() {
-            match self.store.read_now(pointer) {
-                Ok(value) => marks.push((dot, Mark::decode(&value.bytes).ok())),
-                Err(_) if self.unreadable.get(&key).is_some_and(|lost| lost.contains(&dot)) => {
-                    marks.push((dot, None));
-                }
-                Err(_) => {
-                    self.report_corrupt(slot, &key);
-                    return Err(FailureReason::CorruptValue { dot });
-                }
-            }
+            let bytes = self.read_mark(&key, (dot, pointer));
+            let bytes = bytes.map_err(|dot| FailureReason::CorruptValue { dot })?;
+            marks.push((dot, bytes.and_then(|it| Mark::decode(&it).ok())));
         }
         Ok(marks)
     }

@@ -36,6 +36,7 @@
 //! earlier ones. This file has the queue: one group of each slot runs at a time.
 
 mod judge;
+mod lock_waits;
 mod marks;
 mod rounds;
 
@@ -57,11 +58,13 @@ impl<D: Disk> Coordinator<'_, D> {
     /// Takes on a serial request for a key of which this node is a replica.
     pub(super) fn begin_serial(&mut self, request: TypedRequest, slot: Slot, bytes: u64) {
         let queued = self.state.queues.get(&slot).into_iter().flatten().rev().copied();
-        // The requests that wait for one key share a turn, so a hot key costs few of them.
+        // The requests that wait for one key, for one serial bucket or for tagged ones share a turn.
         for id in Vec::from_iter(queued.take(GROUPS_SEARCHED)) {
             let Some(mut group) = self.state.groups.take(id) else { continue };
+            let is_in_bucket = group.key.is_serial() && group.key.bucket() == request.key.bucket()
+                || group.key.is_tagged() && request.key.is_tagged();
             if group.stage == Stage::Queued
-                && group.key == request.key
+                && (group.key == request.key || is_in_bucket)
                 && group.jobs.len() < GROUP_MAX
             {
                 group.deadline = group.deadline.max(request.deadline);

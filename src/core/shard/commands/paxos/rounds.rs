@@ -42,6 +42,7 @@ impl<D: Disk> Coordinator<'_, D> {
             return self.pass_on_group(id, group);
         }
         group.survey.began_ms = self.core.now.wall_ms;
+        self.take_up_locked(id, &mut group);
         // Reads and unmet conditions need no claim. The local copy says what to expect.
         let is_conditional = |it: &Command| !it.writes() || it.has_condition();
         let may_look = group.finished.is_empty()
@@ -319,7 +320,7 @@ impl<D: Disk> Coordinator<'_, D> {
                 requeue(&mut group);
                 self.core.retire_if_decisions_are_lost(slot);
                 let decision = self.judge(&mut group);
-                if group.finished.is_empty() && !group.jobs.is_empty() {
+                if decision.is_empty() && group.finished.is_empty() && !group.jobs.is_empty() {
                     self.pause(id, group, Phase::Claiming(claim), STEP_PAUSE);
                     return Ok(());
                 }
@@ -448,6 +449,7 @@ impl<D: Disk> Coordinator<'_, D> {
                 self.fail_job(job, group.token, NO_TURN);
             }
         }
+        self.hold_locked(&mut group);
         self.answer_finished(&mut group, None);
         self.tidy(&key, slot, turn, &state.orphans);
         self.begin_turn(id, group);

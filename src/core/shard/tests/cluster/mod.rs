@@ -372,6 +372,13 @@ impl Cluster {
         for effect in effects {
             match effect {
                 Effect::Send(to, frame) => self.net.push_back((node, to.0, frame)),
+                Effect::Step(origin, frame) => {
+                    self.step(node, self.shard_of(node, frame.slot), Event::Client(origin, frame));
+                }
+                Effect::Reply(origin, frame) if origin.is_step() => {
+                    let answered = Event::StepAnswered(origin.request, Box::new(frame.message));
+                    self.step(node, origin.driver, answered);
+                }
                 Effect::Reply(origin, _)
                 | Effect::Gathered(origin, _)
                 | Effect::FeedPart(origin, _) => {
@@ -525,6 +532,7 @@ impl Cluster {
             | Effect::Report(_)
             | Effect::Seen(_)
             | Effect::Retired(..)
+            | Effect::Step(..)
             | Effect::Refused(..) => None,
         })
     }

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::key::Key;
 use crate::shard::tests::cluster::Plan;
 use crate::shard::tests::watches::{World, add, key};
 use crate::types::{Content, DataType};
 use crate::wire::{
     Action, Command, CommandResult, Commands, FailureReason, Level, Operation, Request, Response,
-    RunCommand, Script, ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply,
+    RunCommand, Script, ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply, ScriptRun,
 };
 
 /// Runs scripts whose source is the microseconds that they take. Each lists the set at its key.
@@ -22,9 +21,7 @@ struct StandIn;
 impl ScriptEngine for StandIn {
     fn run(
         &self,
-        script: &Script,
-        _: &Key,
-        _: u64,
+        ScriptRun { script, key, .. }: ScriptRun<'_>,
         budget: &mut ScriptBudget,
         run_command: &mut RunCommand<'_>,
     ) -> Result<ScriptReply, ScriptFailure> {
@@ -33,11 +30,15 @@ impl ScriptEngine for StandIn {
         let left = budget.time.checked_sub(needed);
         budget.time = left.unwrap_or_default();
         left.ok_or(ScriptFailure::Time)?;
-        let listed = match run_command(&Command::all(DataType::Set, false))? {
+        let listed = match run_command(key, &Command::all(DataType::Set, false))? {
             CommandResult::Members { members, .. } => members.len(),
             other => panic!("not a list: {other:?}"),
         };
-        Ok(ScriptReply { encoded: listed.to_string().into(), discards_writes: false })
+        Ok(ScriptReply {
+            encoded: listed.to_string().into(),
+            discards_writes: false,
+            messages: Vec::new(),
+        })
     }
 }
 

@@ -1,0 +1,84 @@
+//! Publishes a message for a command or a script, if the client may.
+//!
+//! Invariant: no client publishes on a channel of Sentinel's events, because its subscribers would
+//! move to the address in such a message. Not here: the way to the subscribers (`server`).
+
+use bytes::Bytes;
+
+use super::reply::Reply;
+use super::step::{Settings, refusal};
+use crate::key::VALUE_BYTES_MAX;
+use crate::ring::Feature;
+use crate::wire::{
+    CHANNEL_BYTES_MAX, Denial, FailureReason, Publish, RequiredRole, Response, Scope,
+};
+
+/// The channels of Sentinel whose names begin with no sign.
+const UNSIGNED_EVENTS: [&[u8]; 4] =
+    [b"failover-end", b"failover-end-for-timeout", b"no-good-slave", b"__sentinel__:hello"];
+
+/// Whether a channel belongs to Sentinel. A signed number, such as a telephone number, does not.
+pub fn is_reserved(channel: &[u8]) -> bool {
+    matches!(channel, [b'+' | b'-', next, ..] if next.is_ascii_alphabetic())
+        || UNSIGNED_EVENTS.contains(&channel)
+}
+
+/// Refuses what the client's token does not allow.
+pub fn check(settings: &Settings, role: RequiredRole, scope: Scope<'_>) -> Result<(), Reply> {
+    let checked = match &settings.channels.broker {
+        _ if settings.discovery.is_expired(settings.now_ms) => Err(Denial::TokenExpired),
+        Some(broker) => broker.check(role, scope, settings.now_ms),
+        None => Ok(()),
+    };
+    checked.map_err(|denial| refusal(Response::Failure(FailureReason::Forbidden(denial))))
+}
+
+/// Refuses a message that no client may publish.
+pub fn check_message(channel: &[u8], message: &[u8]) -> Result<(), Reply> {
+    if channel.len() > CHANNEL_BYTES_MAX || message.len() > VALUE_BYTES_MAX {
+        return Err(Reply::error(format!(
+            "a channel's name has at most {CHANNEL_BYTES_MAX} bytes, and a message at most {} MiB",
+            VALUE_BYTES_MAX >> 20
+        )));
+    }
+    if is_reserved(channel) {
+        return Err(Reply::error(
+            "this channel is reserved for the events of Sentinel, which only nodes publish; choose \
+             a name that does not begin with + or -",
+        ));
+    }
+    Ok(())
+}
+
+/// Has a message sent when its command has ended. Returns the number of its subscribers on this node.
+pub fn publish(settings: &mut Settings, channel: Bytes, message: Bytes) -> Result<usize, Reply> {
+    check(settings, RequiredRole::Write, Scope::Bucket(&settings.bucket))?;
+    check_message(&channel, &message)?;
+    settings.discovery.check_not_left()?;
+    if !settings.has(Feature::Types) {
+        return Err(not_switched(settings));
+    }
+    let publish = Publish {
+        bucket: settings.bucket.clone(),
+        crosses_buckets: check(settings, RequiredRole::Write, Scope::AllBuckets).is_ok(),
+        channel,
+        message,
+    };
+    let broker = settings.channels.broker.as_ref();
+    let receivers = broker.map_or(0, |broker| broker.receivers(&publish, settings.now_ms));
+    settings.channels.published.push(publish);
+    Ok(receivers)
+}
+
+fn not_switched(settings: &Settings) -> Reply {
+    if settings.discovery.topology.is_none() {
+        let why = "LOADING this node is not a member of a cluster, so nothing was published; ask \
+                   another node, and see `ringdove status`";
+        return Reply::Error(why.to_owned());
+    }
+    Reply::error(format!(
+        "the cluster has not switched to protocol {}, so nothing was published; `ringdove status` \
+         names the members that hold the upgrade back",
+        Feature::Types.protocol()
+    ))
+}

@@ -1,0 +1,61 @@
+//! `transact`, and the commands that must know the lists of serial buckets.
+
+use serde_json::json;
+
+use super::history::{eventually, json_lines, mark};
+use super::process::{Peer, directory, run};
+
+const JOBS: &str = r#"{"bucket":"serial:q","key":"jobs","data_type":"list","members":[{"index":0,"value":"b"},{"index":1,"value":"a"},{"index":2,"value":"b"}]}"#;
+
+#[test]
+fn a_transaction_changes_all_keys_or_none() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    for bucket in ["serial:bank", "tagged:bank"] {
+        let transact = |flags: &str| peer.typed(&format!("transact -b {bucket} {flags}"));
+        peer.typed(&format!("put ann 10 -b {bucket}")).with(0);
+        let transfer = "--if-value ann 10 --if-absent bob --put ann 3 --put bob 7";
+        transact(transfer).with(0);
+        let unmet = peer.typed(&format!("put ann 1 --if-absent -b {bucket}")).code;
+        assert!(
+            transact(&format!("{transfer} --delete ann")).with(unmet).err.contains("bob exists")
+        );
+        assert_eq!(transact("--get ann --get nobody --get bob").with(0).out, "ann\t3\nbob\t7\n");
+    }
+    let refused = peer.typed("transact -b bank --put ann 1").with(2);
+    assert!(refused.err.contains("serial:bank"), "{}", refused.err);
+}
+
+#[test]
+fn a_list_is_imported_listed_exported_reverted_and_backed_up() {
+    let dir = directory();
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    let peer = Peer::start(&dir.path().join("data"));
+    eventually(&peer, "bucket set serial:q --history 1h", |it| it.code == 0);
+    eventually(&peer, "get nothing --at now -b serial:q", |it| it.code == 3);
+    peer.fed(&["import", "-"], JOBS.as_bytes()).with(0);
+    let export =
+        |flags: &str| json_lines(&peer.typed(&format!("export -b serial:q {flags}")).with(0).out);
+    let is_jobs = |lines: Vec<serde_json::Value>| {
+        let wanted = &json_lines(JOBS)[0];
+        assert_eq!(
+            json!([lines.len(), lines[0]["data_type"], lines[0]["members"]]),
+            json!([1, "list", wanted["members"]])
+        );
+    };
+    is_jobs(export(""));
+    assert!(peer.typed("keys -b serial:q -o json").with(0).out.contains(r#""list""#));
+    assert!(peer.typed("get jobs -b serial:q").err.contains("is a list"));
+
+    let before = mark();
+    peer.typed("delete jobs -b serial:q").with(0);
+    assert!(export("").is_empty());
+    is_jobs(export(&format!("--at {before}")));
+    peer.typed(&format!("revert --to {before} -b serial:q --yes")).with(0);
+    is_jobs(export(""));
+
+    run(&["backup", &path("backup"), "--data", &path("data")]).with(0);
+    let other = Peer::start(&dir.path().join("other"));
+    other.run(&["import", &path("backup")]).with(0);
+    is_jobs(json_lines(&other.typed("export -b serial:q").with(0).out));
+}

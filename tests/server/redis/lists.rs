@@ -1,0 +1,109 @@
+//! What the differential test cannot show of lists: blocked clients, large lists, and expiry.
+
+use std::collections::BTreeSet;
+
+use super::serial::{ok, race};
+use super::transactions::{in_database, texts};
+use super::{Redis, Reply};
+use crate::{Cluster, eventually};
+
+/// Waits until the node of this client holds that many requests which wait for a change.
+fn wait_for_blocked(cluster: &Cluster, count: u64) {
+    eventually("the clients are blocked", || {
+        let metrics = crate::http::Http::to(cluster.addrs[0]).ask("GET /metrics", &[], b"").text();
+        let line =
+            metrics.lines().find(|it| it.starts_with("ringdove_watchers")).unwrap_or_default();
+        if line.ends_with(&format!(" {count}")) { Ok(()) } else { Err(line.to_owned()) }
+    });
+}
+
+fn block(redis: &mut Redis, command: &str) {
+    redis.send(&Vec::from_iter(command.split(' ').map(str::as_bytes)));
+}
+
+#[test]
+fn each_job_goes_to_one_blocked_worker() {
+    // One of the nodes is no replica of the bucket.
+    let cluster = Cluster::start(&[1, 2, 1, 1]);
+    let taken = race(&cluster, |client, mut redis| {
+        redis.ask("SELECT 256");
+        if client == 0 {
+            (0..42).for_each(|job| {
+                _ = redis.ask(&format!("LPUSH {} {job}", ["high", "low"][job % 2]))
+            });
+            return Vec::new();
+        }
+        Vec::from_iter((0..6).map(|_| texts(&redis.ask("BRPOP high low 0")).remove(1)))
+    });
+    assert_eq!(BTreeSet::from_iter(taken.concat()).len(), 42);
+    assert_eq!(in_database(cluster.addrs[0], 256).ask("EXISTS high low"), Reply::Number(0));
+}
+
+#[test]
+fn a_client_that_has_gone_takes_no_element_and_the_next_in_line_gets_it() {
+    let cluster = Cluster::start(&[1]);
+    let [mut gone, mut first, mut second, mut pusher] =
+        [(); 4].map(|()| in_database(cluster.addrs[0], 256));
+    for (count, redis) in (1..).zip([&mut gone, &mut first, &mut second]) {
+        block(redis, "BLMOVE jobs running LEFT RIGHT 0");
+        wait_for_blocked(&cluster, count);
+    }
+    drop(gone);
+    wait_for_blocked(&cluster, 2);
+    pusher.ask("RPUSH jobs a");
+    assert_eq!(first.reply(), Reply::bulk("a"));
+    pusher.ask("RPUSH jobs b c");
+    assert_eq!(second.reply(), Reply::bulk("b"));
+    assert_eq!(texts(&pusher.ask("LRANGE jobs 0 -1")), ["c"]);
+
+    block(&mut first, "BZPOPMAX due 0");
+    wait_for_blocked(&cluster, 1);
+    pusher.ask("ZADD due 1 early 2 late");
+    assert_eq!(texts(&first.reply()), ["due", "late", "2"]);
+}
+
+#[test]
+fn a_list_that_is_too_large_for_one_turn_is_read_and_deleted_whole() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = in_database(cluster.addrs[0], 256);
+    for batch in 0..4 {
+        let elements = String::from_iter((0..5_000).map(|it| format!(" {}", batch * 5_000 + it)));
+        assert_eq!(
+            redis.ask(&format!("RPUSH large{elements}")),
+            Reply::Number(5_000 * (batch + 1))
+        );
+    }
+    let all = texts(&redis.ask("LRANGE large 0 -1"));
+    assert!(all.into_iter().eq((0..20_000).map(|it| it.to_string())));
+    assert_eq!(texts(&redis.ask("RPOP large 2")), ["19999", "19998"]);
+    let replies = redis.pipeline(&["DEL large", "LLEN large", "TYPE large"]);
+    assert_eq!(replies, [Reply::Number(1), Reply::Number(0), Reply::Simple("none".to_owned())]);
+    let length =
+        eventually("the old elements are deleted", || match redis.ask("RPUSH large new") {
+            Reply::Error(why) if why.starts_with("NOREPLICAS") => Err(why),
+            length => Ok(length),
+        });
+    assert_eq!(length, Reply::Number(1));
+    assert_eq!(texts(&redis.ask("LRANGE large 0 -1")), ["new"]);
+    assert_eq!(redis.ask("TTL large"), Reply::Number(-1));
+}
+
+#[test]
+fn keys_of_a_serial_bucket_expire_and_leave_nothing() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    for database in [256, 512] {
+        let mut redis = in_database(cluster.addrs[0], database);
+        let expiring = [
+            "MULTI",
+            "RPUSH list a b",
+            "PEXPIRE list 200",
+            "SET text a PX 200",
+            "SET kept a",
+            "EXEC",
+        ];
+        assert_eq!(redis.pipeline(&expiring)[5].items()[2], ok());
+    }
+    // No request names the keys, so the sweep must delete them.
+    cluster.wait_for(0, |status| status.keys == 2);
+    assert_eq!(texts(&in_database(cluster.addrs[1], 512).ask("KEYS *")), ["kept"]);
+}

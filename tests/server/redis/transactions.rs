@@ -1,0 +1,190 @@
+//! Several keys at once in serial and tagged buckets, with clients that race through all nodes.
+
+use std::net::SocketAddr;
+
+use super::serial::{assert_begins, ok, race};
+use super::{Redis, Reply};
+use crate::{Cluster, eventually};
+
+/// A serial and a tagged bucket.
+const DATABASES: [u16; 2] = [256, 512];
+const ACCOUNTS: [&str; 4] = ["ann", "bob", "cyd", "dan"];
+
+/// A client of a database.
+pub fn in_database(addr: SocketAddr, database: u16) -> Redis {
+    let mut redis = Redis::to(addr);
+    assert_eq!(redis.ask(&format!("SELECT {database}")), ok());
+    redis
+}
+
+pub fn texts(reply: &Reply) -> Vec<String> {
+    reply.items().iter().map(Reply::text).collect()
+}
+
+fn total(balances: &Reply) -> i64 {
+    texts(balances).iter().map(|it| it.parse::<i64>().unwrap()).sum()
+}
+
+#[test]
+fn no_audit_sees_half_of_a_transfer() {
+    let cluster = Cluster::start(&[2, 1, 4, 1]);
+    for database in DATABASES {
+        assert_eq!(
+            in_database(cluster.addrs[0], database).ask("MSET ann 9 bob 9 cyd 9 dan 9"),
+            ok()
+        );
+        race(&cluster, |client, mut redis| {
+            redis.ask(&format!("SELECT {database}"));
+            for round in 0..5 {
+                // Some clients take the same two accounts in opposite orders.
+                let (from, to) = (ACCOUNTS[client % 4], ACCOUNTS[(client + 1 + round % 3) % 4]);
+                let transfer =
+                    ["MULTI", &format!("DECRBY {from} 3"), &format!("INCRBY {to} 3"), "EXEC"];
+                assert_eq!(redis.pipeline(&transfer)[3].items().len(), 2);
+                assert_eq!(total(&redis.ask("MGET ann bob cyd dan")), 36, "in {database}");
+            }
+        });
+    }
+}
+
+#[test]
+fn watch_of_several_keys_prevents_write_skew() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    for database in DATABASES {
+        in_database(cluster.addrs[0], database).ask("MSET ann 4 bob 4");
+        // Each client draws on its own account while the two together have anything.
+        let drawn = race(&cluster, |client, mut redis| {
+            redis.ask(&format!("SELECT {database}"));
+            let draw = ["MULTI", &format!("DECR {}", ACCOUNTS[client % 2]), "EXEC"];
+            let mut drawn = 0;
+            while total(&redis.pipeline(&["WATCH ann bob", "MGET ann bob"])[1]) > 0 {
+                drawn +=
+                    redis.pipeline(&draw).iter().filter(|it| matches!(it, Reply::Array(_))).count();
+            }
+            drawn
+        });
+        assert_eq!(drawn.iter().sum::<usize>(), 8, "in {database}");
+    }
+}
+
+#[test]
+fn a_watched_key_that_came_and_went_ends_the_transaction_that_has_read_it() {
+    let cluster = Cluster::start(&[1]);
+    for database in DATABASES {
+        let [mut redis, mut other] = [(); 2].map(|()| in_database(cluster.addrs[0], database));
+        redis.ask("WATCH a b");
+        other.ask("SET a 1");
+        assert_eq!(redis.ask("GET a"), Reply::bulk("1"));
+        other.ask("DEL a");
+        assert_eq!(redis.pipeline(&["MULTI", "SET b 1", "EXEC"])[2], Reply::Null);
+    }
+}
+
+#[test]
+fn msetnx_writes_all_keys_or_none() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    for database in DATABASES {
+        let won = race(&cluster, |client, mut redis| {
+            redis.ask(&format!("SELECT {database}"));
+            redis.ask(&format!("MSETNX own{client} 1 shared {client}")) == Reply::Number(1)
+        });
+        let winners = Vec::from_iter((0..won.len()).filter(|client| won[*client]));
+        let [winner] = winners[..] else { panic!("{winners:?} have won in {database}") };
+        let mut redis = in_database(cluster.addrs[1], database);
+        assert_eq!(texts(&redis.ask("KEYS own*")), [format!("own{winner}")]);
+        assert_eq!(redis.ask("GET shared").text(), winner.to_string());
+    }
+}
+
+#[test]
+fn a_minority_refuses_reads_and_writes_and_a_majority_serves_them() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    let mut clients = DATABASES.map(|database| in_database(cluster.addrs[0], database));
+    cluster.nodes[2].take().unwrap().kill();
+    cluster.wait_for_up(0, 2);
+    clients.iter_mut().for_each(|redis| assert_eq!(redis.ask("MSET ann 1 bob 2"), ok()));
+    cluster.nodes[1].take().unwrap().kill();
+    cluster.wait_for_up(0, 1);
+    for redis in &mut clients {
+        redis.ask("RD.LEVEL READ one");
+        redis.ask("RD.LEVEL WRITE one");
+        for command in ["GET ann", "SET ann 5", "MGET ann bob", "INCR bob", "LPUSH list a"] {
+            assert_begins(&redis.ask(command), "NOREPLICAS");
+        }
+    }
+    // This node has missed the writes.
+    cluster.start_node(2);
+    for database in DATABASES {
+        let mut redis = in_database(cluster.addrs[2], database);
+        let read = eventually("a majority is back", || match redis.ask("MGET ann bob") {
+            Reply::Error(why) => Err(why),
+            read => Ok(read),
+        });
+        assert_eq!(texts(&read), ["1", "2"]);
+    }
+}
+
+#[test]
+fn refusals_name_the_bucket_that_would_do() {
+    let cluster = Cluster::start(&[2]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for command in ["LPUSH a b", "BLPOP a 1", "WATCH a b", "MSETNX a 1 b 2"] {
+        let refusal = redis.ask(command).text();
+        assert!(refusal.starts_with("ERR") && refusal.contains("database 256"), "{refusal}");
+    }
+    let mut tagged = in_database(cluster.addrs[0], 512);
+    tagged.pipeline(&["RPUSH {a}from x y", "SADD set m"]);
+    for command in ["RENAME {a}from b", "LMOVE {a}from b LEFT LEFT", "BLPOP a b 1"] {
+        assert_begins(&tagged.ask(command), "CROSSSLOT");
+    }
+    assert_begins(&tagged.pipeline(&["MULTI", "SET b 1", "SPOP set", "EXEC"])[3], "CROSSSLOT");
+    assert_eq!(tagged.ask("LMOVE {a}from {a}to LEFT LEFT"), Reply::bulk("x"));
+    let keys = |count| String::from_iter((0..count).map(|it| format!(" k{it}")));
+    assert_eq!(tagged.ask(&format!("EXISTS b{}", keys(127))), Reply::Number(0));
+    assert_begins(&tagged.ask(&format!("EXISTS{}", keys(200))), "CROSSSLOT");
+}
+
+#[cfg(feature = "lua")]
+#[test]
+fn a_script_is_atomic_over_undeclared_keys_and_publishes_after_its_commit() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    let eval = |redis: &mut Redis, script: &str, keys: &[&str]| {
+        let count = keys.len().to_string();
+        redis.send_raw(&super::encoded(&[&["EVAL", script, &count], keys].concat()));
+        redis.reply()
+    };
+    let mut listener = Redis::to(cluster.addrs[0]);
+    listener.ask("SUBSCRIBE jobs");
+    let mut redis = in_database(cluster.addrs[0], 256);
+    let enqueue = "local id = redis.call('INCR', 'ids') redis.call('SET', 'job:' .. id, ARGV[1] or 'x') \
+                   redis.call('PUBLISH', 'jobs', id) return id";
+    // A script that is abandoned has neither written nor published.
+    assert_begins(
+        &eval(&mut redis, &enqueue.replace("return id", "while true do end"), &[]),
+        "ERR",
+    );
+    let ids = race(&cluster, |_, mut redis| {
+        redis.ask("SELECT 256");
+        eventually("the script runs", || match eval(&mut redis, enqueue, &[]) {
+            Reply::Number(id) => Ok(id),
+            other => Err(format!("{other:?}")),
+        })
+    });
+    assert_eq!(ids.iter().sum::<i64>(), 21, "{ids:?}");
+    let mut heard = Vec::from_iter(ids.iter().map(|_| listener.reply().items()[2].text()));
+    heard.sort();
+    assert_eq!(heard, ["1", "2", "3", "4", "5", "6"]);
+    assert_eq!(redis.ask("EXISTS job:1 job:6 job:7"), Reply::Number(2));
+
+    let mut tagged = in_database(cluster.addrs[1], 512);
+    assert_eq!(
+        eval(&mut tagged, "return redis.call('INCR', '{a}other')", &["{a}"]),
+        Reply::Number(1)
+    );
+    for script in ["return redis.call('INCR', 'b')", "return redis.call('RENAME', '{a}other', 'b')"]
+    {
+        let refusal = eval(&mut tagged, script, &["{a}"]).text();
+        assert!(refusal.contains("{tag} of KEYS[1]"), "{refusal}");
+    }
+    assert_begins(&eval(&mut tagged, "return 1", &["a", "b"]), "CROSSSLOT");
+}
