@@ -20,6 +20,7 @@
 //! - [Data types](crate::docs::data_types)
 //! - [Values that expire](crate::docs::expiry)
 //! - [Conditional writes](crate::docs::conditions)
+//! - [Transactions and lists](crate::docs::transactions)
 //! - [Leases](crate::docs::leases)
 //! - [Watches](crate::docs::watches)
 //!
@@ -84,6 +85,7 @@ pages! {
     data_types: "data-types.md",
     expiry: "expiry.md",
     conditions: "conditions.md",
+    transactions: "transactions.md",
     leases: "leases.md",
     watches: "watches.md",
     // Clients
