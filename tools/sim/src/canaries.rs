@@ -153,6 +153,9 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
     (Rule::ExpiryInTurn, "a_key_of_a_serial_bucket_expires_only_in_a_turn"),
     (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
+    (Rule::ReadsValidate, "a_read_across_slots_that_lost_a_lock_begins_again"),
+    (Rule::RecordKept, "a_commit_record_stays_until_every_slot_has_committed"),
+    (Rule::CommitInDoubt, "a_repeated_commit_that_finds_nothing_has_an_unknown_outcome"),
 ];
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.

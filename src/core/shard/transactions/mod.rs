@@ -206,7 +206,9 @@ impl Transactions {
             return true;
         }
         if !transaction.writes() && !holds(Rule::ReadsValidate) {
+            self.unlock(core, transaction);
             transaction.answer(core);
+            return false;
         }
         transaction.phase = Phase::Committing { is_in_doubt: false };
         self.commit(core, id, transaction, 0);
