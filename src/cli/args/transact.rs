@@ -11,6 +11,7 @@ use super::serial::HEADING;
 #[derive(Debug, Clone, Args)]
 #[command(
     group = ArgGroup::new("parts").required(true).multiple(true),
+    override_usage = "ringdove transact [OPTIONS] --bucket <NAME>",
     after_help = "\
 The gets come first, then the puts, then the deletes. All take effect together, or none does.
 

@@ -269,7 +269,7 @@ mod tests {
         assert_eq!(typed(set), Some(Some((DataType::Set, 2))));
         assert_eq!(typed(r#"{"key":"a","value":1,"data_type":7,"members":3}"#), Some(None));
         for wrong in [
-            r#"{"key":"a","data_type":"list","members":[]}"#,
+            r#"{"key":"a","data_type":"stream","members":[]}"#,
             r#"{"key":"a","data_type":"map","members":[{"member":"x"}]}"#,
             r#"{"key":"a","data_type":"sorted","members":[{"member":"x","score":"nan"}]}"#,
         ] {
