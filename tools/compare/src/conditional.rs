@@ -48,6 +48,19 @@ pub trait Session: Sized + 'static {
     ) -> Fallible<Vec<u64>>;
 }
 
+/// The two keys in which the workloads on pairs keep a counter.
+pub fn pair_of(key: &str) -> [String; 2] {
+    [format!("{key}a"), format!("{key}b")]
+}
+
+/// The number that both keys of a pair have.
+pub fn number_of_pair([first, second]: [u64; 2]) -> Fallible<u64> {
+    match first == second {
+        true => Ok(first),
+        false => Err(format!("one key of a pair is {first}, and the other {second}").into()),
+    }
+}
+
 /// Converts between numbers and values of the measured size.
 #[derive(Clone)]
 pub struct Values {

@@ -178,6 +178,10 @@ pub enum Conditional {
     HotJitter,
     /// A script that reads and writes one key
     HotScript,
+    /// A transaction that compares and sets two keys, in one slot of Ringdove
+    SerialPair,
+    /// The same across slots
+    TaggedPair,
 }
 
 impl Conditional {
@@ -188,12 +192,19 @@ impl Conditional {
             Conditional::HotCas => "hot-cas",
             Conditional::HotJitter => "hot-jitter",
             Conditional::HotScript => "hot-script",
+            Conditional::SerialPair => "serial-pair",
+            Conditional::TaggedPair => "tagged-pair",
         }
     }
 
     /// Whether all connections compete for one key.
     pub fn is_hot(self) -> bool {
-        self != Conditional::Cas
+        self != Conditional::Cas && !self.is_pair()
+    }
+
+    /// Whether each counter is kept in two keys, which a transaction changes together.
+    pub fn is_pair(self) -> bool {
+        matches!(self, Conditional::SerialPair | Conditional::TaggedPair)
     }
 }
 

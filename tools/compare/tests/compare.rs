@@ -176,12 +176,14 @@ fn measures_each_redis_command() {
     assert_eq!(Vec::from_iter(measured).join(","), commands);
 }
 
+const PAIRS: [&str; 4] = ["serial-pair 1", "serial-pair 16", "tagged-pair 1", "tagged-pair 16"];
+
 /// Measures all conditional writes on a store, and returns the workload and pipeline of each run.
 fn measure_conditional(store: &str) -> Vec<String> {
     let (_turn, data) = (in_turn(), tempfile::tempdir().unwrap());
     let json = data.path().join("runs.json");
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove-compare"));
-    command.args(["--conditional", "cas,hot-cas,hot-jitter,hot-script"]);
+    command.args(["--conditional", "cas,hot-cas,hot-jitter,hot-script,serial-pair,tagged-pair"]);
     command.args(["--stores", &format!("{store},null")]);
     command.args(["--seconds", "0.2", "--connections", "4", "--rounds", "1"]);
     let output = command.arg("--data").arg(data.path()).arg("--json").arg(&json).output().unwrap();
@@ -207,7 +209,8 @@ fn measures_the_transactions_of_etcd() {
         eprintln!("skipped: etcd is not installed");
         return;
     }
-    assert_eq!(measure_conditional("etcd"), ["cas 1", "cas 16", "hot-cas 1", "hot-jitter 1"]);
+    let single = ["cas 1", "cas 16", "hot-cas 1", "hot-jitter 1"];
+    assert_eq!(measure_conditional("etcd"), [single, PAIRS].concat());
 }
 
 #[test]
@@ -216,10 +219,8 @@ fn measures_the_conditional_writes_of_ringdove() {
         eprintln!("skipped: RINGDOVE is not set");
         return;
     }
-    assert_eq!(
-        measure_conditional("ringdove"),
-        ["cas 1", "cas 16", "hot-cas 1", "hot-jitter 1", "hot-script 1"]
-    );
+    let single = ["cas 1", "cas 16", "hot-cas 1", "hot-jitter 1", "hot-script 1"];
+    assert_eq!(measure_conditional("ringdove"), [&single[..], &PAIRS].concat());
 }
 
 #[test]

@@ -104,7 +104,7 @@ impl Store {
             Store::Ringdove => true,
             Store::Etcd => workload != Conditional::HotScript,
             // Under contention its outcomes may be unknown, and the counters could not be checked.
-            Store::Cassandra => !workload.is_hot(),
+            Store::Cassandra => workload == Conditional::Cas,
             Store::Redis | Store::Null => false,
         }
     }

@@ -39,15 +39,23 @@ pub fn transaction(puts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     out
 }
 
-/// A transaction that writes the key if it has the expected value, and otherwise reads it.
-pub fn compare_and_set(key: &[u8], expected: &[u8], value: &[u8]) -> Vec<u8> {
+/// A transaction that writes the key if it has the expected value. Several of them, one after the
+/// other, are one transaction with all their conditions and writes.
+pub fn put_if(key: &[u8], expected: &[u8], value: &[u8]) -> Vec<u8> {
     // The target is `VALUE`. The comparison is `EQUAL` by default.
     let mut comparison = vec![2 << 3, 3];
     append(&mut comparison, 3, key);
     append(&mut comparison, 7, expected);
-    let (mut out, mut read) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
     append(&mut out, 1, &comparison);
     out.extend(transaction([put(key, value)].into_iter()));
+    out
+}
+
+/// A transaction that writes the key if it has the expected value, and otherwise reads it.
+pub fn compare_and_set(key: &[u8], expected: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut out = put_if(key, expected, value);
+    let mut read = Vec::new();
     append(&mut read, 1, &get(key));
     append(&mut out, 3, &read);
     out

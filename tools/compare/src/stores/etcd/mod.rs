@@ -19,13 +19,12 @@ use tokio::time::timeout;
 
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
-use crate::conditional::{Measure, measure};
+use crate::conditional::Measure;
 use crate::load::{Client, REPLY_TIMEOUT};
 use crate::options::Store;
 use crate::process::{Process, check_interrupted, is_installed, wait_until};
 use crate::window::{Cell, Data, Run, Window};
 use grpc::Channel;
-use transactions::Transactions;
 
 const PROGRAM: &str = "etcd";
 /// etcd takes at most 128 operations and 1.5 MiB at once.
@@ -66,7 +65,7 @@ pub fn start(env: &mut Environment<'_>) -> Fallible<Cluster> {
     wait_until("each member of etcd takes writes", &mut servers, || {
         Ok(client.members.iter().all(|member| client.write_first(*member).is_ok()))
     })?;
-    let conditional = Some((measure::<Transactions> as Measure, client.members.clone()));
+    let conditional = Some((transactions::measure as Measure, client.members.clone()));
     Ok(Cluster { conditional, ..Cluster::new(Store::Etcd, true, servers, client) })
 }
 

@@ -113,6 +113,8 @@ pub enum Reply {
     /// The length of a value.
     Value(usize),
     Nothing,
+    /// The start of an array. Its elements follow as replies of their own.
+    Array,
 }
 
 /// Parses the first reply and its length, once it is complete. An error reply becomes an `Err`.
@@ -124,6 +126,7 @@ pub fn reply(unread: &[u8]) -> Fallible<Option<(usize, Reply)>> {
     let rest = &line[kind.len_utf8()..];
     let reply = match kind {
         '+' => Reply::Text,
+        '*' => Reply::Array,
         ':' => Reply::Number(rest.parse()?),
         '$' if rest == "-1" => Reply::Nothing,
         '$' => {
@@ -198,7 +201,7 @@ impl Protocol for Redis {
             Reply::Number(0) => command_of(work) == RedisCommand::Hset,
             Reply::Number(_) => work.write,
             Reply::Value(length) => !work.write && length == work.value.len(),
-            Reply::Nothing => false,
+            Reply::Nothing | Reply::Array => false,
         };
         if is_success { Ok(Some(bytes)) } else { Err(format!("Redis answered {reply:?}").into()) }
     }

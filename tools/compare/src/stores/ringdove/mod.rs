@@ -18,12 +18,11 @@ use super::placement::Placement;
 use super::redis::Redis;
 use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
-use crate::conditional::{Measure, measure};
+use crate::conditional::Measure;
 use crate::load::{Client, Polled, Protocol, Work};
 use crate::options::{Read, Store};
 use crate::process::{Process, is_installed};
 use http::Http;
-use serial::Serial;
 
 const TIMEOUT_MS: u32 = 10_000;
 
@@ -71,7 +70,7 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     Ok(Cluster {
         readers: readers.into(),
         commands: Some(redis()),
-        conditional: Some((measure::<Serial> as Measure, all.clone())),
+        conditional: Some((serial::measure as Measure, all.clone())),
         ..Cluster::new(Store::Ringdove, synced, servers, native(Level::Quorum))
     })
 }
