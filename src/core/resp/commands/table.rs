@@ -441,6 +441,9 @@ fn keys_of(arguments: &Arguments) -> Result<Reply, Reply> {
         return Err(Reply::error("Invalid number of arguments specified for command"));
     }
     let footprint = Footprint::of(arguments);
+    if footprint.key_count() == 0 && !command.name.starts_with("EVAL") {
+        return Err(Reply::error("Invalid arguments specified for command"));
+    }
     Ok(Reply::Array(footprint.keys(arguments).cloned().map(Reply::Bulk).collect()))
 }
 

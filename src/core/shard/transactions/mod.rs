@@ -12,7 +12,7 @@
 //! 2. *Wait-die* prevents deadlocks. A transaction that holds a lock waits for a younger one, but
 //!    aborts at an older one. It begins again with its first age, so in the end it is the oldest.
 //! 3. The turn that commits the primary's intent decides the transaction. It leaves a *commit record*.
-//! 4. The other slots commit their intents. When all have, the record is deleted.
+//! 4. The other slots commit their intents. When all have, the client is answered, and the record is deleted.
 //!
 //! A replica that sees an intent for too long asks the primary to abort, and follows its answer
 //! (`sweep`). So no node is needed to the end, and clocks affect only progress.
@@ -39,7 +39,7 @@ use crate::wire::{
     Attempt, Command, CommandResult, Commands, CommitStep, FailureReason, Keyed, Response, SlotPart,
 };
 
-use state::{Abort, Phase, Transaction, tells_versions, writes};
+use state::{Abort, Phase, Transaction, writes};
 use steps::{Sender, Step, Steps, is_done};
 use sweep::Sweep;
 
@@ -267,8 +267,8 @@ impl Transactions {
                 transaction.phase = Phase::Resolving;
                 (1..transaction.parts.len())
                     .for_each(|part| self.commit(core, id, transaction, part));
-                // Only the commit of a slot tells the versions of what it has written.
-                if !transaction.parts[1..].iter().any(tells_versions) {
+                // A listing passes locks by, so it shows a slot's writes only after their commit.
+                if !transaction.parts[1..].iter().any(writes) {
                     transaction.answer(core);
                 }
                 transaction.pending > 0 || self.end_resolving(core, transaction)

@@ -182,7 +182,3 @@ impl Transaction {
 pub(super) fn writes(part: &SlotPart) -> bool {
     part.commands.iter().any(Command::writes)
 }
-
-pub(super) fn tells_versions(part: &SlotPart) -> bool {
-    writes(part) && part.commands.iter().any(|it| matches!(it, Command::Read { .. }))
-}
