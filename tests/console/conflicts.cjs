@@ -122,7 +122,7 @@ test('hostile keys and values stay text, and a kept value keeps its bytes and it
 });
 
 test('a read-only token sees its bucket, gets no way to write, and is not stored', async (t) => {
-  const { page, run, visit } = await open(t, { secret: true });
+  const { page, errors, run, visit } = await open(t, { secret: true });
   for (const value of ['tea', 'milk']) run(['put', 'ann', value, '--blind', '--bucket', 'carts']);
   const token = run(['token', 'new', '--role', 'read', '--bucket', 'carts']).toString().trim();
   await visit('#/conflicts');
@@ -137,4 +137,6 @@ test('a read-only token sees its bucket, gets no way to write, and is not stored
   assert.equal(await page.locator('main button, main textarea').count(), 0);
   assert.equal(await page.evaluate('localStorage.length + sessionStorage.length + document.cookie.length'), 0);
   assert.ok(!page.url().includes(token));
+  // The token learns that the bucket has no history only by asking for it.
+  for (const error of errors.splice(0)) assert.match(error, /status of 409/);
 });

@@ -90,14 +90,14 @@ const readPlain = (key) => api.read(key).then(
  * @param {string | null} [written] the dot of the value that was just saved
  */
 export async function showKey(view, key, rights, written) {
-  // Without a quorum there is still a history to show.
   const canWrite = rights.role !== 'read';
   const showRestored = (/** @type {HTMLElement} */ note) => showKey(view, key, rights).then(() => {
     view.querySelector('.about')?.after(note);
     view.querySelector('h1')?.focus();
   });
+  // Without a quorum there is still a history to show.
   const [read, explanation, ring, members, versions] =
-    await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members(), timeline(key, canWrite, showRestored)]);
+    await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members(), timeline(key, rights, showRestored)]);
   const { slot, owners, missing, reasons, outlook } = explanation;
   const top = [
     html('div', { class: 'about' },

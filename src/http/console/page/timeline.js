@@ -51,12 +51,14 @@ function change(version, older) {
 /**
  * The timeline, or `false` if the bucket keeps no history.
  * @param {api.Key} key
- * @param {boolean} canWrite
+ * @param {api.Rights} rights
  * @param {(note: HTMLElement) => Promise<void>} onRestored shows the key anew
  */
-export async function timeline(key, canWrite, onRestored) {
+export async function timeline(key, rights, onRestored) {
+  const canWrite = rights.role !== 'read';
   // Asking for the versions of a bucket without history would be an error in the browser's log.
-  const policies = await api.policies().catch(() => undefined);
+  // A token for some buckets has no other way, because it may not read the policies.
+  const policies = (rights.buckets ?? '*') === '*' && await api.policies().catch(() => undefined);
   if (policies && !api.policyOf(key.bucket, policies)?.history_ms) return false;
   const section = html('section', { class: 'members' });
   const problem = html('div');
