@@ -101,6 +101,8 @@ pages! {
     #[ignore = "needs curl and redis-cli"]
     watches_run: "src/docs/watches.md",
     history_runs: "src/docs/history.md",
+    #[ignore = "needs curl and redis-cli"]
+    transactions_run: "src/docs/transactions.md",
     #[ignore = "needs curl"]
     http_runs: "src/docs/http.md",
     #[ignore = "needs redis-cli"]
