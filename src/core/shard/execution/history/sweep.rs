@@ -4,6 +4,8 @@
 //!
 //! - A version goes when a settled write covers it. So its period counts from its replacement.
 //! - A settled marker goes when no version that it covers is left, or can still arrive.
+//! - The version of a live write stays, and holds no marker back. Something covers it only if a
+//!   restore has lost a later write, and has left that write's version.
 //! - A live write without a version gets one, and a value that has gone without a marker gets one
 //!   that is dated now. That is the backfill of a new history, and the repair after a restore.
 //!
@@ -115,6 +117,10 @@ impl<D: Disk> Execution<'_, D> {
         }
     }
 
+    fn is_live_write(&self, name: &VersionName) -> bool {
+        self.core.is_live((self.token, self.key), name)
+    }
+
     fn delete_version(&mut self, key: Key) {
         let context = DotSet::from_iter(self.entry(&key).dots());
         if !context.is_empty() {
@@ -128,8 +134,7 @@ impl<D: Disk> Execution<'_, D> {
         while let Some(row) = self.first_row(&sweeping.next) {
             self.step(0)?;
             sweeping.next = row.name.successor(&sweeping.history);
-            let stays = self.version_stamp.is_some()
-                && self.core.is_live((self.token, self.key), &row.name);
+            let stays = self.version_stamp.is_some() && self.is_live_write(&row.name);
             if !stays && !row.entry.values().is_empty() {
                 self.delete_version(row.key);
                 sweeping.changes += 1;
@@ -195,11 +200,8 @@ impl<D: Disk> Execution<'_, D> {
         // The renewals of a value go after the value's own version.
         let is_orphan = series.subject.part == Part::Renewals
             && series.subject.run.is_some_and(|value| {
-                // A renewal that is still in the entry would be given a version again.
-                let entry = self.entry(self.key);
                 horizon.stable.contains(value)
-                    && entry.value(value).is_none()
-                    && !entry.renewals().renews(value)
+                    && self.entry(self.key).value(value).is_none()
                     && !self.core.has_version(
                         (self.token, &sweeping.history),
                         &Subject::PLAIN,
@@ -236,10 +238,11 @@ impl<D: Disk> Execution<'_, D> {
         // The same write may have a second version, whose context covers it if it is a second write.
         let is_covered = series.settled.contains(dot)
             && series.read.is_replaced(dot, |it| horizon.is_settled(it));
-        let goes = is_covered || is_orphan && is_settled || is_expired;
+        let is_live = self.is_live_write(&row.name);
+        let goes = (is_covered || is_orphan && is_settled) && !is_live || is_expired;
         let is_read = !goes && (is_settled || !series.read.covered.contains(dot));
         let value = if is_read { self.read_metadata(&row)? } else { None };
-        if !row.name.is_marker && holds(Rule::MarkerLast) {
+        if !row.name.is_marker && !is_live && holds(Rule::MarkerLast) {
             series.idle_markers.retain(|at| !series.read.all[*at].1.meta.context.contains(dot));
         }
         if let Some(value) = value {
@@ -268,21 +271,24 @@ impl<D: Disk> Execution<'_, D> {
                 break;
             }
             let context = &value.meta.context;
-            let covers =
-                |(other, _): &(VersionName, Value)| !other.is_marker && context.contains(other.dot);
+            let covers = |(other, _): &(VersionName, Value)| {
+                !other.is_marker && context.contains(other.dot) && !self.is_live_write(other)
+            };
             // Turns are no writes, and those that a majority has lost never arrive.
             let has_arrived =
                 || context.about(|actor| actor != Actor::TURNS).is_within(&horizon.stable);
             let is_idle = idle_markers.binary_search(&at).is_ok()
                 && !read.all[..at].iter().any(covers)
                 && (has_arrived() || !holds(Rule::MarkerWaits));
+            if self.is_live_write(name) {
+                continue;
+            }
             if is_idle || read.is_replaced(name.dot, |it| horizon.is_settled(it)) {
                 self.delete_version(name.key(history));
                 changes += 1;
             } else if !name.is_marker
                 && subject.part != Part::Renewals
                 && known.contains(name.dot)
-                && !self.core.is_live((self.token, self.key), name)
                 && !read.is_replaced(name.dot, |_| true)
                 && holds(Rule::CloseValues)
             {
