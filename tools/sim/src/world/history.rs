@@ -52,13 +52,16 @@ impl World {
         let deadline = self.cluster.now + PRUNED_WITHIN;
         while self.cluster.now < deadline && self.cluster.has_no_violation() {
             self.run_until(self.cluster.now + PRUNED_EVERY, |_| false);
+            // Anti-entropy may still bring versions, and a marker may stop waiting for a lost write.
+            if self.cluster.remains_of_history().is_none() {
+                self.settle();
+                self.tidy();
+            }
             if self.cluster.remains_of_history().is_none() {
                 break;
             }
         }
         self.report("history residue", self.cluster.remains_of_history());
-        self.settle();
-        self.tidy();
         if self.cluster.has_no_violation() {
             self.listen();
         }
