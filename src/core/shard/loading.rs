@@ -65,6 +65,7 @@ fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::Publish(_)
+            | Payload::Activity(_)
             | Payload::Time(_)
             | Payload::Wait(_) => None,
         },
@@ -185,6 +186,7 @@ impl<D: Disk> Core<D> {
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::Publish(_)
+            | Payload::Activity(_)
             | Payload::Time(_)
             | Payload::Wait(_) => Rows::Key,
         };

@@ -229,6 +229,11 @@ impl<'a> Subkey<'a> {
         Subkey::position(parent, Section::Versions, u64::MAX)
     }
 
+    /// A position after all runs of the cell that begins with this stored key, and before any other cell.
+    pub(crate) fn end_of_cell(first: &Key) -> Key {
+        Key::unchecked([first.as_bytes(), &[u8::MAX; 17]].concat().into())
+    }
+
     /// Whether both subkeys of one key belong to the same cell.
     pub fn is_in_cell_of(&self, other: &Subkey<'_>) -> bool {
         (self.section, self.member) == (other.section, other.member)

@@ -116,7 +116,7 @@ impl<D: Disk> Execution<'_, D> {
         let in_cell = |(key, _): &(Cow<'_, Key>, _)| {
             Subkey::of(key).is_some_and(|it| it.is_in_cell_of(&subkey))
         };
-        let mut entries = self.subkeys(&first).take_while(in_cell).peekable();
+        let mut entries = self.subkeys_of_cell(&first).take_while(in_cell).peekable();
         let own = entries.next_if(|(key, _)| **key == first).map(|(_, entry)| entry);
         let runs = entries.filter(|(_, entry)| !entry.values().is_empty());
         let runs = runs.map(|(key, entry)| (key.into_owned(), entry)).collect();

@@ -155,6 +155,7 @@ impl<D: Disk> Execution<'_, D> {
 
     /// Deletes all that has expired.
     pub(in crate::shard) fn delete_expired(&mut self, progress: &mut Progress) -> Result<(), Stop> {
+        let mut has_expired_members = false;
         if let Some(ttl_records) = self.ttl_records_if_due()? {
             if progress.cursor.is_some() {
                 self.shorten_step();
@@ -168,6 +169,7 @@ impl<D: Disk> Execution<'_, D> {
                 let expired = Vec::from_iter(
                     deadlines.filter(|(_, at)| self.is_past(*at)).map(|(dot, _)| dot),
                 );
+                has_expired_members |= !expired.is_empty();
                 match Subkey::of(key).and_then(|it| it.run) {
                     Some(_) if expired.is_empty() => {}
                     // Runs of folded actors may live on, so their inheritance is not voided.
@@ -187,6 +189,7 @@ impl<D: Disk> Execution<'_, D> {
         let expired = self.expired_plain_values();
         self.record_ended_renewal(&expired)?;
         self.delete_values(self.key, &self.entry(self.key), &expired)?;
+        self.core.metrics.expired_keys += u64::from(has_expired_members || !expired.is_empty());
         self.repeat_outlived_ttl()?;
         self.delete_unused_ttl_records(true)
     }

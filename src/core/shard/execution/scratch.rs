@@ -151,7 +151,23 @@ impl<D: Disk> Execution<'_, D> {
         &'s self,
         from: &Key,
     ) -> impl Iterator<Item = (Cow<'s, Key>, Entry<ValuePointer>)> + use<'s, D> {
-        let mut stored = self.core.store.subkeys(self.token, from).peekable();
+        self.subkeys_before(from, &|| None)
+    }
+
+    /// The subkeys of the cell that begins with this key, and perhaps some later ones.
+    pub(super) fn subkeys_of_cell<'s>(
+        &'s self,
+        first: &Key,
+    ) -> impl Iterator<Item = (Cow<'s, Key>, Entry<ValuePointer>)> + use<'s, D> {
+        self.subkeys_before(first, &|| Some(Subkey::end_of_cell(first)))
+    }
+
+    fn subkeys_before<'s>(
+        &'s self,
+        from: &Key,
+        end: &dyn Fn() -> Option<Key>,
+    ) -> impl Iterator<Item = (Cow<'s, Key>, Entry<ValuePointer>)> + use<'s, D> {
+        let mut stored = self.core.store.subkeys_before(self.token, from, end).peekable();
         // The plain key sorts before all subkeys.
         let changed = self.scratch().map(|it| it.entries.range(from.clone()..));
         let is_own = |(key, _): &(&Key, _)| key.parts() == self.key.parts();
@@ -272,6 +288,6 @@ impl<D: Disk> Execution<'_, D> {
             let other = Subkey::of(&key).filter(|it| it.is_in_cell_of(subkey))?;
             Some(entry.dots().any(|dot| other.is_live(dot)))
         };
-        self.subkeys(&first).map_while(has_live).any(|is_live| is_live)
+        self.subkeys_of_cell(&first).map_while(has_live).any(|is_live| is_live)
     }
 }

@@ -106,6 +106,7 @@ impl<D: Disk> Execution<'_, D> {
         // A transaction has more steps, so that its next command need not wait for another page.
         let config = &self.core.config;
         let page = config.members_per_step.max(match self.scratch() {
+            Some(_) if self.key.is_serial() => self.steps,
             Some(_) => self.steps.min(config.members_per_transaction / 4),
             None => self.steps / 4,
         });

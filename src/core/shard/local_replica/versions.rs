@@ -88,6 +88,7 @@ impl<D: Disk> Core<D> {
             | Payload::Relayed(_)
             | Payload::WriteBatch(_)
             | Payload::Publish(_)
+            | Payload::Activity(_)
             | Payload::Wait(_)
             | Payload::Time(_) => false,
         };
@@ -119,7 +120,9 @@ impl<D: Disk> Core<D> {
         subject: &Subject,
         dot: Dot,
     ) -> bool {
-        let rows = self.store.subkeys(token, &subject.position(history, u64::MAX));
+        let rows = self.store.subkeys_before(token, &subject.position(history, u64::MAX), &|| {
+            Some(subject.end(history))
+        });
         let names = rows.map_while(|(key, entry)| {
             let name = VersionName::of(&key).filter(|it| it.subject == *subject)?;
             Some((name.dot, entry.values().is_empty()))

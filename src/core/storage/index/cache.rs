@@ -121,8 +121,9 @@ impl Index {
         let subkey = Subkey::parse(key).filter(|_| !has_shrunk);
         if let Some(subkey) = subkey {
             let first = Subkey { run: None, ..subkey }.key(&parent.1);
-            let mut of_cell =
-                self.stored_entries(slot, Span::of_token(token, first.as_bytes()), true);
+            let mut of_cell = self
+                .stored_entries(slot, Span::of_token(token, first.as_bytes()), true)
+                .before(Some(Subkey::end_of_cell(&first)));
             of_cell.read_more(may_wait)?;
             entries.extend(
                 of_cell.take_while(|(at, _)| at.1.as_bytes().starts_with(first.as_bytes())),

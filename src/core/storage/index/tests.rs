@@ -396,3 +396,31 @@ fn every_rule_is_needed_by_its_test() {
         assert!(ended.is_err(), "{name} passes without {rule:?}");
     }
 }
+
+#[test]
+fn a_lookup_among_deleted_members_does_not_pass_them_all() {
+    use crate::types::{DataType, Subkey};
+    let parent = key(0);
+    let member = |number: u32| Subkey::member(DataType::Set, &number.to_be_bytes()).key(&parent);
+    let mut indexed = Indexed::new(INDEX);
+    (0..10_000).for_each(|number| indexed.stage(member(number), true));
+    indexed.tend();
+    let mut indexed = indexed.reopened(|_| {});
+    let token = Token::of(&parent);
+    let from = Subkey::first_position(&parent);
+    let members = Vec::from_iter(indexed.store.subkeys(token, &from).map(|it| it.0.into_owned()));
+    members[..9_999].iter().for_each(|it| indexed.stage(it.clone(), false));
+    let calls_for = |look: &dyn Fn()| {
+        let before = indexed.disk.calls();
+        look();
+        indexed.disk.calls() - before
+    };
+    let first = &members[0];
+    let end = || Some(Subkey::end_of_cell(first));
+    let for_all = calls_for(&|| assert_eq!(indexed.store.subkeys(token, first).count(), 1));
+    let for_one = calls_for(&|| {
+        assert!(indexed.store.entry_at(token, first).is_none());
+        assert!(indexed.store.subkeys_before(token, first, &end).all(|it| *it.0 != *first));
+    });
+    assert!(10 * for_one < for_all, "{for_one} of {for_all}");
+}

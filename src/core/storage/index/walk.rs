@@ -75,6 +75,9 @@ pub(super) struct StoredEntries<'a> {
     with_subkeys: bool,
     /// The entries end before this key, and whether the span has a row beyond it.
     until: Option<(Key, bool)>,
+    /// No row from this key on is looked at. Without it, the search for the next entry passes all
+    /// deleted rows, and a lookup in a deleted collection takes time in proportion to its size.
+    end: Option<Key>,
     read: VecDeque<(Position, IndexEntry)>,
     /// How many rows are read next.
     batch: usize,
@@ -84,9 +87,11 @@ impl StoredEntries<'_> {
     pub(super) fn read_more(&mut self, may_wait: bool) -> Result<(), Cold> {
         let Some(mut span) = self.span.take() else { return Ok(()) };
         let mut skipped = (Token(0), 0);
+        let mut is_at_end = false;
         let has_ended = self.stored.scan(&mut span, may_wait, &mut |row, value| {
-            let Some(value) = value else { return Ok(ControlFlow::Continue(())) };
             let (token, key) = (token_of(row), &row[TOKEN_BYTES..]);
+            is_at_end = self.end.as_ref().is_some_and(|end| key >= end.as_bytes());
+            let Some(value) = value.filter(|_| !is_at_end) else { return Ok(break_if(is_at_end)) };
             if let Some((_, has_more)) = self.until.as_mut().filter(|it| key >= it.0.as_bytes()) {
                 *has_more = true;
                 return Ok(ControlFlow::Break(()));
@@ -107,8 +112,13 @@ impl StoredEntries<'_> {
             span.from = row_key(skipped.0, &[u8::MAX]);
         }
         self.batch = ROWS_MAX.min(2 * self.batch);
-        self.span = (!has_ended && !self.has_stopped()).then_some(span);
+        self.span = (!has_ended && !is_at_end && !self.has_stopped()).then_some(span);
         Ok(())
+    }
+
+    /// The same entries of one token, but only those before a key.
+    pub(super) fn before(self, end: Option<Key>) -> Self {
+        StoredEntries { end, ..self }
     }
 
     /// All entries at once.
@@ -274,6 +284,7 @@ impl Index {
             span,
             with_subkeys,
             until: None,
+            end: None,
             read,
             batch: FIRST_ROWS,
         }
@@ -322,7 +333,8 @@ impl Index {
             return None;
         }
         let entries = self.stored_entries(slot, Span::of_token(token, key), true);
-        let first = StoredEntries { batch: 1, ..entries }.next();
+        let end = Key::unchecked([key, &[0]].concat().into());
+        let first = StoredEntries { batch: 1, ..entries }.before(Some(end)).next();
         first.filter(|(at, _)| at.1.as_bytes() == key).map(|(_, entry)| entry)
     }
 
@@ -347,11 +359,13 @@ impl Index {
         of_slot.into_iter().flatten()
     }
 
-    /// The subkeys of one key with their entries, in order, from a subkey or a position on.
+    /// The subkeys of one key with their entries, in order, from a subkey or a position on. Those
+    /// from the position that `end` gives on may be left out.
     pub(in crate::storage) fn subkeys<'a>(
         &'a self,
         token: Token,
         from: &Key,
+        end: &dyn Fn() -> Option<Key>,
     ) -> impl Iterator<Item = (Cow<'a, Key>, Cow<'a, IndexEntry>)> + use<'a> {
         let from = (token, from.clone());
         let slot = self.slot(token.slot()).filter(|it| it.counts.subkeys > 0);
@@ -359,7 +373,8 @@ impl Index {
         let cached = cached.map(|it| it.entries_from(Included(&from))).into_iter().flatten();
         let stored = slot
             .filter(|slot| self.must_ask_runs(slot, token, from.1.as_bytes()))
-            .map(|slot| self.stored_entries(slot, Span::of_token(token, from.1.as_bytes()), true));
+            .map(|slot| self.stored_entries(slot, Span::of_token(token, from.1.as_bytes()), true))
+            .map(|entries| entries.before(end()));
         merged(cached.map(held_subkey), stored).map_while(move |(other, key, entry)| match key {
             HeldKey::Whole(key) if other == token && key.parts() == from.1.parts() => {
                 Some((key, entry))
@@ -388,7 +403,7 @@ impl Index {
         let (bucket, name) = key::parts(key);
         let mut builder = SummaryBuilder::default();
         for (key, entry) in
-            self.subkeys(token, &Subkey::first_position(&Key::of_parts(bucket, name)))
+            self.subkeys(token, &Subkey::first_position(&Key::of_parts(bucket, name)), &|| None)
         {
             builder.add(&key, &entry);
         }

@@ -52,7 +52,18 @@ impl<D: Disk> Store<D> {
         token: Token,
         from: &Key,
     ) -> impl Iterator<Item = (Cow<'_, Key>, Entry<ValuePointer>)> + use<'_, D> {
-        self.index.subkeys(token, from).map(|(key, held)| (key, held.entry()))
+        self.subkeys_before(token, from, &|| None)
+    }
+
+    /// The same for a caller that stops at the position which `end` gives. Later subkeys may be left
+    /// out, which spares the search among deleted ones.
+    pub fn subkeys_before(
+        &self,
+        token: Token,
+        from: &Key,
+        end: &dyn Fn() -> Option<Key>,
+    ) -> impl Iterator<Item = (Cow<'_, Key>, Entry<ValuePointer>)> + use<'_, D> {
+        self.index.subkeys(token, from, end).map(|(key, held)| (key, held.entry()))
     }
 
     /// The subkeys in a slot that have a value whose dot `clock` lacks, unless only a walk over the
