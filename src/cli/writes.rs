@@ -50,7 +50,7 @@ pub(crate) async fn write(
                 return Err(not_stable(key, unstable, verb));
             }
             let mut failure = key_error(key, error);
-            if failure.exit == Exit::Conflict {
+            if failure.exit == Exit::Conflict && !key.is_serial() {
                 failure.next = format!("resolve them:\n{}", key_command("siblings show", key, ""));
             }
             return Err(failure);

@@ -42,7 +42,7 @@ mod tests {
             }
         }
         let count = document["paths"].as_object().unwrap().len();
-        assert_eq!(count, 36, "a new route needs a path here, and a line in this test");
+        assert_eq!(count, 37, "a new route needs a path here, and a line in this test");
     }
 
     /// A regular expression for all numbers up to `largest`, which has 20 digits.

@@ -48,6 +48,8 @@ pub(crate) enum Route {
     Snapshot(Key),
     /// A question about the cluster.
     Cluster(View),
+    /// The hottest keys and the slowest recent requests.
+    Top,
     /// The list of bucket policies.
     Policies,
     /// The policy for one bucket name or prefix.
@@ -109,6 +111,7 @@ impl Route {
             "/v1/members" => return view(View::Members),
             "/v1/ring" => return view(View::Ring),
             "/v1/doctor" => return view(View::Doctor),
+            "/v1/top" => return Ok(Route::Top),
             "/v1/policies" => return Ok(Route::Policies),
             "/v1/buckets" => return Ok(Route::Buckets),
             "/v1/changes" => return Ok(Route::Changes(None)),
@@ -191,6 +194,7 @@ impl Route {
             | Route::Snapshot(_)
             | Route::Type(_)
             | Route::Cluster(_)
+            | Route::Top
             | Route::Policies
             | Route::Buckets
             | Route::Changes(_)

@@ -26,6 +26,7 @@ mod renewals;
 mod ring;
 mod siblings;
 mod status;
+mod top;
 mod transactions;
 mod values;
 mod watches;
@@ -60,6 +61,7 @@ pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};
 pub(crate) use ring::{partitions_text, ring_text};
 pub(crate) use siblings::{siblings_json, siblings_text};
 pub(crate) use status::{StatusDetails, status_json, status_text};
+pub(crate) use top::{DEFAULT_TOP, top_json, top_text};
 pub(crate) use transactions::{StepResult, committed_json};
 #[cfg(feature = "http")]
 pub(crate) use values::get_json;

@@ -16,6 +16,8 @@
 mod authority;
 mod credentials;
 mod envelope;
+#[cfg(feature = "cli")]
+mod foreign;
 mod host_certificate;
 mod node;
 mod pem;
@@ -33,6 +35,8 @@ mod token;
 
 pub use credentials::{Credentials, authority_pem};
 pub(crate) use envelope::{Envelope, Opened};
+#[cfg(feature = "cli")]
+pub(crate) use foreign::{BlockingStream, connect_to_foreign_server};
 pub(crate) use host_certificate::HostCertificate;
 pub(crate) use node::{NodeSecurity, has_secret};
 #[cfg(feature = "cli")]

@@ -46,7 +46,7 @@ use crate::rt::{self, TcpStream};
 /// The ALPN protocols that a node offers. Clients that do not use ALPN are accepted, too.
 const ALPN_PROTOCOLS: [&[u8]; 2] = [b"ringdove", b"http/1.1"];
 
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 

@@ -29,6 +29,7 @@ mod logs;
 mod omissions;
 mod played;
 mod process;
+mod redis_moves;
 mod resolve;
 mod secret;
 mod silent;

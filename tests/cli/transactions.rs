@@ -59,3 +59,20 @@ fn a_list_is_imported_listed_exported_reverted_and_backed_up() {
     other.run(&["import", &path("backup")]).with(0);
     is_jobs(json_lines(&other.typed("export -b serial:q").with(0).out));
 }
+
+#[test]
+fn an_import_leaves_a_popped_list_on_request_and_writes_no_part_of_siblings() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let import = |line: &str, flags: &str| {
+        let file = dir.path().join("lines.jsonl");
+        std::fs::write(&file, format!("{line}\n")).unwrap();
+        peer.typed(&format!("import {}{flags}", file.display()))
+    };
+    import(&JOBS.replace(r#",{"index":2,"value":"b"}"#, ""), "").with(0);
+    assert!(import(JOBS, " --skip-existing").with(0).out.contains("1 skipped"));
+    assert!(!peer.typed("export -b serial:q").with(0).out.contains(r#""index":2"#));
+    let siblings = r#"{"bucket":"serial:q","key":"k","values":[{"value":"a"},{"value":"b"}]}"#;
+    assert!(import(siblings, "").with(1).err.contains("has siblings"));
+    peer.typed("get k -b serial:q").with(3);
+}

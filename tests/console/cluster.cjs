@@ -108,3 +108,15 @@ test('keys are paged and searched, and a delete spares a value that it has not s
   await page.getByRole('heading', { name: '#1 by cli' }).waitFor();
   assert.equal(run(['get', 'new', '--bucket', 'many']).toString().trim(), 'milk');
 });
+
+test('a hot key is listed as text, and leads to its page', async (t) => {
+  const { page, run, visit } = await open(t);
+  await visit();
+  for (let times = 0; times < 3; times++) run(['put', '<b>hot</b>', 'tea']);
+  await follow(page, 'Top');
+  await page.getByRole('heading', { name: 'Slowest requests' }).waitFor();
+  await checkUsable(page);
+  assert.equal(await page.locator('main b').count(), 0);
+  await page.getByRole('link', { name: '<b>hot</b>' }).first().click();
+  await page.getByRole('heading', { name: '<b>hot</b>' }).waitFor();
+});

@@ -84,7 +84,7 @@ macro_rules! pages {
 pages! {
     the_readme_runs: "README.md",
     getting_started_runs: "src/docs/getting-started.md",
-    #[ignore = "needs redis-cli"]
+    #[ignore = "needs redis-cli and redis-server"]
     from_redis_runs: "src/docs/from-redis.md",
     guarantees_run: "src/docs/guarantees.md",
     consistency_runs: "src/docs/consistency.md",

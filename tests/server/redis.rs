@@ -9,6 +9,7 @@ mod leases;
 mod limits;
 mod lists;
 mod long_replies;
+mod monitoring;
 mod pipelines;
 mod preferred;
 mod pubsub;

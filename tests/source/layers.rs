@@ -34,7 +34,7 @@ const LAYERS: [(&str, &str); 22] = [
     ),
     (
         "cli",
-        "fields key pack rules causality ring types wire storage render server client rt security text",
+        "fields key pack rules causality ring types wire resp storage render server client rt security text",
     ),
 ];
 

@@ -84,7 +84,7 @@ const GROUPS: [Group; 8] = [
     },
     Group { heading: "Data types", commands: &["counter", "map", "set", "sorted", "lease"] },
     Group { heading: "Conflicts", commands: &["siblings", "explain", "history", "revert"] },
-    Group { heading: "Monitoring", commands: &["status", "members", "ring", "doctor"] },
+    Group { heading: "Monitoring", commands: &["status", "members", "ring", "doctor", "top"] },
     Group {
         heading: "Ring changes",
         commands: &["plan", "apply", "pause", "resume", "abort", "force-epoch"],

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::data::{BucketArgs, KeyEncoding, OptionArgs, ReadArgs, WriteArgs};
 use super::moment;
@@ -83,12 +83,26 @@ Examples:
   ringdove export -b orders --start 2026-03 --end 2026-04
   ringdove export -b carts --at '1h ago'       a snapshot, from the bucket's history
   ringdove import all.jsonl                    writes them to this cluster, or to another one
+  ringdove export --format resp | redis-cli --pipe
 
 Each line is a key as `get -o json` prints it, with all conflicting values. Keys that are written
 meanwhile may be in the export or not, unless --at is given. For a copy of a node as it is, use
 `ringdove backup`.
 
-Counters, maps, sets and sorted sets have a `data_type`. A large collection takes several lines.";
+Counters, maps, sets and sorted sets have a `data_type`. A large collection takes several lines.
+
+With --format resp, the buckets `default` and `db1` to `db15` go to the databases of Redis. With
+--bucket, any one bucket goes to the database that `redis-cli -n` selects. Other buckets, and keys
+with siblings, are reported.";
+
+/// The format of an export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ExportFormat {
+    /// Lines of JSON, for `ringdove import`
+    Jsonl,
+    /// Redis commands, for `redis-cli --pipe`
+    Resp,
+}
 
 /// How fast a command goes through many keys.
 #[derive(Debug, Clone, Args)]
@@ -131,6 +145,9 @@ pub(crate) struct ExportArgs {
     /// With --at: fail unless no write can change the snapshot any more. That needs all members
     #[arg(long = "final", requires = "past")]
     pub is_final: bool,
+    /// What to print: jsonl for `ringdove import`, or resp for `redis-cli --pipe`
+    #[arg(long, value_name = "FORMAT", default_value = "jsonl", hide_possible_values = true)]
+    pub format: ExportFormat,
     #[command(flatten)]
     pub pace: PaceArgs,
 }
@@ -143,10 +160,17 @@ Examples:
   ringdove import - < all.jsonl
   ringdove import /srv/backups/monday       what `ringdove backup` made
   ringdove import /var/lib/ringdove.old     the data of a node that ran alone
+  ringdove import redis://HOST --dry-run    what would not fit of a running Redis or Valkey
+  ringdove import redis://HOST              copies it, also if it is a cluster
+  ringdove import redis://HOST --verify     compares both sides
 
-A key that has other values keeps them: they and the imported ones become siblings. With
---skip-existing such keys are left as they are. Values expire when they would have in their old
-cluster. Those that have expired already are counted and left out.
+A URL may be redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS. The password can also
+be in REDISCLI_AUTH. Each key of the server replaces the one here, and each database becomes the
+bucket that SELECT chooses for it. The rest of this text is about files and directories.
+
+A key that has other values keeps them: they and the imported ones become siblings. In a serial
+bucket its line fails. With --skip-existing such keys are left as they are. Values expire when they
+would have in their old cluster. Those that have expired already are counted and left out.
 
 A collection gets the members that it lacks. A counter or a member that exists with other contents
 keeps them, and its line counts as failed, or as skipped with --skip-existing.
@@ -164,16 +188,26 @@ A data directory is for a node that ran alone and then joined a cluster with a n
 #[command(
     after_help = IMPORT_EXAMPLES,
     override_usage = "ringdove import [OPTIONS] <FILE|->\n       \
-                      ringdove import [OPTIONS] <DIRECTORY>"
+                      ringdove import [OPTIONS] <DIRECTORY>\n       \
+                      ringdove import [OPTIONS] <URL>"
 )]
 pub(crate) struct ImportArgs {
-    /// Exported lines, a backup, or the data directory of a node that ran alone and does not run
-    /// now
-    #[arg(value_name = "FILE|-|DIRECTORY")]
+    /// Exported lines, a backup, the data directory of a node that ran alone and does not run now, or
+    /// the URL of a Redis server
+    #[arg(value_name = "FILE|-|DIRECTORY|URL")]
     pub source: PathBuf,
     /// Leave keys as they are that have other values
     #[arg(long)]
     pub skip_existing: bool,
+    /// With a URL: copy its one database into this bucket
+    #[arg(short = 'b', long = "bucket", value_name = "NAME")]
+    pub into: Option<String>,
+    /// With a URL: only report what would not fit, the disk space, and the commands that differ
+    #[arg(long, conflicts_with_all = ["verify", "skip_existing"])]
+    pub dry_run: bool,
+    /// With a URL: only compare the server and this cluster, and name each difference
+    #[arg(long, conflicts_with = "skip_existing")]
+    pub verify: bool,
     #[command(flatten)]
     pub level: WriteArgs,
     #[command(flatten)]

@@ -47,14 +47,14 @@ pub(crate) use data::{
     PutArgs, ReadArgs, WriteArgs,
 };
 pub(crate) use history::{HistoryArgs, RevertArgs};
-pub(crate) use keys::{BoundArgs, ExportArgs, ImportArgs, KeysArgs};
+pub(crate) use keys::{BoundArgs, ExportArgs, ExportFormat, ImportArgs, KeysArgs};
 #[cfg(target_os = "linux")]
 pub(crate) use lease::RunArgs;
 pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
 pub(crate) use manual::ManualArgs;
 pub(crate) use plan::{
     AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, DoctorArgs, ForceArgs, Joins, LeaveArgs,
-    PauseArgs, PlanArgs, PlanChange, ResumeArgs, WeightArgs, ZoneArgs,
+    PauseArgs, PlanArgs, PlanChange, ResumeArgs, TopArgs, WeightArgs, ZoneArgs,
 };
 pub(crate) use transact::TransactArgs;
 
@@ -239,6 +239,8 @@ pub(crate) enum Command {
     Ring(RingArgs),
     /// List problems, with their causes and remedies
     Doctor(DoctorArgs),
+    /// Show the hottest keys and the slowest recent requests
+    Top(TopArgs),
     /// Preview a ring change: shares, copies, risks
     Plan(PlanArgs),
     /// Change the ring: remove or replace members, set weights and zones
@@ -360,6 +362,7 @@ mod tests {
         "if_present",
         "if_value",
         "if_version",
+        "into",
         "is_final",
         "keep_id",
         "key_base64",
@@ -401,6 +404,7 @@ mod tests {
         "unsorted",
         "until",
         "value",
+        "verify",
         "wait",
         "with_version",
         "yes",

@@ -320,3 +320,24 @@ pub(crate) struct DoctorArgs {
     #[arg(long, env = "RINGDOVE_DOCTOR_CHECK", hide_env = true, value_parser = switch())]
     pub check: bool,
 }
+
+const TOP_EXAMPLES: &str = "\
+Examples:
+  ringdove top
+  ringdove top -b carts --limit 30
+  watch ringdove top
+
+Rates are estimates for the last 10 to 20 seconds, from a sample of the requests of all fronts. A
+request counts as slow from 10 ms on, and is shown for 15 minutes.";
+
+/// The arguments of `top`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = TOP_EXAMPLES)]
+pub(crate) struct TopArgs {
+    /// Only in this bucket
+    #[arg(short, long, value_name = "NAME", env = "RINGDOVE_BUCKET", hide_env = true)]
+    pub bucket: Option<String>,
+    /// Show at most this many of each
+    #[arg(long = "limit", value_name = "N", default_value_t = crate::render::DEFAULT_TOP, value_parser = clap::value_parser!(u32).range(1..=128))]
+    pub most: u32,
+}

@@ -22,18 +22,18 @@ struct Used {
 
 /// The budget of lines and bytes that all lines in flight share.
 #[derive(Debug, Clone, Default)]
-pub(super) struct InFlightBudget(Arc<(Mutex<Used>, Condvar)>);
+pub(crate) struct InFlightBudget(Arc<(Mutex<Used>, Condvar)>);
 
 /// One line's part of the budget, which is returned when the permit is dropped.
 #[derive(Debug)]
-pub(super) struct Permit {
+pub(crate) struct Permit {
     budget: InFlightBudget,
     bytes: usize,
 }
 
 impl InFlightBudget {
     /// Blocks until the budget allows another line of this size.
-    pub(super) fn acquire(&self, bytes: usize) -> Permit {
+    pub(crate) fn acquire(&self, bytes: usize) -> Permit {
         let (_, freed) = &*self.0;
         // With nothing in flight, any line is admitted. Otherwise one above the limit would wait
         // for ever.

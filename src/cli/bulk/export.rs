@@ -11,6 +11,7 @@ use async_channel::Sender;
 use super::exported::Exported;
 use super::report::{Summary, add_one};
 use super::request::{LineOutcome, Worker, WorkerEvent};
+use super::resp::Printed;
 use crate::cli::input::Entry;
 use crate::cli::output::Output;
 use crate::cli::past::{contents, history_error};
@@ -146,12 +147,16 @@ impl Summary {
     /// outcome and the message of a problem, if there is one.
     pub(super) fn print_export(
         &mut self,
-        Exported { key, plain, typed }: &Exported,
+        exported: &Exported,
         output: &mut Output,
     ) -> Option<(&'static str, String)> {
+        let Exported { key, plain, typed } = exported;
         if plain.is_none() && typed.is_empty() {
             self.lines -= 1;
             return None;
+        }
+        if let Some(printed) = self.resp.as_mut().map(|it| it.print(exported, output)) {
+            return self.count_printed(printed);
         }
         key_lines(key, plain.as_ref(), typed).for_each(|line| output.print(line));
         add_one(&mut self.exported);
@@ -161,5 +166,22 @@ impl Summary {
         let command = output.advice.complete(&render::key_command("siblings show", key, ""));
         let message = format!("{key}: {more} not fit into its line: {command}");
         Some(("incomplete", message))
+    }
+
+    fn count_printed(&mut self, printed: Printed) -> Option<(&'static str, String)> {
+        match printed {
+            Printed::Whole => add_one(&mut self.exported),
+            Printed::Lease => {}
+            Printed::Partly(message) => {
+                add_one(&mut self.exported);
+                add_one(&mut self.conflicts);
+                return Some(("conflict", message));
+            }
+            Printed::NoDatabase(message) => {
+                self.failed += 1;
+                return Some(("failed", message?));
+            }
+        }
+        None
     }
 }

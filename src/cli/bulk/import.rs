@@ -38,6 +38,14 @@ impl Worker {
         if live.is_empty() {
             return LineOutcome::Expired;
         }
+        if key.is_serial() && live.len() > 1 {
+            self.values.failed.add(live.len());
+            return LineOutcome::Failed(
+                "it has siblings, and a serial bucket keeps none; resolve them where it comes from, or \
+                 keep one value in its line"
+                    .to_owned(),
+            );
+        }
         let read = self.client.get(key).consistency(Consistency { level: None, ..chosen });
         // A value cannot become the sibling of a counter or a collection.
         let other_type = |noun: &str| {

@@ -28,6 +28,7 @@ mod read_only;
 mod remainder;
 mod report;
 mod request;
+mod resp;
 mod shortfalls;
 mod source;
 mod ttls;
@@ -36,11 +37,14 @@ mod typed;
 use std::io::Read;
 use std::path::Path;
 
+pub(crate) use self::backpressure::{InFlightBudget, Permit};
 use self::job::Job;
 use self::report::Summary;
 use self::request::BulkAction;
+use self::resp::RespExport;
 use super::args::{
-    Common, DeleteArgs, ExportArgs, Format, GetArgs, ImportArgs, LinesArgs, LinesFormat, PutArgs,
+    Common, DeleteArgs, ExportArgs, ExportFormat, Format, GetArgs, ImportArgs, LinesArgs,
+    LinesFormat, PutArgs,
 };
 use super::error::CliError;
 use super::exit::Exit;
@@ -180,10 +184,13 @@ pub(crate) async fn export(
     };
     let job = Job { common, bucket: None, lines: of_json(args.pace.in_flight), request };
     let mut summary = Summary::of_exports();
+    summary.resp =
+        (args.format == ExportFormat::Resp).then(|| RespExport::new(args.bucket.is_some()));
     let ended = job.run(LineSource::Listed(keys), output, &mut summary).await;
     // Keys count as exported only once they have left the buffer.
     output.flush();
     if !output.is_closed() {
+        super::leases::note_skipped(summary.resp.as_ref().map_or(0, |it| it.leases), output);
         output.say(&match output.format {
             Format::Json => render::json_line(&summary),
             Format::Table => summary.exports(),

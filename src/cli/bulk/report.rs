@@ -4,6 +4,7 @@
 use serde::Serialize;
 
 use super::request::LineOutcome;
+use super::resp::RespExport;
 use crate::cli::args::Format;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -73,6 +74,9 @@ pub(super) struct Summary {
     /// user.
     #[serde(skip)]
     pub listed: bool,
+    /// For an export in the Redis protocol, its state.
+    #[serde(skip)]
+    pub resp: Option<RespExport>,
     /// The highest line number with a result, and the lowest one that was not sent.
     #[serde(skip)]
     reached: (u64, Option<u64>),
@@ -237,7 +241,9 @@ impl Summary {
     pub(super) fn exports(&self) -> String {
         let exported = count(self.exported.unwrap_or(0), "key", "keys");
         let (failed, seconds) = (grouped(self.failed), self.seconds);
-        format!("{exported} exported, {failed} failed, in {seconds:.1} s\n{}", self.rest())
+        let partly = self.conflicts.map(|it| format!(", {} of them in part", grouped(it)));
+        let partly = partly.unwrap_or_default();
+        format!("{exported} exported{partly}, {failed} failed, in {seconds:.1} s\n{}", self.rest())
     }
 
     fn rest(&self) -> &'static str {
@@ -347,10 +353,12 @@ impl Summary {
         format: Format,
     ) -> Option<String> {
         let told = self.problems.len();
-        if told > REPORTED_MAX {
+        // An export for Redis loses these values for good, so it names all of them.
+        let names_all = self.resp.is_some();
+        if told > REPORTED_MAX && !names_all {
             return None;
         }
-        let last = told == REPORTED_MAX;
+        let last = told == REPORTED_MAX && !names_all;
         let message =
             if last { "further lines like these are only counted".to_owned() } else { message };
         let problem = Problem { line: (!self.listed).then_some(line), outcome, message };
@@ -360,7 +368,7 @@ impl Summary {
             Format::Table if self.listed => format!("{outcome}: {}\n", problem.message),
             Format::Table => format!("line {line}: {outcome}: {}\n", problem.message),
         };
-        self.problems.push(problem);
+        self.problems.extend(Some(problem).filter(|_| told <= REPORTED_MAX));
         Some(said)
     }
 }

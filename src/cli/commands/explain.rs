@@ -44,8 +44,13 @@ pub(crate) async fn explain(
             return Ok(Exit::Ok);
         }
         Ok(None) if member.is_some() => return Err(no_members()),
-        Err(error @ RequestError::Command(CommandError::IsList)) => {
-            return Err(key_error(&key, error));
+        Err(RequestError::Command(CommandError::IsList)) => {
+            return Err(CliError::new(
+                Exit::Refused,
+                format!("{key} is a list, whose writes are never concurrent"),
+                "there is nothing to explain",
+                "`ringdove export` prints it, and `ringdove history` its changes if its bucket keeps them",
+            ));
         }
         // That read is available already, and the command has no flag for it.
         Err(error) if member.is_some() && error.retryable() => return Err(error.into()),

@@ -30,6 +30,7 @@ mod secret;
 mod siblings;
 mod start;
 mod status;
+mod top;
 mod transact;
 mod ttl;
 mod typed;
@@ -97,6 +98,7 @@ async fn dispatch(
         Command::Members(_) => members::members(common, output).await,
         Command::Ring(args) => ring::ring(common, args, output).await,
         Command::Doctor(args) => doctor::doctor(common, args, output).await,
+        Command::Top(args) => top::top(common, args, output).await,
         Command::Plan(args) => plan::plan(common, args, output).await,
         Command::Apply(args) => apply::apply(common, args, output).await,
         Command::Pause(_) => apply::pause(common, output).await,

@@ -109,7 +109,13 @@ fn not_met(key: &Key, condition: &Condition) -> CliError {
         Exit::ConditionNotMet,
         format!("a condition is not met, because {key} {found}"),
         "nothing was changed",
-        format!("read it, and decide again:\n{}", key_command("get", key, "--with-version")),
+        match condition {
+            // Such a key may be a collection, which `get` does not read.
+            Condition::Absent => "choose another key, or delete this one first".to_owned(),
+            _ => {
+                format!("read it, and decide again:\n{}", key_command("get", key, "--with-version"))
+            }
+        },
     )
 }
 

@@ -109,6 +109,14 @@ impl Import<'_> {
                 about.is_some_and(|it| !is_same_deadline(self.value.expires_at, it.expires_at));
             let missing = part.iter().skip(members.len()).map(|(_, it)| it.clone().into_bytes());
             let elements = Vec::from_iter(missing);
+            // A list that is shorter than the export has more likely been popped than left incomplete.
+            if self.skip_existing
+                && about.is_some()
+                && outcome != Outcome::Written
+                && !elements.is_empty()
+            {
+                return Ok(Outcome::Skipped);
+            }
             if !elements.is_empty() {
                 let push = ListCommand::Push { end: End::Right, elements, creates: true };
                 let deadline = self.value.expires_at.filter(|_| about.is_none());

@@ -8,6 +8,8 @@
 //!
 //! The state that outlives a command is in `multi` for transactions, `channels` for publish and
 //! subscribe, `script_cache` for scripts, and `discovery` for the nodes that clients are told of.
+//! `observer` records each command in the node's `statistics`. `source_address` and `source_reply` are
+//! the client's side of the protocol, for imports from Redis.
 //!
 //! Programs written for Redis work unchanged, as far as a leaderless store can guarantee what they
 //! rely on. A key with siblings reads as its newest value. The other values are kept until a write
@@ -28,6 +30,7 @@ mod locks;
 mod login;
 mod multi;
 mod node_stats;
+mod observer;
 mod parse;
 mod plan;
 mod publishing;
@@ -35,18 +38,25 @@ mod reply;
 mod running;
 mod script_cache;
 mod session;
+mod source_address;
+mod source_reply;
+mod statistics;
 mod step;
 
 pub use channels::{Broker, ChannelIndex, SubscriptionChanges};
 pub use chunks::Chunks;
-pub use commands::is_script;
+pub use commands::{Support, bucket_of_database, database_of, is_script, stored_bytes, support};
 pub use discovery::{Switches, Topology};
 pub use interpreter::{Interpreter, Program, RedisCall, ScriptValue};
 pub use login::{Change, Login};
 pub use node_stats::NodeStats;
+pub use observer::Observer;
 pub use parse::{Arguments, COMMAND_BYTES_MAX, Parsed, Parser, ProtocolError};
 pub use script_cache::Scripts;
 pub use session::{Request, Session};
+pub use source_address::RedisAddress;
+pub use source_reply::{SourceReply, write_command};
+pub use statistics::{ClientRecord, CommandCounts, SlowEntry};
 pub use step::Settings;
 
 crate::released_names!(resp);

@@ -17,6 +17,12 @@ pub struct NodeStats {
     pub connections: u64,
     /// The number of requests received so far.
     pub commands: u64,
+    /// The bytes that were read from the sockets of clients and members, other than those of HTTP.
+    pub bytes_in: u64,
+    /// The bytes that were written to them.
+    pub bytes_out: u64,
+    /// The number of keys whose expired values this node has deleted for all replicas.
+    pub expired_keys: u64,
 }
 
 impl NodeStats {

@@ -18,13 +18,14 @@ use super::channels::subscriptions::push;
 use super::channels::{Broker, SubscriptionChanges};
 use super::chunks::Chunks;
 use super::commands::{
-    Footprint, begin, begin_all, can_share_request, check, load_early, supersedes,
+    Footprint, begin, begin_all, can_share_request, check, index_of, load_early, supersedes,
 };
 use super::discovery::Topology;
 use super::locks::Locks;
 use super::login::Login;
 use super::multi::Transaction;
 use super::node_stats::NodeStats;
+use super::observer::{Ended, Observer};
 use super::parse::{Arguments, ProtocolError, first_argument};
 use super::reply::{Reply, Version, length};
 use super::running::{Finished, Running, Sender, value_bytes};
@@ -71,6 +72,10 @@ pub struct Session {
     alone: bool,
     /// Whether a command asked to close the connection.
     closing: bool,
+    /// `None` if the session belongs to no node.
+    observer: Option<Observer>,
+    /// The node's monotonic clock, in microseconds.
+    now_micros: u64,
 }
 
 /// A command whose reply is not sent yet.
@@ -81,6 +86,12 @@ struct Command {
     /// The number of commands that get this reply: this one, and the writes that it superseded.
     replies: usize,
     load: Load,
+    /// Its index in the table of commands, if it is known, and those of the commands that joined it.
+    index: Option<usize>,
+    joined: Vec<usize>,
+    /// When it began to run, and its arguments from then on. Both are for the slow log.
+    began_micros: u64,
+    arguments: Arguments,
 }
 
 enum Stage {
@@ -135,6 +146,28 @@ impl Session {
             likely_bytes: ANSWER_BYTES_MIN,
             alone: false,
             closing: false,
+            observer: None,
+            now_micros: 0,
+        }
+    }
+
+    /// Has the connection and its commands recorded from now on.
+    pub fn set_observer(&mut self, observer: Observer) {
+        observer.describe(&self.settings);
+        self.settings.record = Arc::clone(observer.record());
+        self.observer = Some(observer);
+    }
+
+    /// Sets the monotonic clock by which commands are timed, in microseconds.
+    #[inline]
+    pub fn set_clock(&mut self, now_micros: u64) {
+        self.now_micros = now_micros;
+    }
+
+    #[inline]
+    fn count(&self, index: Option<usize>) {
+        if let (Some(observer), Some(index)) = (&self.observer, index) {
+            observer.on_arrival(index, self.settings.now_ms);
         }
     }
 
@@ -341,12 +374,14 @@ impl Session {
         }
         self.settings.now_ms = now_ms;
         if self.refuses(&arguments) {
+            self.count(index_of(&arguments[0]));
             let checked = check(&self.settings, &arguments).map(drop);
             let transaction = self.settings.transaction.as_mut().expect("it is open");
             let reply = transaction.queue(arguments, checked);
             return self.reply_at_once(Finished { reply, closes: false }, out);
         }
         let footprint = Footprint::of(&arguments);
+        self.count(footprint.index);
         let locks_slots =
             footprint.uses_data && self.settings.is_serial() && !footprint.runs_alone();
         let keys = if locks_slots {
@@ -373,14 +408,17 @@ impl Session {
             (*earlier, last.replies) = (arguments, last.replies + 1);
             return self.load.change(&mut last.load, load);
         }
-        let Some(arguments) = self.join_last(arguments, &keys, load) else { return };
+        let Some(arguments) = self.join_last(arguments, &keys, load) else {
+            let last = self.commands.back_mut().expect("the command has joined it");
+            return last.joined.extend(footprint.index);
+        };
         let number = self.first + self.commands.len() as u64;
         let missing = self.locks.acquire(number, &keys, footprint.writes || locks_slots);
         self.alone = footprint.runs_alone();
         if missing > 0 {
             load_early(&self.settings, &arguments);
         }
-        self.push(Stage::Queued(arguments, missing), keys, load);
+        self.push(Stage::Queued(arguments, missing), keys, load).index = footprint.index;
         if missing == 0 {
             self.ready.push_back(number);
             self.begin_ready(ask, out);
@@ -456,10 +494,20 @@ impl Session {
         self.begin_ready(ask, out);
     }
 
-    fn push(&mut self, stage: Stage, keys: Vec<Token>, load: Load) {
-        let mut command = Command { stage, keys, replies: 1, load: Load::default() };
+    fn push(&mut self, stage: Stage, keys: Vec<Token>, load: Load) -> &mut Command {
+        let mut command = Command {
+            stage,
+            keys,
+            replies: 1,
+            load: Load::default(),
+            index: None,
+            joined: Vec::new(),
+            began_micros: 0,
+            arguments: Vec::new(),
+        };
         self.load.change(&mut command.load, load);
         self.commands.push_back(command);
+        self.commands.back_mut().expect("it was just added")
     }
 
     fn reply_at_once(&mut self, finished: Finished, out: &mut Chunks) {
@@ -489,14 +537,22 @@ impl Session {
         let sender = &mut Sender { send, reads_max };
         let mut load = command.load;
         settings.held = if matches!(command.stage, Stage::Running(_)) { load.held } else { 0 };
+        if !matches!(command.stage, Stage::Running(_))
+            && let (Some(observer), Some(index)) = (&self.observer, command.index)
+        {
+            observer.on_begin(index);
+            command.began_micros = self.now_micros;
+        }
         let finished = match (&mut command.stage, answer) {
             (Stage::Queued(arguments, _), None) => {
                 let mut running = Running::default();
                 let finished = running.step(begin(settings, arguments), settings, sender);
+                command.arguments = std::mem::take(arguments);
                 command.stage = Stage::Running(running);
                 finished
             }
             (Stage::QueuedTogether(all, _), None) => {
+                command.arguments.clone_from(&all[0]);
                 let mut running = Running::default();
                 let finished =
                     running.step(begin_all(settings, std::mem::take(all)), settings, sender);
@@ -537,6 +593,18 @@ impl Session {
             }
         });
         let (command, mut bytes) = (&mut self.commands[at], Chunks::default());
+        let arguments = std::mem::take(&mut command.arguments);
+        if let (Some(observer), Some(index)) = (&self.observer, command.index) {
+            let micros = self.now_micros.saturating_sub(command.began_micros);
+            let ended = Ended {
+                index,
+                joined: &command.joined,
+                arguments: &arguments,
+                reply: &finished.reply,
+                micros,
+            };
+            observer.on_end(ended, &self.settings);
+        }
         // The oldest command's reply goes straight to the output, which saves a copy.
         let target = if at == 0 { &mut *out } else { &mut bytes };
         // The version cannot have changed since the command came, because `HELLO` runs alone.

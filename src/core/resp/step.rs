@@ -14,6 +14,7 @@ use super::node_stats::NodeStats;
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::script_cache::Scripts;
+use super::statistics::ClientRecord;
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key, is_serial_bucket, is_tagged_bucket};
 use crate::ring::{BucketPolicy, Feature, MemberNumber, Ring, Token};
@@ -150,6 +151,8 @@ pub struct Settings {
     pub switched_ring: Option<(Arc<Ring>, MemberNumber)>,
     /// The node's statistics, for `INFO`.
     pub figures: NodeStats,
+    /// The connection as other clients see it.
+    pub record: Arc<ClientRecord>,
     /// Whether the client must log in.
     pub login: Login,
     /// The state of the Sentinel and Cluster commands.
@@ -186,6 +189,7 @@ impl Settings {
             now_ms: 0,
             switched_ring: None,
             figures: NodeStats::default(),
+            record: Arc::new(ClientRecord::new(id, Default::default(), 0)),
             login: Login::default(),
             discovery: Discovery::default(),
             channels: Channels::default(),

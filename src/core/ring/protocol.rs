@@ -36,6 +36,8 @@ pub enum Feature {
     History,
     /// Buckets may be serial, and scripts may publish.
     Transactions,
+    /// A node can ask the others for their hot keys, slow requests and subscriptions.
+    Activity,
 }
 
 impl Feature {
@@ -51,6 +53,7 @@ impl Feature {
         Feature::SortedKeys,
         Feature::History,
         Feature::Transactions,
+        Feature::Activity,
     ];
 
     /// The protocol of the newest feature.
@@ -68,7 +71,8 @@ impl Feature {
             Feature::Coordinator
             | Feature::SortedKeys
             | Feature::History
-            | Feature::Transactions => 8,
+            | Feature::Transactions
+            | Feature::Activity => 8,
         }
     }
 
@@ -93,6 +97,7 @@ impl Feature {
             }
             Feature::History => "No bucket can keep history.",
             Feature::Transactions => "Serial buckets are refused, and so is PUBLISH in a script.",
+            Feature::Activity => "`ringdove top` and PUBSUB are refused.",
         }
     }
 }

@@ -205,7 +205,7 @@ impl<D: Disk> Shard<D> {
             && let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
             && !self.core.view.as_ref().is_some_and(|view| view.ring.has(feature))
         {
-            return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
+            return Err(FailureReason::upgrade_incomplete(ability));
         }
         if let Some(keyed) = spec.keyed().filter(|keyed| keyed.options.local) {
             self.check_local(reply_to, token, keyed, spec.effect)?;

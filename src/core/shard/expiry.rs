@@ -240,6 +240,7 @@ impl Removals {
     ) {
         let id = core.ids.draw();
         self.in_flight.insert(id, Some(hidden.read));
+        core.metrics.expired_keys += 1;
         let delete = Put {
             basis: Basis::Context(core.seal_context(&hidden.key, &hidden.context)),
             key: hidden.key,

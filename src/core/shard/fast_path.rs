@@ -441,6 +441,7 @@ impl<D: Disk> Shard<D> {
             Payload::Request(_)
             | Payload::Response(_)
             | Payload::Publish(_)
+            | Payload::Activity(_)
             | Payload::Wait(_)
             | Payload::Time(_) => Ok(()),
         };
@@ -454,6 +455,7 @@ impl<D: Disk> Shard<D> {
                     Payload::Request(_)
                     | Payload::Peer(_)
                     | Payload::Publish(_)
+                    | Payload::Activity(_)
                     | Payload::Wait(_)
                     | Payload::Time(_)
                     | Payload::Relay(_)

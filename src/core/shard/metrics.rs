@@ -13,6 +13,8 @@ pub struct Metrics {
     pub fast: u64,
     /// Frames of a kind that has a fast path, but that needed the slow path.
     pub slow: u64,
+    /// Keys whose expired values this shard has deleted as their coordinator.
+    pub expired_keys: u64,
     /// Requests forwarded to a replica.
     pub forwards: u64,
     /// Commands of this shard's clients that did not go to the preferred replica of their key.

@@ -349,6 +349,11 @@ impl<D: Disk> Shard<D> {
         LogStats { bytes, live, written: added - moved, moved, free: 0 }
     }
 
+    /// See [`Metrics::expired_keys`].
+    pub fn expired_keys(&self) -> u64 {
+        self.core.metrics.expired_keys
+    }
+
     /// How many bytes were copied from peers: see [`Metrics::bytes_copied`].
     pub fn copied(&self) -> u64 {
         self.core.metrics.bytes_copied

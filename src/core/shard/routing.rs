@@ -186,8 +186,8 @@ impl<D: Disk> Shard<D> {
             Payload::Peer(message) => self.on_peer_message(from, head, message),
             Payload::Wait(message) => self.on_wait_message(from, head, message),
             Payload::WriteBatch(batch) => self.coordinator().on_batch(from, head, batch),
-            // The server delivers messages to subscribers, and gives none to a shard.
-            Payload::Publish(_) => {}
+            // The server handles these, and gives none to a shard.
+            Payload::Publish(_) | Payload::Activity(_) => {}
             Payload::Time(time) => self.core.observe(time.0),
             Payload::Relay(relay) => {
                 let store = relay::pass_on(&mut self.core, from, head, relay);

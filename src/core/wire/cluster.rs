@@ -8,8 +8,8 @@ use std::iter::Sum;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ChangePage, ChangePlan, ChangeQuery, ChangeSet, KeyBounds, KeyQuery, PlacementInfo,
-    TypedKeyPage,
+    Activity, ActivityQuery, ChangePage, ChangePlan, ChangeQuery, ChangeSet, KeyBounds, KeyQuery,
+    PlacementInfo, TypedKeyPage,
 };
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
@@ -49,6 +49,9 @@ pub enum ClusterRequest {
     /// Asks for the size of the versions on the node. The response is a
     /// [`ClusterAnswer::HistoryBytes`]. Since protocol 8.
     HistoryBytes,
+    /// Asks what the clients of all nodes do. The response is a [`ClusterAnswer::Activity`]. Since
+    /// protocol 8.
+    Activity(ActivityQuery),
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -66,6 +69,8 @@ pub enum ClusterAnswer {
     KeyCache(KeyCacheInfo),
     /// The answer to [`ClusterRequest::HistoryBytes`].
     HistoryBytes(u64),
+    /// The answer to [`ClusterRequest::Activity`].
+    Activity(Box<Activity>),
 }
 
 /// The key cache of one node, with its counts since the node started.

@@ -206,6 +206,9 @@ impl Content for Payload {
             Payload::Time(time) => {
                 packed::write(protocol, Header { kind: Kind::Time, ..header }, time, out)
             }
+            Payload::Activity(message) => {
+                packed::write(protocol, Header { kind: Kind::Activity, ..header }, message, out)
+            }
             Payload::Publish(publish) => {
                 fixed::write(protocol, Header { kind: Kind::Publish, ..header }, publish, out)
             }
@@ -224,6 +227,7 @@ impl Content for Payload {
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
                 Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
                 Kind::Time => packed::read(header, body).map(Payload::Time),
+                Kind::Activity => packed::read(header, body).map(Payload::Activity),
                 Kind::Publish => fixed::read(header, body).map(Payload::Publish),
                 Kind::ReadJournal | Kind::JournalPage | Kind::EndWait => {
                     WaitMessage::read(header, body).map(Payload::Wait)

@@ -201,6 +201,8 @@ kinds! {
     EndWait = 75, Lane, Asks, 0;
     /// The sender's hybrid logical clock. It has no answer. Since protocol 8.
     Time = 76, Lane, Asks, 0;
+    /// Asks a member what its clients do, or tells that. Since protocol 8.
+    Activity = 77, Lane, Asks, 0;
 
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].
     Control = 80, Control, Brings, 0;

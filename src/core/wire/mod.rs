@@ -14,6 +14,7 @@
 //! any bytes is an error that names the problem. Not here: sockets, and what a node does with a
 //! message.
 
+mod activity;
 mod batch;
 mod body;
 mod change_set;
@@ -69,6 +70,10 @@ mod version;
 mod watch;
 mod write;
 
+pub use activity::{
+    Activity, ActivityMessage, ActivityQuery, ClientFront, HotKey, SLOW_MICROS, SlowRequest,
+    TOP_MAX, WantedSubscriptions,
+};
 pub(crate) use batch::RECORD_BYTES;
 pub use batch::WriteBatch;
 pub use change_set::ChangeSet;

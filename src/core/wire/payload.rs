@@ -72,6 +72,8 @@ pub enum Payload {
     Wait(WaitMessage),
     /// The sender's hybrid logical clock.
     Time(Time),
+    /// A question about the receiver's clients, or its answer. No shard sees it.
+    Activity(Box<super::ActivityMessage>),
 }
 
 impl Payload {
@@ -86,6 +88,7 @@ impl Payload {
             Payload::WriteBatch(_) => Kind::WriteBatch,
             Payload::Publish(_) => Kind::Publish,
             Payload::Time(_) => Kind::Time,
+            Payload::Activity(_) => Kind::Activity,
             Payload::Wait(message) => message.kind(),
         }
     }

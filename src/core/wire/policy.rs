@@ -137,7 +137,8 @@ impl Request {
                     (commands.writes() || operation.options.routed) && !operation.level.is_one()
                 }
                 Action::Renew(_) => !operation.level.is_one(),
-                Action::Watch(_) => false,
+                // Blocked pops are woken in order only if they wait at one replica.
+                Action::Watch(watch) => watch.blocked.is_some(),
             },
             Request::Get(read) => read.options.routed && read.get.key.is_serial(),
             Request::Question(_) | Request::Cluster(_) => false,

@@ -247,6 +247,9 @@ impl Request {
             Request::Cluster(ClusterRequest::HistoryBytes) => {
                 Some(protocol(Feature::History.protocol(), "show the size of its history"))
             }
+            Request::Cluster(ClusterRequest::Activity(_)) => {
+                Some(switch(Feature::Activity, "show what the clients of all nodes do"))
+            }
             Request::Cluster(ClusterRequest::Changes(_)) => {
                 Some(switch(Feature::Serial, "report the changes of keys"))
             }
@@ -409,6 +412,7 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
             let scope = query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);
             (RequiredRole::Read, scope, SideEffect::None)
         }
+        ClusterRequest::Activity(query) => (RequiredRole::Read, query.scope(), SideEffect::None),
         ClusterRequest::Changes(query) => {
             return RequestSpec {
                 role: RequiredRole::Read,
@@ -508,6 +512,7 @@ impl HeaderSpec {
             | Kind::JournalPage
             | Kind::EndWait
             | Kind::Time
+            | Kind::Activity
             | Kind::Control => None,
         }
     }
@@ -585,9 +590,10 @@ impl Response {
                 ResponseSpec { is_short: watched.is_short, ..read(watched.changed.is_some()) }
             }
             Response::Policies(_) => read(false),
-            Response::ClusterAnswer(answer) => {
-                read(matches!(answer, ClusterAnswer::Keys(_) | ClusterAnswer::Changes(_)))
-            }
+            Response::ClusterAnswer(answer) => read(matches!(
+                answer,
+                ClusterAnswer::Keys(_) | ClusterAnswer::Changes(_) | ClusterAnswer::Activity(_)
+            )),
             Response::Failure(_) => {
                 ResponseSpec { outcome: RequestOutcome::Refused, ..read(false) }
             }
@@ -605,7 +611,8 @@ pub struct LaneSpec<'a> {
     /// The work that the message belongs to.
     pub traffic: Traffic,
     /// Whether a congested lane may drop the message. That holds for values which their sender
-    /// sends again by itself, or which anti-entropy brings later, and for published messages.
+    /// sends again by itself, or which anti-entropy brings later, for published messages, and
+    /// for reports of activity.
     pub is_bulk: bool,
     /// The slot's clock, if the receiver takes covered dots that the message lacks as deleted. Such
     /// a message is ignored when it comes from a replica that lags behind the ring.
@@ -661,7 +668,7 @@ impl Payload {
             Payload::Wait(_) | Payload::Time(_) => {
                 LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
             }
-            Payload::Publish(_) => LaneSpec {
+            Payload::Publish(_) | Payload::Activity(_) => LaneSpec {
                 is_bulk: true,
                 ..LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
             },

@@ -30,7 +30,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = files! {
     "api.js" "bytes.js" "changes.js" "cluster.js" "conflicts.js" "console.css" "dom.js" "graph.js"
     "icon.svg" "json.js" "key.js" "keys.js" "live.js" "main.js" "plots.js" "ring.js" "siblings.js"
-    "timeline.js" "typed.js"
+    "timeline.js" "top.js" "typed.js"
 };
 
 /// The further files of `demo --web`, which no node serves.

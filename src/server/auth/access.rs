@@ -165,6 +165,7 @@ pub(in crate::server) fn audit(
             | ClusterRequest::Placement
             | ClusterRequest::KeyCache
             | ClusterRequest::HistoryBytes
+            | ClusterRequest::Activity(_)
             | ClusterRequest::Keys(_)
             | ClusterRequest::SortedKeys { .. }
             | ClusterRequest::Changes(_),

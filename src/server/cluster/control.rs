@@ -484,6 +484,7 @@ impl ControlLoop {
             }
             ClusterRequest::Keys(_)
             | ClusterRequest::SortedKeys { .. }
+            | ClusterRequest::Activity(_)
             | ClusterRequest::Changes(_) => {
                 log::error!("a request for the shards has reached the control machine");
                 self.reply(origin, self.no_ring());

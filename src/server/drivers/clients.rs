@@ -56,7 +56,8 @@ impl<D: Disk> Driver<D> {
         let allowed = access.check(&spec, self.now.wall_ms);
         // The request is registered before any refusal, because `reply` expects every request to be
         // in flight.
-        let entry = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed };
+        let key = spec.keyed().map_or(&[][..], |it| it.key.as_bytes()).into();
+        let entry = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed, key };
         if !in_flight.begin(request, entry) {
             let why = format!("request {request} is already in flight on this connection");
             return self.malformed(at, request, &why);
@@ -75,6 +76,7 @@ impl<D: Disk> Driver<D> {
         if let Some(client) = self.sockets.connections.get_mut(at) {
             audit(&client.access, || client.socket.peer_addr().ok(), &frame.message);
         }
+        self.sample(&frame.message);
         match validate(request, frame.message) {
             // The fast path has already declined this frame, so it is not tried again.
             Ok(Destination::Key(frame)) if frame.slot.shard(self.shards) == self.context.number => {
@@ -111,6 +113,7 @@ impl<D: Disk> Driver<D> {
             }
             Destination::Wait(frame) => self.dispatch_wait(origin, frame),
             Destination::Shards(question, parts) => self.gather(origin, question, parts),
+            Destination::Activity(query) => self.gather_activity(origin, query),
             Destination::Control(question) => {
                 if !self.context.control.ask(origin, question) {
                     self.fail(origin, FailureReason::ControlQueueFull);
@@ -162,9 +165,10 @@ impl<D: Disk> Driver<D> {
         } else {
             frame
         };
-        let timings = self.context.drivers[usize::from(self.context.number)].timings();
+        let mailbox = &self.context.drivers[usize::from(self.context.number)];
         let took = self.now.elapsed.saturating_sub(entry.at);
-        timings.record(entry.kind, frame.message.spec().outcome, took);
+        mailbox.timings().record(entry.kind, frame.message.spec().outcome, took);
+        mailbox.activity().slow_log.note(entry.answered(took, self.now.wall_ms));
         if let Err(error) = connection.queue(&Frame { request: origin.request, ..frame }) {
             let failure =
                 Response::Failure(FailureReason::ReplyTooLarge { problem: error.to_string() });

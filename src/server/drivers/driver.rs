@@ -37,8 +37,11 @@ use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
+use crate::server::metrics::hot_keys::Sampler;
 use crate::server::network::lanes::Lanes;
 use crate::server::queues::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
+use crate::server::queues::local_client::LOCAL_CONNECTION;
+use crate::server::requests::activity_gathers::ActivityGathers;
 use crate::server::requests::feeds::FeedGathers;
 use crate::server::requests::gathers::Gathers;
 use crate::server::state::driver_context::DriverContext;
@@ -71,7 +74,11 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) lanes: Lanes,
     pub(in crate::server) gathers: Gathers,
     pub(in crate::server) feeds: FeedGathers,
+    pub(super) activity_gathers: ActivityGathers,
+    pub(super) sampler: Sampler,
     pub(in crate::server) now: Now,
+    /// `now.elapsed` in microseconds.
+    pub(super) now_micros: u64,
     /// Whether requests are refused because the node is stopping.
     pub(in crate::server) stopping: bool,
     /// While the node is stopping, this is dropped once no client waits for a reply.
@@ -136,7 +143,10 @@ impl<D: Disk> Driver<D> {
             lanes: Lanes::new(context.number, shards),
             gathers: Gathers::default(),
             feeds: FeedGathers::default(),
+            activity_gathers: ActivityGathers::default(),
+            sampler: Sampler::default(),
             now: context.clock.now(),
+            now_micros: 0,
             stopping: false,
             drain_guard: None,
             inbox,
@@ -199,6 +209,7 @@ impl<D: Disk> Driver<D> {
             keys_full: self.shard.refuses_new_keys(),
             key_cache: self.shard.key_cache(),
             history_bytes: self.shard.store().version_bytes(),
+            expired_keys: self.shard.expired_keys(),
         });
     }
 
@@ -237,6 +248,7 @@ impl<D: Disk> Driver<D> {
         let timers = [
             self.shard.next_deadline(),
             self.gathers.next_deadline(),
+            self.activity_gathers.next_deadline(),
             self.sockets.next_deadline(),
         ];
         let others = [self.log.next_deadline(), self.index.next_deadline(), self.lanes_expire];
@@ -245,6 +257,8 @@ impl<D: Disk> Driver<D> {
 
     fn round(&mut self, events: &Events) -> io::Result<()> {
         self.now = self.context.clock.now();
+        self.now_micros = self.now.elapsed.as_micros() as u64;
+        self.sampler.tick(self.now.elapsed);
         self.sockets.overloaded = self.shard.is_overloaded();
         // The poll is edge-triggered, so it does not report again what was left unread earlier.
         for at in self.sockets.take_to_read(self.now.elapsed) {
@@ -298,6 +312,7 @@ impl<D: Disk> Driver<D> {
             self.step(Event::Tick);
         }
         self.close_overdue_gathers();
+        self.answer_overdue_activity();
         if self.lanes_expire.is_some_and(|due| due <= self.now.elapsed) {
             self.close_unauthorised();
         }
@@ -329,7 +344,13 @@ impl<D: Disk> Driver<D> {
             match self.inbox.next() {
                 Some(InboxItem::View(view)) => self.on_view(view),
                 Some(InboxItem::Completion(completion)) => self.complete(completion),
-                Some(InboxItem::Request(origin, frame)) => self.step_request(origin, frame),
+                Some(InboxItem::Request(origin, frame)) => {
+                    // Other requests have been sampled by the driver of their connection.
+                    if origin.connection == LOCAL_CONNECTION {
+                        self.sample(&frame.message);
+                    }
+                    self.step_request(origin, frame);
+                }
                 None => return,
             }
             self.evict_largest_clients();
@@ -351,6 +372,14 @@ impl<D: Disk> Driver<D> {
             Completion::Gather(origin, question) => {
                 let (question, parts) = *question;
                 self.gather(origin, question, parts);
+            }
+            Completion::Activity(origin, query) => self.gather_activity(origin, *query),
+            Completion::Disconnect(connections) => {
+                for connection in connections {
+                    if let Some(at) = self.sockets.connections.index_of(connection) {
+                        self.close(at, "CLIENT KILL has named it");
+                    }
+                }
             }
             Completion::Wait(origin, frame) => self.begin_wait(origin, *frame),
             Completion::EndWaits(origins) => origins.iter().for_each(|it| self.end_wait(*it)),

@@ -42,12 +42,17 @@ impl<D: Disk> Driver<D> {
                 let Some(HeaderSpec { role, label }) = HeaderSpec::of(header.kind) else {
                     return false;
                 };
-                let key =
-                    || wire::MessageRef::read(header.kind, &frame[wire::HEADER_BYTES..])?.key();
-                if !connection.access.allows_key(role, key, self.now.wall_ms) {
+                let body = wire::MessageRef::read(header.kind, &frame[wire::HEADER_BYTES..]);
+                let Some(key) = body.and_then(|it| it.key()) else { return false };
+                if !connection.access.allows_key(role, || Some(key), self.now.wall_ms) {
                     return false;
                 }
-                let entry = InFlight { bytes: frame.len(), kind: label, at: self.now.elapsed };
+                let entry = InFlight {
+                    bytes: frame.len(),
+                    kind: label,
+                    at: self.now.elapsed,
+                    key: key.into(),
+                };
                 let request = header.request;
                 if self.stopping || !in_flight.begin(request, entry) {
                     return false;
@@ -56,6 +61,9 @@ impl<D: Disk> Driver<D> {
                 let taken = self.try_fast_path(Sender::Client(origin), header, frame);
                 if taken {
                     self.context.counters.client_frames.add_single_writer(1);
+                    if let Some(weight) = self.sampler.sample() {
+                        self.activity().hot_keys().add(self.now.elapsed, key, weight);
+                    }
                 } else if let Some(Connection { role: Role::Client(in_flight), .. }) =
                     self.sockets.connections.get_mut(at)
                 {
@@ -146,8 +154,9 @@ impl<D: Disk> Driver<D> {
             connection.push(frame);
             RequestOutcome::Ok
         };
-        let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        timings.record_single_writer(entry.kind, end, took);
+        let mailbox = &self.context.drivers[usize::from(self.context.number)];
+        mailbox.timings().record_single_writer(entry.kind, end, took);
+        mailbox.activity().slow_log.note(entry.answered(took, self.now.wall_ms));
         self.answered(at);
     }
 

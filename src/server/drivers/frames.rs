@@ -138,9 +138,11 @@ impl<D: Disk> Driver<D> {
     pub(in crate::server) fn close(&mut self, at: usize, why: &str) {
         self.end_subscriptions(at);
         self.end_waits_of(at);
+        let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.remove(at) else { return };
         match &connection.role {
             Role::Client(_) | Role::Redis(_) => {
+                self.activity().redis_clients().remove(&id);
                 log::debug!("a client's connection is closed: {why}")
             }
             Role::Lane(lane) => {

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 
+use crate::server::metrics::slow_log::Answered;
 use crate::server::queues::inbox::Permit;
-use crate::wire::MetricLabel;
+use crate::wire::{ClientFront, MetricLabel};
 
 /// The most requests that one client may have in flight. At this limit the node stops reading from
 /// it.
@@ -34,7 +35,7 @@ pub(in crate::server) struct InFlightRequests {
 }
 
 /// A request in flight.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(in crate::server) struct InFlight {
     /// The size of the request.
     pub(in crate::server) bytes: usize,
@@ -42,9 +43,18 @@ pub(in crate::server) struct InFlight {
     pub(in crate::server) kind: MetricLabel,
     /// When the request arrived, on the node's clock.
     pub(in crate::server) at: Duration,
+    /// The bytes of its key, for the slow log. It is empty for a request without one, and for those
+    /// of Redis commands, which are logged as a whole.
+    pub(in crate::server) key: Box<[u8]>,
 }
 
 impl InFlight {
+    /// The request of a native client, now that it is answered.
+    #[inline]
+    pub(in crate::server) fn answered(&self, took: Duration, now_ms: u64) -> Answered<'_> {
+        Answered { front: ClientFront::Native, kind: self.kind, key: &self.key, took, now_ms }
+    }
+
     fn is_wait(&self) -> bool {
         self.kind == MetricLabel::Watch
     }
@@ -64,7 +74,7 @@ impl InFlightRequests {
     /// Registers a request. Returns `false` if a request with this ID is already in flight.
     pub(in crate::server) fn begin(&mut self, request: u64, entry: InFlight) -> bool {
         let Entry::Vacant(vacant) = self.requests.entry(request) else { return false };
-        vacant.insert(entry);
+        let entry = vacant.insert(entry);
         if entry.is_wait() {
             self.waits += 1;
             self.wait_bytes += entry.bytes;
@@ -148,7 +158,8 @@ mod tests {
     fn requests_beyond_the_limit_are_read_only_to_be_refused() {
         let permit = Permit::try_acquire(&Arc::default(), 1).expect("a permit");
         let mut in_flight = InFlightRequests::new(permit);
-        let entry = |bytes| InFlight { bytes, kind: MetricLabel::Get, at: Duration::ZERO };
+        let entry =
+            |bytes| InFlight { bytes, kind: MetricLabel::Get, at: Duration::ZERO, key: [].into() };
         let with = |overloaded| Pressure { low_memory: false, overloaded };
         for request in 0..MAX_CLIENT_REQUESTS as u64 {
             assert!(!in_flight.is_full(with(false)));
@@ -164,9 +175,10 @@ mod tests {
         for (count, bytes) in [(16_384, 100), (16, 1 << 20)] {
             let permit = Permit::try_acquire(&Arc::default(), 1).expect("a permit");
             let mut in_flight = InFlightRequests::new(permit);
-            let wait = InFlight { bytes, kind: MetricLabel::Watch, at: Duration::ZERO };
+            let wait =
+                InFlight { bytes, kind: MetricLabel::Watch, at: Duration::ZERO, key: [].into() };
             for request in 1..=count + 1 {
-                in_flight.begin(request, wait);
+                in_flight.begin(request, wait.clone());
                 assert_eq!(in_flight.has_too_many_waits(), request > count);
             }
         }

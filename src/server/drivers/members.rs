@@ -11,7 +11,7 @@ use bytes::BytesMut;
 
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
-use crate::ring::{MemberNumber, Slot, View};
+use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::queues::inbox::NewLane;
 use crate::shard::event::Event;
@@ -156,6 +156,24 @@ impl<D: Disk> Driver<D> {
         }
     }
 
+    /// A slot of this shard. In a frame that is about no key, it only chooses the lane.
+    pub(super) fn own_slot(&self) -> Slot {
+        let is_own = |slot: &Slot| slot.shard(self.shards) == self.context.number;
+        Slot::all().find(is_own).expect("every shard has a slot")
+    }
+
+    /// Sends a message that is about no key on the lane of a slot, with the ID of a request.
+    pub(super) fn send_unkeyed(
+        &mut self,
+        member: MemberNumber,
+        (slot, request): (Slot, u64),
+        message: Payload,
+    ) {
+        if let Some(epoch) = self.lanes.view().map(|view| view.ring.epoch) {
+            self.send(member, Frame { slot, epoch, request, token: Token(0), message });
+        }
+    }
+
     /// Notes that the other end has closed a connection, before its last frames are read.
     pub(in crate::server) fn abandon_lane(&mut self, at: usize) {
         if let Some(Connection { role: Role::Lane(lane), .. }) =
@@ -192,12 +210,15 @@ impl<D: Disk> Driver<D> {
         if frame.message.spec().traffic == Traffic::ClientsOnly {
             return self.close(at, "a member sent a message that only clients send");
         }
-        match &frame.message {
+        match frame.message {
             // This node may have been frozen, and a write from before must not replace later ones.
             Payload::Request(_) if self.is_abandoned(at) => {
                 self.context.counters.frames_lost.increment();
             }
-            Payload::Publish(publish) => self.on_message_of_member(member, publish),
+            Payload::Publish(publish) => self.on_message_of_member(member, &publish),
+            Payload::Activity(message) => {
+                self.on_activity_message(member, (frame.slot, frame.request), *message);
+            }
             Payload::Request(_)
             | Payload::Response(_)
             | Payload::Peer(_)

@@ -11,6 +11,7 @@
 //!   client is served at a time.
 //! - `revocation` closes connections whose credentials are no longer valid.
 
+mod activity;
 pub(super) mod clients;
 pub(super) mod connection;
 pub(super) mod driver;
@@ -23,6 +24,7 @@ mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;
 pub(super) mod redis;
+mod redis_broker;
 mod redis_channels;
 mod redis_client;
 mod redis_discovery;

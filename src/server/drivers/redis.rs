@@ -7,6 +7,7 @@
 //!
 //! Invariant: each request is answered once. Not here: the commands (`resp`).
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,10 +15,13 @@ use super::connection::Connection;
 use super::driver::Driver;
 use super::frames::MAX_READS_PER_ROUND;
 use super::in_flight::InFlight;
-use super::redis_channels::broker;
+use super::redis_broker::broker;
 use super::redis_client::ReadAhead;
 use super::turn::Turn;
-use crate::resp::{Arguments, Change, Login, NodeStats, Parsed, ProtocolError, Request, Settings};
+use crate::resp::{
+    Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
+    Settings,
+};
 use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::auth::access::Access;
@@ -48,6 +52,9 @@ fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
         clients: context.clients.load(Ordering::Relaxed) as u64,
         connections: sum(|counters| counters.clients_let_in.get()),
         commands: sum(|counters| counters.client_frames.get()),
+        bytes_in: sum(|counters| counters.bytes_in.get()),
+        bytes_out: sum(|counters| counters.bytes_out.get()),
+        expired_keys: context.drivers.iter().map(|driver| driver.stats().expired_keys).sum(),
     }
 }
 
@@ -63,13 +70,18 @@ impl<D: Disk> Driver<D> {
         };
         let broker = broker(&client.access, &self.context);
         let mut connection = Connection::redis(client, settings);
+        let addresses = [connection.socket.peer_addr(), connection.socket.local_addr()];
+        let addresses = addresses.map(|it| it.map_or_else(|_| String::new(), |it| it.to_string()));
+        let record = Arc::new(ClientRecord::new(id, addresses, self.now.wall_ms));
         if let Some((redis, _)) = connection.as_redis() {
+            let counts = Arc::clone(&self.activity().commands);
             redis.session.set_topology(self.topology.clone());
             redis.session.set_broker(broker);
+            redis.session.set_observer(Observer::new(counts, Arc::clone(&record)));
         }
-        if let Some(at) = self.add_if_authorised(connection)
-            && must
-        {
+        let Some(at) = self.add_if_authorised(connection) else { return };
+        self.activity().redis_clients().insert(self.sockets.connections.id(at), record);
+        if must {
             self.sockets.expect_login(at, self.now.elapsed);
         }
     }
@@ -242,6 +254,7 @@ impl<D: Disk> Driver<D> {
         }
         redis.session.set_view(self.shard.view());
         let mut requests = Vec::new();
+        redis.session.set_clock(self.now_micros);
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
         self.context.counters.client_frames.add_single_writer(1);
         self.after_session_step(at, requests);
@@ -296,6 +309,7 @@ impl<D: Disk> Driver<D> {
                 self.dispatch_redis_request(at, request);
             } else if redis.session.has_yielded() {
                 let mut requests = Vec::new();
+                redis.session.set_clock(self.now_micros);
                 redis.session.resume(self.now.wall_ms, &mut requests, out);
                 self.after_session_step(at, requests);
             } else {
@@ -312,7 +326,12 @@ impl<D: Disk> Driver<D> {
         let spec = message.spec();
         let allowed = it.access.check(&spec, self.now.wall_ms);
         let Some((redis, _)) = it.as_redis() else { return };
-        let entry = InFlight { bytes: spec.bytes, kind: spec.label, at: self.now.elapsed };
+        let entry = InFlight {
+            bytes: spec.bytes,
+            kind: spec.label,
+            at: self.now.elapsed,
+            key: Box::default(),
+        };
         assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
         if redis.input.ended {
             message.limit_wait(0);
@@ -324,6 +343,7 @@ impl<D: Disk> Driver<D> {
         if let Err(denied) = allowed {
             return self.fail(origin, FailureReason::Forbidden(denied));
         }
+        self.sample(&message);
         match validate(request, message) {
             Ok(destination) => self.dispatch(origin, destination),
             Err(error) => {
@@ -341,6 +361,7 @@ impl<D: Disk> Driver<D> {
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
         timings.record(entry.kind, answer.spec().outcome, took);
         let mut requests = Vec::new();
+        redis.session.set_clock(self.now_micros);
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
         self.after_session_step(at, requests);
     }

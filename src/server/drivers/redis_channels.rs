@@ -7,17 +7,12 @@
 //! Invariant: all messages of one driver take the same lane to a member, and the same queue from
 //! there, so they keep their order. Nothing here steps the shard. Not here: the commands (`resp`).
 
-use std::sync::Arc;
-
 use super::driver::Driver;
-use crate::resp::Broker;
-use crate::ring::{Feature, MemberNumber, Slot, Token};
-use crate::server::auth::access::Access;
-use crate::server::queues::inbox::{Completion, Mailbox};
+use crate::ring::{Feature, MemberNumber};
+use crate::server::queues::inbox::Completion;
 use crate::server::queues::subscribers::{Match, Subscriber, Subscribers};
-use crate::server::state::driver_context::DriverContext;
 use crate::storage::Disk;
-use crate::wire::{Denial, Frame, Payload, Publish, RequiredRole, Scope};
+use crate::wire::{Payload, Publish};
 
 /// A subscriber is disconnected when a message finds this many bytes unsent.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
@@ -25,27 +20,6 @@ const UNREAD_BYTES_MAX: usize = 32 << 20;
 const SHARED_TOTAL_BYTES_MIN: usize = 256 << 10;
 /// A shorter message is always copied, because a shared one needs its own write to each socket.
 const SHARED_MESSAGE_BYTES_MIN: usize = 4 << 10;
-
-#[derive(Debug)]
-struct ClientBroker {
-    access: Access,
-    drivers: Arc<[Mailbox]>,
-}
-
-impl Broker for ClientBroker {
-    fn check(&self, role: RequiredRole, scope: Scope<'_>, now_ms: u64) -> Result<(), Denial> {
-        self.access.has(role, scope, now_ms)
-    }
-
-    fn receivers(&self, publish: &Publish, now_ms: u64) -> usize {
-        self.drivers.iter().map(|driver| driver.subscribers().count(publish, now_ms)).sum()
-    }
-}
-
-/// The broker for a client with these rights.
-pub(super) fn broker(access: &Access, context: &DriverContext) -> Box<dyn Broker> {
-    Box::new(ClientBroker { access: access.clone(), drivers: Arc::clone(&context.drivers) })
-}
 
 impl<D: Disk> Driver<D> {
     fn subscribers(&self) -> &Subscribers {
@@ -88,14 +62,10 @@ impl<D: Disk> Driver<D> {
         let Some(view) = self.lanes.view().filter(|view| view.ring.has(Feature::Types)) else {
             return;
         };
-        let epoch = view.ring.epoch;
         let members = Vec::from_iter(view.peers.keys().copied().filter(|it| view.is_up(*it)));
-        // The slot only chooses the lane.
-        let is_own = |slot: &Slot| slot.shard(self.shards) == self.context.number;
-        let slot = Slot::all().find(is_own).expect("every shard has a slot");
+        let slot = self.own_slot();
         for member in members {
-            let message = Payload::Publish(publish.clone());
-            self.send(member, Frame { slot, epoch, request: 0, token: Token(0), message });
+            self.send_unkeyed(member, (slot, 0), Payload::Publish(publish.clone()));
         }
     }
 

@@ -17,11 +17,12 @@ use crate::ring::Feature;
 use crate::rt;
 use crate::security::TokenError;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
+use crate::server::metrics::slow_log::Answered;
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
 use crate::wire::{
-    Answer, ClusterAnswer, ClusterRequest, FailureReason, MetricLabel, Options, PlacementInfo,
-    Question, Request, RequestOutcome, Response, SideEffect,
+    Activity, ActivityQuery, Answer, ClientFront, ClusterAnswer, ClusterRequest, FailureReason,
+    MetricLabel, Options, PlacementInfo, Question, Request, RequestOutcome, Response, SideEffect,
 };
 
 /// The node, and the rights of the client that sent a request.
@@ -37,6 +38,25 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
+    /// Records an answered request in the metrics, and in the slow log if it was slow.
+    pub(super) fn record(
+        &self,
+        kind: MetricLabel,
+        key: Option<&Key>,
+        outcome: RequestOutcome,
+        began: Instant,
+    ) {
+        let took = began.elapsed();
+        self.http.timings.record(kind, outcome, took);
+        self.drivers[0].activity().slow_log.note(Answered {
+            front: ClientFront::Http,
+            kind,
+            key: key.map_or(&[], Key::as_bytes),
+            took,
+            now_ms: self.clock.wall_ms(),
+        });
+    }
+
     /// The error for the refusal of a request about a key.
     pub(super) fn refusal(&self, reason: &FailureReason, key: &Key, options: Options) -> Problem {
         match reason {
@@ -145,7 +165,7 @@ pub(super) async fn ask_with_wait(
     let reply = deadline.wait(LocalClient::ask(context, message)).await;
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
-    context.http.timings.record(kind, outcome, began.elapsed());
+    context.record(kind, key.as_ref().map(|(key, _)| key), outcome, began);
     match reply? {
         Ok(Response::Failure(failure)) => Err(Some(match key {
             // No option and no policy lets a serial operation go on without a majority, so it gets
@@ -175,6 +195,19 @@ pub(super) async fn question(
 pub(super) async fn placement(context: &RequestContext) -> Result<Option<PlacementInfo>, Problem> {
     match ask(context, Request::Cluster(ClusterRequest::Placement)).await {
         Ok(Response::ClusterAnswer(ClusterAnswer::Placement(placement))) => Ok(placement),
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
+    }
+}
+
+/// The hottest keys and the slowest recent requests, in one bucket or in all.
+pub(super) async fn top(
+    context: &RequestContext,
+    bucket: Option<String>,
+) -> Result<Activity, Problem> {
+    let request = ClusterRequest::Activity(ActivityQuery::Top { bucket });
+    match ask(context, Request::Cluster(request)).await {
+        Ok(Response::ClusterAnswer(ClusterAnswer::Activity(activity))) => Ok(*activity),
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }

@@ -341,7 +341,7 @@ impl Batch {
         };
         let outcome =
             if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
-        self.context.http.timings.record(kind, outcome, began.elapsed());
+        self.context.record(kind, Some(&key), outcome, began);
         self.bytes -= bytes;
         self.window = WINDOW.min(self.window + 1);
         let line = match reply {

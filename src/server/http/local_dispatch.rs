@@ -53,6 +53,10 @@ fn send(
             context.drivers[0].complete(Completion::Gather(origin(0), Box::new((question, parts))));
             true
         }
+        Destination::Activity(query) => {
+            context.drivers[0].complete(Completion::Activity(origin(0), Box::new(query)));
+            true
+        }
         Destination::Control(question) => context.control.ask(origin(0), question),
     };
     if taken {

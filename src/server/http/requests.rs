@@ -188,6 +188,16 @@ async fn handle_route(
                 _ => apply(context, &body).await,
             }
         }
+        Route::Top => {
+            let mut query = query;
+            let bucket = query.take("bucket");
+            let limit = query.number("limit", render::DEFAULT_TOP)?;
+            query.end()?;
+            bucket.as_ref().map(|bucket| Key::new(bucket, b"k")).transpose()?;
+            let mut activity = super::ask::top(context, bucket).await?;
+            activity.rank(limit as usize);
+            Ok(json(render::top_json(&activity)))
+        }
         Route::Policies => {
             query.end()?;
             policies::list(context).await

@@ -27,6 +27,7 @@ use crate::resp::Topology;
 use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::security::{DetachedStream, Stream};
 use crate::server::auth::access::Access;
+use crate::server::metrics::activity::DriverActivity;
 use crate::server::metrics::counters::Counters;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
@@ -34,7 +35,9 @@ use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
 use crate::shard::event::{FeedPart, Gathered, Origin};
 use crate::storage::{Batch, ReadTicket, SegmentJobResult};
-use crate::wire::{Frame, HintStats, KeyCacheInfo, LogStats, Publish, Request, Response};
+use crate::wire::{
+    ActivityQuery, Frame, HintStats, KeyCacheInfo, LogStats, Publish, Request, Response,
+};
 
 /// The most requests from other drivers that may be queued for this one.
 const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
@@ -52,6 +55,11 @@ pub(in crate::server) enum Completion {
     /// A question from the local client that goes to all shards.
     #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP front asks one"))]
     Gather(Origin, Box<(Request, Parts)>),
+    /// A question from the local client about the clients of all nodes.
+    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP front asks one"))]
+    Activity(Origin, Box<ActivityQuery>),
+    /// `CLIENT KILL` has named the connections with these IDs.
+    Disconnect(Vec<u64>),
     /// All batches up to this one are durable.
     Synced(Batch),
     /// An fsync failed.
@@ -183,6 +191,7 @@ pub(in crate::server) struct ShardStats {
     pub(in crate::server) key_cache: KeyCacheInfo,
     /// The size of the versions.
     pub(in crate::server) history_bytes: u64,
+    pub(in crate::server) expired_keys: u64,
 }
 
 #[derive(Debug)]
@@ -196,6 +205,7 @@ struct InboxState {
     timings: Timings,
     redis_timings: Timings,
     subscribers: Subscribers,
+    activity: DriverActivity,
 }
 
 /// An item from the driver's inbox.
@@ -238,6 +248,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
         timings: Timings::default(),
         redis_timings: Timings::default(),
         subscribers: Subscribers::default(),
+        activity: DriverActivity::default(),
     });
     let inbox = Inbox {
         requests: requests_in,
@@ -296,6 +307,11 @@ impl Mailbox {
     /// The driver's clients that wait for messages.
     pub(in crate::server) fn subscribers(&self) -> &Subscribers {
         &self.shared.subscribers
+    }
+
+    /// What the driver has recorded of its clients.
+    pub(in crate::server) fn activity(&self) -> &DriverActivity {
+        &self.shared.activity
     }
 
     /// Wakes the driver, so that it reads its inbox.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::resp::{ChannelIndex, SubscriptionChanges};
 use crate::server::auth::access::Access;
-use crate::wire::{Publish, RequiredRole, Scope};
+use crate::wire::{Publish, RequiredRole, Scope, WantedSubscriptions};
 
 /// Further messages for a driver are dropped while this many bytes of them wait in its inbox.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
@@ -95,6 +95,28 @@ impl Subscribers {
             is_allowed: table.allows(connection, publish, now_ms),
         };
         table.index.matching(&publish.channel).map(of).collect()
+    }
+
+    /// The wanted channels or patterns, each with the number of subscriptions that a message would
+    /// reach. The `sender` is its bucket, and whether it crosses buckets.
+    pub(in crate::server) fn list(
+        &self,
+        wanted: &WantedSubscriptions,
+        (bucket, crosses_buckets): (&str, bool),
+        now_ms: u64,
+    ) -> Vec<(Bytes, u64)> {
+        let table = self.read();
+        let publish = Publish {
+            bucket: bucket.to_owned(),
+            crosses_buckets,
+            channel: Bytes::new(),
+            message: Bytes::new(),
+        };
+        let counted = table.index.list(wanted).into_iter().map(|(name, connections)| {
+            let reached = connections.iter().filter(|it| table.allows(**it, &publish, now_ms));
+            (name.clone(), reached.count() as u64)
+        });
+        counted.filter(|(_, count)| *count > 0).collect()
     }
 
     /// Reserves room for a message in the driver's inbox. Returns `false` if there is none.

@@ -39,6 +39,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::ReadJournal
         | Kind::JournalPage
         | Kind::Time
+        | Kind::Activity
         | Kind::Summary
         | Kind::SlotHashes
         | Kind::Count
@@ -297,6 +298,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::JournalPage,
                         Kind::EndWait,
                         Kind::Time,
+                        Kind::Activity,
                         Kind::WriteBatch,
                         Kind::Publish,
                         Kind::Relay,

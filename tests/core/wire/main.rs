@@ -79,6 +79,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         | Kind::ReadJournal
         | Kind::JournalPage
         | Kind::Time
+        | Kind::Activity
         | Kind::EndWait => Frame::decode(header, &body).map(Spoken::Payload),
         _ => wire::decode(header, body).map(Spoken::Message),
     }

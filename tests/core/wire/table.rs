@@ -28,6 +28,7 @@ fn a_header_says_the_same_as_the_request_behind_it() {
             Payload::Response(_)
             | Payload::Peer(_)
             | Payload::Publish(_)
+            | Payload::Activity(_)
             | Payload::Time(_)
             | Payload::Wait(_)
             | Payload::Relay(_)

@@ -7,13 +7,15 @@ use super::transactions::{in_database, texts};
 use super::{Redis, Reply};
 use crate::{Cluster, eventually};
 
-/// Waits until the node of this client holds that many requests which wait for a change.
+/// Waits until the node with the most requests that wait for a change has that many.
 fn wait_for_blocked(cluster: &Cluster, count: u64) {
+    let watchers = |addr: &std::net::SocketAddr| {
+        let metrics = crate::http::Http::to(*addr).ask("GET /metrics", &[], b"").text();
+        metrics.lines().find_map(|it| it.strip_prefix("ringdove_watchers ")?.parse::<u64>().ok())
+    };
     eventually("the clients are blocked", || {
-        let metrics = crate::http::Http::to(cluster.addrs[0]).ask("GET /metrics", &[], b"").text();
-        let line =
-            metrics.lines().find(|it| it.starts_with("ringdove_watchers")).unwrap_or_default();
-        if line.ends_with(&format!(" {count}")) { Ok(()) } else { Err(line.to_owned()) }
+        let most = cluster.addrs.iter().filter_map(watchers).max();
+        if most == Some(count) { Ok(()) } else { Err(format!("{most:?}")) }
     });
 }
 
@@ -106,4 +108,21 @@ fn keys_of_a_serial_bucket_expire_and_leave_nothing() {
     // No request names the keys, so the sweep must delete them.
     cluster.wait_for(0, |status| status.keys == 2);
     assert_eq!(texts(&in_database(cluster.addrs[1], 512).ask("KEYS *")), ["kept"]);
+}
+
+#[test]
+fn the_blocked_clients_of_all_nodes_are_served_in_order() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut clients = Vec::new();
+    for addr in cluster.addrs.iter().cycle().take(6) {
+        let mut redis = in_database(*addr, 256);
+        block(&mut redis, "BLPOP jobs 0");
+        clients.push(redis);
+        wait_for_blocked(&cluster, clients.len() as u64);
+    }
+    let mut producer = in_database(cluster.addrs[0], 256);
+    for (job, client) in clients.iter_mut().enumerate() {
+        producer.ask(&format!("RPUSH jobs {job}"));
+        assert_eq!(texts(&client.reply())[1], job.to_string());
+    }
 }

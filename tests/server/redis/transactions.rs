@@ -188,3 +188,32 @@ fn a_script_is_atomic_over_undeclared_keys_and_publishes_after_its_commit() {
     }
     assert_begins(&eval(&mut tagged, "return 1", &["a", "b"]), "CROSSSLOT");
 }
+
+#[test]
+fn the_messages_of_a_transaction_keep_the_order_of_its_commands() {
+    let cluster = Cluster::start(&[1]);
+    let mut subscriber = Redis::to(cluster.addrs[0]);
+    subscriber.ask("SUBSCRIBE news");
+    let mut redis = in_database(cluster.addrs[0], 256);
+    let script = |message: u8| format!("EVAL redis.call('PUBLISH','news','{message}') 1 k");
+    let publish = |message: u8| format!("PUBLISH news {message}");
+    redis.ask("MULTI");
+    for command in [publish(0), script(1), publish(2), publish(3), script(4), publish(5)] {
+        redis.send(&Vec::from_iter(command.split(' ').map(str::as_bytes)));
+        redis.reply();
+    }
+    assert_eq!(redis.ask("EXEC").items().len(), 6);
+    let messages = Vec::from_iter((0..6).map(|_| texts(&subscriber.reply()).remove(2)));
+    assert_eq!(messages.concat(), "012345");
+}
+
+#[test]
+fn a_transaction_reads_a_range_of_as_many_members_as_it_may_visit() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = in_database(cluster.addrs[0], 256);
+    redis.ask(&format!("ZADD z{}", String::from_iter((0..5_000).map(|it| format!(" {it} {it}")))));
+    for command in ["MULTI", "SET a 1", "ZRANGE z 0 -1", "SET b 1"] {
+        redis.ask(command);
+    }
+    assert_eq!(redis.ask("EXEC").items()[1].items().len(), 5_000);
+}

@@ -61,3 +61,29 @@ fn a_subscriber_that_loses_its_token_is_disconnected() {
     exchange(&mut open(&valid), "PUBLISH news x\r\n", ":0");
     assert_eq!(rest(second), "");
 }
+
+#[test]
+fn the_monitoring_commands_tell_a_token_nothing_of_other_buckets() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[2], &secret);
+    let open = |role, buckets, db| {
+        logged_in(cluster.addrs[0], &secret, &token(&secret, role, buckets), db)
+    };
+    let mut other = open(Role::Write, "*", 2);
+    let members = String::from_iter((0..9_000).map(|it| format!(" {it}")));
+    exchange(&mut other, &format!("CLIENT SETNAME m-name\r\nSADD m-key{members}\r\n"), ":9000");
+    exchange(&mut other, "SUBSCRIBE m-channel\r\n", ":1");
+    let seen_by = |mut redis: BufReader<Tls>| {
+        let commands = "CLIENT LIST\r\nSLOWLOG GET\r\nPUBSUB CHANNELS\r\nQUIT\r\n";
+        redis.get_mut().write_all(commands.as_bytes()).unwrap();
+        let replies = rest(redis);
+        ["m-name", "m-key", "m-channel"].map(|it| replies.contains(it))
+    };
+    assert_eq!(seen_by(open(Role::Admin, "db1", 1)), [false; 3]);
+    exchange(&mut open(Role::Admin, "db1", 1), "CLIENT KILL TYPE pubsub\r\n", ":0");
+    exchange(&mut open(Role::Admin, "db1", 1), "SLOWLOG RESET\r\n", "+OK");
+    exchange(&mut open(Role::Write, "*", 1), "CLIENT KILL TYPE pubsub\r\n", "-NOPERM");
+    exchange(&mut open(Role::Write, "*", 1), "SLOWLOG RESET\r\n", "-NOPERM");
+    exchange(&mut open(Role::Read, "db1", 2), "MEMORY USAGE m-key\r\n", "-NOPERM");
+    assert_eq!(seen_by(open(Role::Read, "*", 1)), [true; 3]);
+}

@@ -41,6 +41,7 @@ pub(crate) fn check(bytes: &[u8]) {
         | Kind::ReadJournal
         | Kind::JournalPage
         | Kind::Time
+        | Kind::Activity
         | Kind::EndWait => comes_back(header, &body, Frame::<Payload>::decode, encode),
         Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {
             comes_back(header, &body, Frame::<Response>::decode, encode)

@@ -21,6 +21,7 @@ mod lua_patterns;
 mod memory;
 mod operations;
 mod redis;
+mod redis_source;
 mod seeds;
 mod segments;
 mod socket_tables;
@@ -45,7 +46,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 24] = [
+pub const TARGETS: [Target; 25] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -53,6 +54,7 @@ pub const TARGETS: [Target; 24] = [
     Target { name: "datagrams", check: datagrams::check, seeds: seeds::datagrams },
     Target { name: "contexts", check: contexts::check, seeds: seeds::contexts },
     Target { name: "redis", check: redis::check, seeds: seeds::redis },
+    Target { name: "redis-source", check: redis_source::check, seeds: redis_source::seeds },
     Target { name: "lua-patterns", check: lua_patterns::check, seeds: lua_patterns::seeds },
     Target { name: "http", check: http::check, seeds: seeds::http },
     Target { name: "headers", check: headers::check, seeds: headers::seeds },

@@ -124,7 +124,9 @@ impl Brief for Payload {
                 format!("relayed {} for n{coordinator} {}", store.key, delta(&store.delta))
             }
             Payload::Wait(message) => format!("{message:?}"),
-            Payload::Publish(_) => unreachable!("shards publish nothing"),
+            Payload::Publish(_) | Payload::Activity(_) => {
+                unreachable!("only the server sends these")
+            }
             Payload::Time(time) => format!("time {}", time.0),
             Payload::WriteBatch(batch) => {
                 let deltas =

@@ -1,5 +1,5 @@
-//! `import`: writes the values of a data directory to a cluster. Files go to `bulk`, and backups to
-//! `backup`.
+//! `import`: writes the values of a data directory to a cluster. Files go to `bulk`, backups to
+//! `backup`, and the URL of a Redis server to `redis`.
 //!
 //! A node that ran alone joins a cluster with an empty directory, and this command brings over the
 //! data of its old one. Each value is written blind, so it replaces nothing, and with the operation
@@ -10,6 +10,7 @@
 //! other replica that would need them.
 
 mod backup;
+mod redis;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,6 +20,7 @@ use async_channel::{Receiver, Sender};
 use serde::Serialize;
 
 use self::backup::import_backup;
+use self::redis::import_redis;
 use crate::causality::{Value, as_shown};
 use crate::cli::args::{Common, Format, ImportArgs};
 use crate::cli::bulk;
@@ -33,6 +35,7 @@ use crate::cli::typed::import::{Import, Outcome};
 use crate::cli::words::{count, grouped};
 use crate::client::RequestError;
 use crate::key::Key;
+use crate::resp::RedisAddress;
 use crate::rt;
 use crate::server::{is_backup, ran_alone, synced_batches};
 use crate::storage::{
@@ -80,6 +83,16 @@ pub(crate) async fn import(
     args: &ImportArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
+    let url = args.source.to_string_lossy();
+    if RedisAddress::is_meant(&url) && !args.source.exists() {
+        return import_redis(common, args, &url, output).await;
+    }
+    if args.into.is_some() || args.dry_run || args.verify {
+        return Err(CliError::usage(
+            "--bucket, --dry-run and --verify are for a Redis server",
+            "leave them out, or name a server, as in redis://HOST:PORT",
+        ));
+    }
     if !args.source.is_dir() {
         return bulk::import(common, args, bulk::LineSource::Path(&args.source), output).await;
     }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::super::glob;
 use super::subscriptions::{Kind, SubscriptionChanges};
+use crate::wire::WantedSubscriptions;
 
 /// The IDs of the connections that have subscribed to each channel and pattern.
 #[derive(Debug, Default)]
@@ -33,6 +34,20 @@ impl ChannelIndex {
             {
                 names.remove(&name);
             }
+        }
+    }
+
+    /// The wanted channels or patterns that have subscriptions, each with its connections.
+    pub fn list(&self, wanted: &WantedSubscriptions) -> Vec<(&Bytes, &BTreeSet<u64>)> {
+        match wanted {
+            WantedSubscriptions::Named(names) => {
+                names.iter().filter_map(|name| self.channels.get_key_value(name)).collect()
+            }
+            WantedSubscriptions::Matching(pattern) => {
+                let glob = glob::Glob::new(pattern);
+                self.channels.iter().filter(|(name, _)| glob.matches(name)).collect()
+            }
+            WantedSubscriptions::Patterns => self.patterns.iter().collect(),
         }
     }
 

@@ -10,12 +10,14 @@ mod index;
 pub(super) mod subscriptions;
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 pub use index::ChannelIndex;
 pub use subscriptions::SubscriptionChanges;
 use subscriptions::Subscriptions;
 
 use super::reply::Reply;
+use super::statistics::{ClientRecord, CommandCounts, SlowEntry};
 use crate::wire::{Denial, Publish, RequiredRole, Scope};
 
 /// What the commands ask of the node. They send no request, so the server's access check does not
@@ -26,6 +28,24 @@ pub trait Broker: Debug + Send + Sync {
 
     /// The number of subscriptions on this node that get a message.
     fn receivers(&self, publish: &Publish, now_ms: u64) -> usize;
+
+    /// The counts of the commands of each driver's clients.
+    fn command_counts(&self) -> Vec<Arc<CommandCounts>>;
+
+    /// The Redis clients of this node.
+    fn clients(&self) -> Vec<Arc<ClientRecord>>;
+
+    /// Closes the connections of the clients with these IDs, which are in ascending order.
+    fn disconnect(&self, ids: &[u64]);
+
+    /// Adds the entry for a command that took this long to the slow log, if the log has room for it.
+    fn log_slow(&self, micros: u64, now_ms: u64, entry: &dyn Fn() -> SlowEntry);
+
+    /// The entries of this node's slow log.
+    fn slow_entries(&self, now_ms: u64) -> Vec<SlowEntry>;
+
+    /// Removes the entries with these IDs from the slow log.
+    fn forget_slow(&self, ids: &[u64]);
 }
 
 /// One connection's subscriptions, and the messages that it publishes.

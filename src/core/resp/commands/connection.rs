@@ -1,5 +1,6 @@
 //! Commands about the connection and the node.
 
+use super::clients::{self, CommandNames};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::{Reply, Version};
 use crate::resp::step::{
@@ -14,17 +15,23 @@ pub(super) const COMPATIBLE: &str = "7.2.0";
 /// enough that `Write::check` accepts it beside any TTL.
 const CLIENT_NAME_BYTES: usize = 128;
 
-const CLIENT_HELP: [&str; 11] = [
+const CLIENT_HELP: [&str; 17] = [
     "CLIENT <subcommand> [<arg> ...]. Subcommands are:",
     "ID",
     "    Return the number of this connection.",
     "INFO",
-    "    Return the number, the name and the database of this connection.",
+    "    Describe this connection.",
+    "LIST [TYPE <type> | ID <id> [<id> ...]]",
+    "    Describe the Redis connections of this node.",
+    "KILL <address> | [ID <id>] [ADDR <address>] [LADDR <address>] [TYPE <type>] [MAXAGE <s>] [SKIPME YES|NO]",
+    "    Close those of them that match.",
     "SETNAME <name>",
     "    Name this connection. The name is stored with the values that it writes.",
     "GETNAME",
     "    Return that name.",
-    "SETINFO <attribute> <value> | NO-EVICT ON|OFF | NO-TOUCH ON|OFF",
+    "SETINFO LIB-NAME|LIB-VER <value>",
+    "    Name the client's library, for LIST.",
+    "NO-EVICT ON|OFF | NO-TOUCH ON|OFF",
     "    Accepted, and without effect.",
 ];
 
@@ -64,7 +71,8 @@ pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     let mut channels = std::mem::take(&mut settings.channels);
     channels.subscriptions.clear();
     let (scripts, new) = (settings.scripts.take(), Settings::new(settings.id, settings.operation));
-    *settings = Settings { login, now_ms, discovery, channels, scripts, ..new };
+    let record = settings.record.clone();
+    *settings = Settings { record, login, now_ms, discovery, channels, scripts, ..new };
     Ok(Step::Done(Reply::Simple("RESET")))
 }
 
@@ -146,8 +154,20 @@ fn client_name(name: &[u8]) -> Result<String, Reply> {
     Ok(String::from_utf8_lossy(name).into_owned())
 }
 
+/// Records the name or the version of a client's library. Libraries send them while they connect, so
+/// nothing is refused, but only what fits into a line of `CLIENT LIST` is kept.
+fn set_info(settings: &Settings, attribute: &[u8], value: &[u8]) {
+    let shown = value.iter().filter(|it| it.is_ascii_graphic()).take(CLIENT_NAME_BYTES);
+    let shown = String::from_iter(shown.map(|it| char::from(*it)));
+    match attribute.to_ascii_uppercase().as_slice() {
+        b"LIB-NAME" => settings.record.state().library = shown,
+        b"LIB-VER" => settings.record.state().library_version = shown,
+        _ => {}
+    }
+}
+
 /// `CLIENT subcommand`
-pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+pub fn client(settings: &mut Settings, arguments: &Arguments, names: CommandNames) -> StepResult {
     let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
     let reply = match (what.as_str(), &arguments[2..]) {
         ("ID", []) => Reply::Number(settings.id as i64),
@@ -157,20 +177,21 @@ pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             settings.name = client_name(name)?;
             Reply::OK
         }
-        // Client libraries send this after connecting. It is ignored, because only the name from
-        // `SETNAME` is stored with values.
-        ("SETINFO", [_, _]) => Reply::OK,
+        ("SETINFO", [attribute, value]) => {
+            set_info(settings, attribute, value);
+            Reply::OK
+        }
+        ("LIST", options) => clients::list(settings, options, names)?,
+        ("KILL", [_, ..]) => return clients::kill(settings, arguments),
         ("NO-EVICT" | "NO-TOUCH", [switch]) => match switch.to_ascii_uppercase().as_slice() {
             b"ON" | b"OFF" => Reply::OK,
             _ => return Err(syntax()),
         },
-        ("INFO", []) => Reply::text(format!(
-            "id={} name={} db={}\n",
-            settings.id, settings.name, settings.database
-        )),
+        ("INFO", []) => Reply::text(clients::line(&settings.record, settings, names)),
         ("HELP", []) => Reply::Array(CLIENT_HELP.map(Reply::Simple).into()),
         (
-            "HELP" | "ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO",
+            "HELP" | "ID" | "GETNAME" | "SETNAME" | "SETINFO" | "NO-EVICT" | "NO-TOUCH" | "INFO"
+            | "KILL",
             _,
         ) => {
             return Err(wrong_arity(&format!("client|{what}")));
@@ -181,7 +202,7 @@ pub fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 /// The Redis settings that programs ask for, with values that describe Ringdove.
-const CONFIG: [(&str, &str); 9] = [
+const CONFIG: [(&str, &str); 11] = [
     ("save", ""),
     ("appendonly", "yes"),
     ("appendfsync", "always"),
@@ -190,6 +211,8 @@ const CONFIG: [(&str, &str); 9] = [
     ("maxmemory-policy", "noeviction"),
     ("proto-max-bulk-len", "8388608"),
     ("timeout", "0"),
+    ("slowlog-log-slower-than", "10000"),
+    ("slowlog-max-len", "128"),
     ("notify-keyspace-events", ""),
 ];
 

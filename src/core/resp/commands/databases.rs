@@ -34,21 +34,29 @@ pub fn database_of(bucket: &str) -> Option<i64> {
     number(name.strip_prefix("db")?.as_bytes()).ok().filter(|it| range.contains(it))
 }
 
+/// The bucket that a database is, if there is such a database.
+pub fn bucket_of_database(index: i64) -> Option<String> {
+    match index {
+        0 => Some(DEFAULT_BUCKET.to_owned()),
+        1..FIRST_SERIAL => Some(format!("db{index}")),
+        FIRST_SERIAL..FIRST_TAGGED => Some(format!("{SERIAL_PREFIX}db{index}")),
+        FIRST_TAGGED..DATABASES => Some(format!("{TAGGED_PREFIX}db{index}")),
+        _ => None,
+    }
+}
+
 /// `SELECT index`
 pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let index = number(&arguments[1])?;
-    match index {
+    match bucket_of_database(index) {
         // Client libraries send this by themselves, so it does not undo `RD.BUCKET`.
-        0 if settings.database == 0 => {}
-        0 => settings.bucket = DEFAULT_BUCKET.to_owned(),
-        1..FIRST_SERIAL => settings.bucket = format!("db{index}"),
-        FIRST_SERIAL..FIRST_TAGGED => settings.bucket = format!("{SERIAL_PREFIX}db{index}"),
-        FIRST_TAGGED..DATABASES => settings.bucket = format!("{TAGGED_PREFIX}db{index}"),
-        _ if i32::try_from(index).is_err() => {
+        Some(_) if index == 0 && settings.database == 0 => {}
+        Some(bucket) => settings.bucket = bucket,
+        None if i32::try_from(index).is_err() => {
             let range = format!("{} and {}", i32::MIN, i32::MAX);
             return Err(Reply::error(format!("value is out of range, value must between {range}")));
         }
-        _ => return Err(Reply::error("DB index is out of range")),
+        None => return Err(Reply::error("DB index is out of range")),
     }
     settings.database = index;
     Ok(Step::Done(Reply::OK))

@@ -3,11 +3,15 @@
 //! Invariant: a field either has the meaning that it has in Redis, or is left out.
 //! Not here: collecting the statistics (`server`), and counting keys (`keyspace`).
 
+use std::sync::Arc;
+
+use super::clients::CommandNames;
 use super::connection::{COMPATIBLE, status};
 use super::keyspace::Keyspace;
 use crate::resp::node_stats::NodeStats;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
+use crate::resp::statistics::{COMMANDS_MAX, CommandCounts};
 use crate::resp::step::{Settings, Step, StepResult};
 use crate::wire::{Question, Request, Status};
 
@@ -18,15 +22,20 @@ const SAMPLED_KEYS: u64 = 1_000;
 const COUNTED_KEYS: u64 = 100_000;
 
 /// `INFO [section ...]`
-pub fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+pub fn info(settings: &mut Settings, arguments: &Arguments, names: CommandNames) -> StepResult {
     let lower = |section: &bytes::Bytes| String::from_utf8_lossy(section).to_ascii_lowercase();
     let sections: Vec<String> = arguments[1..].iter().map(lower).collect();
     let figures = settings.figures;
+    let counts = settings.channels.broker.as_ref().map_or(Vec::new(), |it| it.command_counts());
     Ok(Step::Ask(
         Request::Question(Question::Status),
         Box::new(move |answer, _| {
             let status = status(answer)?;
-            let mut texts = render(&status, figures, &sections);
+            let mut texts = render(&status, figures, &counts, &sections);
+            // As in Redis, this section is not among the default ones.
+            if sections.iter().any(|it| ["commandstats", "all", "everything"].contains(&&it[..])) {
+                texts.push(command_stats(&counts, names));
+            }
             let reply = |texts: Vec<String>| Ok(Step::Done(Reply::text(texts.join("\r\n"))));
             if !is_wanted("Keyspace", &sections) {
                 return reply(texts);
@@ -47,9 +56,28 @@ fn is_wanted(name: &str, wanted: &[String]) -> bool {
         || wanted.iter().any(|it| names.iter().any(|name| it.eq_ignore_ascii_case(name)))
 }
 
-/// The wanted sections, except for the keyspace.
-fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> Vec<String> {
-    let NodeStats { uptime, memory, clients, connections, commands } = figures;
+fn command_stats(counts: &[Arc<CommandCounts>], names: CommandNames) -> String {
+    let line = |index: usize| {
+        let calls: u64 = counts.iter().map(|it| it.calls[index].get()).sum();
+        let micros: u64 = counts.iter().map(|it| it.micros[index].get()).sum();
+        (calls > 0).then(|| {
+            let name = names(index).to_lowercase();
+            let mean = micros as f64 / calls as f64;
+            format!("cmdstat_{name}:calls={calls},usec={micros},usec_per_call={mean:.2}\r\n")
+        })
+    };
+    format!("# Commandstats\r\n{}", String::from_iter((0..COMMANDS_MAX).filter_map(line)))
+}
+
+/// The wanted sections, except for the keyspace and the commands.
+fn render(
+    status: &Status,
+    figures: NodeStats,
+    counts: &[Arc<CommandCounts>],
+    wanted: &[String],
+) -> Vec<String> {
+    let NodeStats { uptime, memory, clients, connections, commands, .. } = figures;
+    let sum = |of: fn(&CommandCounts) -> u64| counts.iter().map(|it| of(it)).sum::<u64>();
     let health = status.health.clone();
     let count = |number: u64| number.to_string();
     let sections: [(&str, Vec<(&str, String)>); 7] = [
@@ -64,7 +92,13 @@ fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> Vec<String>
                 ("ringdove_node", status.node.to_string()),
             ],
         ),
-        ("Clients", vec![("connected_clients", count(clients)), ("blocked_clients", count(0))]),
+        (
+            "Clients",
+            vec![
+                ("connected_clients", count(clients)),
+                ("blocked_clients", count(sum(|it| it.blocked.get()))),
+            ],
+        ),
         (
             "Memory",
             vec![
@@ -88,6 +122,13 @@ fn render(status: &Status, figures: NodeStats, wanted: &[String]) -> Vec<String>
             vec![
                 ("total_connections_received", count(connections)),
                 ("total_commands_processed", count(commands)),
+                ("total_net_input_bytes", count(figures.bytes_in)),
+                ("total_net_output_bytes", count(figures.bytes_out)),
+                ("expired_keys", count(figures.expired_keys)),
+                // No key is ever deleted to make room.
+                ("evicted_keys", count(0)),
+                ("keyspace_hits", count(sum(|it| it.hits.get()))),
+                ("keyspace_misses", count(sum(|it| it.misses.get()))),
             ],
         ),
         ("Replication", vec![("role", "master".to_owned()), ("connected_slaves", count(0))]),

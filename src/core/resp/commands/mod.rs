@@ -11,6 +11,7 @@
 //! | `scan`, `databases` | listing keys, and the numbered databases |
 //! | `pubsub` | publish and subscribe |
 //! | `connection`, `info` | the connection and the node |
+//! | `clients`, `memory` | the node's other clients, their slow commands, and the size of a key |
 //! | `failover` | Sentinel and Cluster, by which clients find another node |
 //! | `rd` | Ringdove's own commands |
 //!
@@ -22,6 +23,7 @@
 //! deadlines. `tests/server/redis/handlers.rs` compares them.
 
 mod blocking;
+mod clients;
 mod collection;
 mod command_flags;
 mod connection;
@@ -34,6 +36,7 @@ mod key;
 mod key_pages;
 mod keyspace;
 mod list;
+mod memory;
 mod pubsub;
 mod rd;
 mod scan;
@@ -47,6 +50,10 @@ mod times;
 mod transaction;
 mod unsupported;
 
+pub use databases::{bucket_of_database, database_of};
+pub use memory::stored_bytes;
 pub use scripts::{is_script, load_early};
 pub use string::supersedes;
-pub use table::{Footprint, begin, begin_all, can_share_request, check};
+pub use table::{
+    COMMANDS, Footprint, Support, begin, begin_all, can_share_request, check, index_of, support,
+};

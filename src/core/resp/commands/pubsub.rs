@@ -2,6 +2,8 @@
 //!
 //! Not here: what may be published (`publishing`), and when an event of Sentinel occurs (`discovery`).
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::resp::channels::subscriptions::{Kind, SWITCH};
@@ -9,8 +11,11 @@ use crate::resp::glob;
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::{self, check, is_reserved};
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult};
-use crate::wire::{CHANNEL_BYTES_MAX, RequiredRole, Scope};
+use crate::resp::step::{Settings, Step, StepResult, refusal, unknown_subcommand, wrong_arity};
+use crate::wire::{
+    ActivityQuery, CHANNEL_BYTES_MAX, ClusterAnswer, ClusterRequest, Request, RequiredRole,
+    Response, Scope, WantedSubscriptions,
+};
 
 /// The most channels of one connection. Task queues subscribe to one for each pending result.
 const CHANNELS_MAX: usize = 65_536;
@@ -18,6 +23,19 @@ const CHANNELS_MAX: usize = 65_536;
 const PATTERNS_MAX: usize = 256;
 /// The maximum length of a pattern, which bounds the time of one comparison.
 const PATTERN_BYTES_MAX: usize = 256;
+
+/// The most channels of one `PUBSUB NUMSUB`.
+const COUNTED_CHANNELS_MAX: usize = 4_096;
+
+const PUBSUB_HELP: [&str; 7] = [
+    "PUBSUB <subcommand> [<arg> ...]. The answers cover all nodes. Subcommands are:",
+    "CHANNELS [<pattern>]",
+    "    Return the channels that have subscribers.",
+    "NUMSUB [<channel> ...]",
+    "    Return the number of subscribers of each channel.",
+    "NUMPAT",
+    "    Return the number of patterns that have subscribers.",
+];
 
 /// `PUBLISH channel message`
 pub fn publish(settings: &mut Settings, arguments: &Arguments) -> StepResult {
@@ -78,4 +96,52 @@ pub fn unsubscribe(settings: &mut Settings, arguments: &Arguments) -> StepResult
         subscriptions.confirmation(arguments, Reply::Bulk(name))
     };
     Ok(Step::Done(Reply::Pushes(names.into_iter().map(confirm).collect())))
+}
+
+/// `PUBSUB CHANNELS [pattern] | NUMSUB [channel ...] | NUMPAT`
+pub fn pubsub(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
+    let names = arguments[2..].to_vec();
+    if names.len() > COUNTED_CHANNELS_MAX || names.iter().any(|it| it.len() > CHANNEL_BYTES_MAX) {
+        return Err(Reply::error(format!(
+            "PUBSUB takes at most {COUNTED_CHANNELS_MAX} names, each of at most {CHANNEL_BYTES_MAX} bytes"
+        )));
+    }
+    let wanted = match (what.as_str(), &names[..]) {
+        ("CHANNELS", []) => WantedSubscriptions::Matching("*".into()),
+        ("CHANNELS", [pattern]) => WantedSubscriptions::Matching(pattern.clone()),
+        ("NUMSUB", names) => {
+            WantedSubscriptions::Named(BTreeSet::from_iter(names).into_iter().cloned().collect())
+        }
+        ("NUMPAT", []) => WantedSubscriptions::Patterns,
+        ("HELP", []) => return Ok(Step::Done(Reply::Array(PUBSUB_HELP.map(Reply::Simple).into()))),
+        ("CHANNELS" | "NUMPAT" | "HELP", _) => return Err(wrong_arity(&format!("pubsub|{what}"))),
+        _ => return Err(unknown_subcommand(arguments)),
+    };
+    let query = ActivityQuery::Subscriptions {
+        bucket: settings.bucket.clone(),
+        crosses_buckets: check(settings, RequiredRole::Read, Scope::AllBuckets).is_ok(),
+        wanted,
+    };
+    Ok(Step::Ask(
+        Request::Cluster(ClusterRequest::Activity(query)),
+        Box::new(move |answer, _| {
+            let Response::ClusterAnswer(ClusterAnswer::Activity(activity)) = answer else {
+                return Err(refusal(answer));
+            };
+            if activity.is_incomplete {
+                return Err(Reply::error("too many names for one reply; narrow the pattern"));
+            }
+            let found = activity.subscriptions;
+            let counted = |name: Bytes| {
+                let count = found.get(&name).map_or(0, |it| *it as i64);
+                [Reply::Bulk(name), Reply::Number(count)]
+            };
+            Ok(Step::Done(match what.as_str() {
+                "NUMSUB" => Reply::Array(names.into_iter().flat_map(counted).collect()),
+                "NUMPAT" => Reply::Number(found.len() as i64),
+                _ => Reply::Array(found.into_keys().map(Reply::Bulk).collect()),
+            }))
+        }),
+    ))
 }

@@ -5,14 +5,15 @@ use bytes::Bytes;
 use super::failover::{cluster, sentinel};
 use super::unsupported::reason;
 use super::{
-    blocking, collection, command_flags, connection, databases, expire, hash, info, key, list,
-    pubsub, rd, scan, scripts, set, sorted_set, string, transaction,
+    blocking, clients, collection, command_flags, connection, databases, expire, hash, info, key,
+    list, memory, pubsub, rd, scan, scripts, set, sorted_set, string, transaction,
 };
 use crate::resp::multi::Transaction;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{self, Batch, Handlers, PlanResult};
 use crate::resp::reply::Reply;
 use crate::resp::running::REQUESTS_MAX;
+use crate::resp::statistics::COMMANDS_MAX;
 use crate::resp::step::{
     EXCERPT_BYTES, Settings, Step, StepResult, excerpt, number, syntax, unknown_subcommand,
     wrong_arity,
@@ -143,6 +144,24 @@ impl Command {
     #[inline]
     pub fn is_available(&self, settings: &Settings) -> bool {
         self.serial_only != SerialOnly::Command || settings.is_serial()
+    }
+
+    /// Whether the command may wait for a change.
+    #[inline]
+    pub fn may_wait(&self) -> bool {
+        matches!(self.kind, Kind::Blocks | Kind::Waits)
+    }
+
+    /// Whether the command reads or writes keys, and does not just wait for a change.
+    #[inline]
+    pub fn uses_data(&self) -> bool {
+        !matches!(self.kind, Kind::Waits | Kind::Connection | Kind::Other)
+    }
+
+    /// Whether the command only reads keys that it names, and is no script.
+    #[inline]
+    pub fn looks_up_keys(&self) -> bool {
+        self.kind == Kind::Reads && self.keys.2 > 0
     }
 
     /// The position of the argument that says how many keys follow it, if there is one.
@@ -346,10 +365,12 @@ pub static COMMANDS: &[Command] = &[
     Command::new("ECHO", 2, NONE, Kind::Other, connection::echo),
     Command::new("HELLO", -1, NONE, Kind::Connection, connection::hello),
     Command::new("AUTH", -2, NONE, Kind::Connection, connection::auth),
-    Command::new("CLIENT", -2, NONE, Kind::Connection, connection::client),
+    Command::new("CLIENT", -2, NONE, Kind::Connection, client),
     Command::new("COMMAND", -1, NONE, Kind::Other, command),
     Command::new("CONFIG", -2, NONE, Kind::Other, connection::config),
-    Command::new("INFO", -1, NONE, Kind::Connection, info::info),
+    Command::new("INFO", -1, NONE, Kind::Connection, info),
+    Command::new("SLOWLOG", -2, NONE, Kind::Connection, clients::slowlog),
+    Command::new("MEMORY", -2, NONE, Kind::Connection, memory::memory),
     Command::new("SELECT", 2, NONE, Kind::Connection, databases::select),
     Command::new("TIME", 1, NONE, Kind::Other, connection::time),
     Command::new("RESET", 1, NONE, Kind::Connection, connection::reset),
@@ -366,7 +387,10 @@ pub static COMMANDS: &[Command] = &[
     Command::new("PSUBSCRIBE", -2, NONE, Kind::Connection, pubsub::subscribe),
     Command::new("UNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
     Command::new("PUNSUBSCRIBE", -1, NONE, Kind::Connection, pubsub::unsubscribe),
+    Command::new("PUBSUB", -2, NONE, Kind::Connection, pubsub::pubsub),
 ];
+
+const _: () = assert!(COMMANDS.len() <= COMMANDS_MAX);
 
 const COMMAND_HELP: [&str; 11] = [
     "COMMAND [<subcommand> [<arg> ...]]. By itself it describes all commands. Subcommands are:",
@@ -503,6 +527,14 @@ fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
     transaction::exec(settings, HANDLERS)
 }
 
+fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    connection::client(settings, arguments, |index| COMMANDS[index].name)
+}
+
+fn info(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    info::info(settings, arguments, |index| COMMANDS[index].name)
+}
+
 /// Starts pipelined commands together. [`can_share_request`] holds for each.
 pub fn begin_all(settings: &mut Settings, commands: Vec<Arguments>) -> StepResult {
     Batch::start_pipeline(commands, HANDLERS, settings)
@@ -539,6 +571,8 @@ pub fn check(settings: &Settings, arguments: &Arguments) -> Result<&'static Comm
 /// What a command touches, which decides its order among the other commands of its connection.
 #[derive(Debug, Default)]
 pub struct Footprint {
+    /// The command's index in the table, if it is known.
+    pub index: Option<usize>,
     /// Whether the answers to the command may contain values.
     pub reads: bool,
     /// Whether the command changes a TTL, which needs a read on some nodes.
@@ -556,9 +590,10 @@ pub struct Footprint {
 impl Footprint {
     /// The footprint of a command, which may be unknown or have invalid arguments.
     pub fn of(arguments: &Arguments) -> Self {
-        let Some(command) = arguments.first().and_then(|name| find(name)) else {
+        let Some(index) = arguments.first().and_then(|name| index_of(name)) else {
             return Footprint::default();
         };
+        let command = &COMMANDS[index];
         let (kind, (first, last, step)) = (command.kind, command.keys);
         let count = arguments.len() as i64;
         let last = if last < 0 { count + last } else { last.min(count - 1) };
@@ -571,11 +606,12 @@ impl Footprint {
             None => (last - first) / step + 1,
         };
         Footprint {
+            index: Some(index),
             reads: matches!(kind, Kind::Reads | Kind::Changes)
                 || command.name == "SET" && string::set_reads(arguments),
             renews: kind == Kind::Renews,
             writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews),
-            uses_data: !matches!(kind, Kind::Waits | Kind::Connection | Kind::Other),
+            uses_data: command.uses_data(),
             is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
             keys: (first as usize, keys as usize, step.unsigned_abs() as usize),
         }
@@ -620,6 +656,31 @@ impl Footprint {
         tokens.dedup();
         tokens
     }
+}
+
+/// Where Ringdove has a command of Redis.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Support {
+    /// In every bucket.
+    Everywhere,
+    /// Only in serial and tagged buckets.
+    InSerialBuckets,
+    /// In no bucket.
+    Nowhere,
+}
+
+/// Where Ringdove has the command with this name, in any case.
+pub fn support(name: &[u8]) -> Support {
+    match find(name).map(|it| it.serial_only) {
+        Some(SerialOnly::Command) => Support::InSerialBuckets,
+        Some(SerialOnly::Nothing | SerialOnly::Plan) => Support::Everywhere,
+        None => Support::Nowhere,
+    }
+}
+
+/// The index of the command with this name, in any case.
+pub fn index_of(name: &[u8]) -> Option<usize> {
+    COMMANDS.iter().position(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// The command with this name, in any case.

@@ -19,11 +19,11 @@ const STREAMS: &str = "XADD XREAD XREADGROUP XRANGE XREVRANGE XLEN XDEL XTRIM XA
     XINFO XSETID";
 const PLACES: &str = "GEOADD GEODIST GEOHASH GEOPOS GEORADIUS GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEOSEARCH \
     GEOSEARCHSTORE";
-const MESSAGES: &str = "SSUBSCRIBE SPUBLISH SUNSUBSCRIBE PUBSUB";
+const MESSAGES: &str = "SSUBSCRIBE SPUBLISH SUNSUBSCRIBE";
 const WAITS: &str = "WAIT WAITAOF";
 const DUMPS: &str = "DUMP RESTORE RESTORE-ASKING MIGRATE";
-const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY LOLWUT MEMORY MODULE MONITOR OBJECT PFDEBUG \
-    PFSELFTEST PSYNC REPLCONF REPLICAOF SAVE SHUTDOWN SLAVEOF SLOWLOG SYNC";
+const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY LOLWUT MODULE MONITOR OBJECT PFDEBUG \
+    PFSELFTEST PSYNC REPLCONF REPLICAOF SAVE SHUTDOWN SLAVEOF SYNC";
 
 /// The reason why each group of commands is refused, and the alternative.
 const REASONS: [(&[&str], &str); 14] = [
@@ -44,10 +44,7 @@ const REASONS: [(&[&str], &str); 14] = [
         "there are no streams; use a sorted set, scored by time, or a list in database 256",
     ),
     (&[PLACES], "there is no index of places; use a sorted set, scored by a geohash"),
-    (
-        &[MESSAGES],
-        "a channel belongs to no node, and no node knows all subscribers; use PUBLISH and SUBSCRIBE",
-    ),
+    (&[MESSAGES], "a channel belongs to no node; use PUBLISH and SUBSCRIBE"),
     (
         &[WAITS],
         "a write is acknowledged when enough nodes have it on their disks; choose how many with RD.LEVEL WRITE",
@@ -59,7 +56,7 @@ const REASONS: [(&[&str], &str); 14] = [
     (&["RANDOMKEY"], "no node has all keys; use SCAN"),
     (
         &[DUMPS],
-        "keys are not stored in the format of Redis; use `ringdove export` and `ringdove import FILE`",
+        "keys are not stored in the format of Redis; use `ringdove import redis://HOST:PORT` and `ringdove export --format resp`",
     ),
     (&[SERVER], "nodes are managed with the `ringdove` command; see `ringdove --help`"),
 ];

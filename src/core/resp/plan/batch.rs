@@ -57,6 +57,8 @@ pub struct Batch {
     replies: Vec<Reply>,
     /// Where the client has put each of the commands that were moved to the end.
     moved: Vec<usize>,
+    /// For each message that a script has published, the index of that script's reply.
+    script_messages: Vec<usize>,
     /// The error that has ended the batch.
     failure: Option<Reply>,
     wrote: bool,
@@ -97,6 +99,7 @@ impl Batch {
             is_transaction,
             waiting: waiting.into(),
             moved,
+            script_messages: Vec::new(),
             planned: Vec::new(),
             parts: VecDeque::new(),
             translating: None,
@@ -179,11 +182,15 @@ impl Batch {
             let Some(arguments) = self.waiting.pop_front() else { break };
             let writes = (self.handlers.writes)(&arguments);
             let held_before = settings.held;
+            let published_before = settings.channels.published.len();
             match (self.handlers.begin)(settings, &arguments) {
                 // This is not left to `and_then`, whose recursion would grow with the batch.
                 Ok(Step::Done(reply)) | Err(reply) => {
                     settings.held += reply.size();
                     self.replies.push(reply);
+                    if settings.channels.published.len() > published_before {
+                        self.put_message_in_order(settings);
+                    }
                     if (self.handlers.compiles)(&arguments) {
                         return self.advance_later();
                     }
@@ -227,9 +234,11 @@ impl Batch {
             || self.waiting.iter().any(self.handlers.has_keys)
         {
             return Err(Reply::error(match first.is_serial() {
-                true => "after WATCH, a transaction may have only commands for keys of the same database, \
-                         followed by commands without keys; nothing was done"
-                    .to_owned(),
+                true => {
+                    "after WATCH, a transaction may have only commands that name keys of the same \
+                         database, and none for all keys such as DBSIZE; nothing was done"
+                        .to_owned()
+                }
                 false => format!(
                     "after WATCH, a transaction may have only commands for the watched key, followed by \
                      commands without keys; nothing was done; keep what must change together in one hash, \
@@ -284,6 +293,10 @@ impl Batch {
     }
 
     fn end_part(&mut self, run: Run, places: &[(usize, usize)], settings: &mut Settings) {
+        for (call, (command, _)) in run.done.iter().zip(places) {
+            let index = self.replies.len() + command;
+            self.script_messages.extend(std::iter::repeat_n(index, call.messages));
+        }
         let done = run.done.into_iter().map(|call| {
             settings.held = settings.held.saturating_sub(call.held);
             let reply = call.into_reply(settings);
@@ -316,6 +329,16 @@ impl Batch {
         let replies =
             self.planned.drain(..).map(|it| it.map_or_else(|error| error, Planned::reply));
         self.replies.extend(replies);
+    }
+
+    /// Puts the message of the moved command that has just run before those of the later scripts.
+    fn put_message_in_order(&self, settings: &mut Settings) {
+        let Some(at) = self.moved.len().checked_sub(self.waiting.len() + 1) else { return };
+        let earlier_commands = self.moved[at] - at;
+        let earlier = self.script_messages.partition_point(|it| *it < earlier_commands);
+        let published = &mut settings.channels.published;
+        let first = published.len() - 1 - (self.script_messages.len() - earlier);
+        published[first..].rotate_right(1);
     }
 
     /// Puts the replies of the moved commands where the client expects them.

@@ -89,6 +89,8 @@ pub struct Call {
     pub held_back: VecDeque<Bytes>,
     /// The bytes that `result` and `output` hold.
     pub held: usize,
+    /// How many messages its script has published.
+    pub messages: usize,
 }
 
 type Format = Box<dyn FnOnce(CommandResult, &Settings) -> Reply + Send>;
@@ -183,7 +185,16 @@ impl Call {
 
     fn with_output(key: Key, command: Command, output: Output) -> Self {
         let held_back = VecDeque::new();
-        Call { key, command, is_serial: false, result: None, output, held_back, held: 0 }
+        Call {
+            key,
+            command,
+            is_serial: false,
+            result: None,
+            output,
+            held_back,
+            held: 0,
+            messages: 0,
+        }
     }
 
     pub fn standard(key: Key, command: Command) -> Self {

@@ -164,7 +164,12 @@ impl Run {
         }
         let Some(call) = self.pending.front_mut() else { return };
         let result = match result {
-            CommandResult::Published { reply, messages } => published(reply, messages, settings),
+            CommandResult::Published { reply, messages } => {
+                let before = settings.channels.published.len();
+                let result = published(reply, messages, settings);
+                call.messages = settings.channels.published.len() - before;
+                result
+            }
             other => other,
         };
         let held_before = call.held;

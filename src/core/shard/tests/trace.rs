@@ -90,7 +90,7 @@ pub(super) fn describe(message: &Payload) -> String {
             format!("Relayed for {} epoch={epoch} {}", name(*coordinator), describe_relayed(store))
         }
         Payload::Wait(message) => message.kind().to_string(),
-        Payload::Publish(_) => unreachable!("shards publish nothing"),
+        Payload::Publish(_) | Payload::Activity(_) => unreachable!("only the server sends these"),
         Payload::Time(_) => "Time".to_owned(),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));

@@ -368,6 +368,11 @@ pub struct OtherFailure {
 }
 
 impl FailureReason {
+    /// The refusal of a request that needs a protocol to which the cluster has not switched.
+    pub fn upgrade_incomplete(ability: &str) -> Self {
+        FailureReason::UpgradeIncomplete { ability: ability.to_owned() }
+    }
+
     /// The class of the reason. It decides the HTTP status, the Redis error and the exit code.
     pub fn code(&self) -> FailureCode {
         match self {

@@ -115,7 +115,7 @@ impl FailureReason {
                     limit_bytes >> 20
                 ),
                 NOT_DONE,
-                "use fewer or smaller keys at once, or in an ordinary bucket write without a condition",
+                "change less at once, and delete a large key by itself; in an ordinary bucket a write without a condition has no such limit",
             ),
             Self::ScriptAbandoned { cause } => full(
                 cause.to_string(),

@@ -5,6 +5,9 @@ import { hex, percentEncoded } from './bytes.js';
 /**
  * @typedef {import('./bytes.js').Bytes} Bytes
  * @typedef {{bucket: string, key: Bytes}} Key
+ * @typedef {{bucket?: string, key?: string, key_base64?: string}} Named
+ * @typedef {Named & {time: string, milliseconds: number, node: string, front: string, command: string}} SlowRequest
+ * @typedef {{hot_keys: (Named & {requests_per_second: number})[], slow_requests: SlowRequest[], missing: string[]}} Top
  * @typedef {{role: string | null, buckets: string | null, token: string | null, problem: string | null}} Rights
  * @typedef {{value?: string, value_base64?: string, dot: string, written_by: string, written_at: string, expires_at?: string}} Value
  * @typedef {{context: string, values: Value[], omitted: number, short?: boolean}} Read
@@ -183,6 +186,8 @@ export const nodes = () => get('nodes');
 export const ring = () => get('ring');
 /** @type {() => Promise<{grade: string, what: string, next: string}[]>} */
 export const doctor = () => get('doctor');
+/** @type {(bucket: string) => Promise<Top>} */
+export const top = (bucket) => get(`top?${new URLSearchParams({ limit: '20', ...(bucket && { bucket }) })}`);
 /** @type {() => Promise<Policy[]>} */
 export const policies = () => get('policies');
 /**

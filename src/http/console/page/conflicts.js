@@ -12,7 +12,7 @@ const PAGE_ROWS = 100;
 /** @type {(bucket: string, key: api.Bytes) => string} */
 export const keyAddress = (bucket, key) => `#/key/${bucket}/${percentEncoded(key)}`;
 
-/** @type {(listed: api.Listed) => HTMLElement} */
+/** @type {(listed: api.Named & {bucket: string}) => HTMLElement} */
 export function keyLink({ bucket, key, key_base64 }) {
   const bytes = bytesOf(key, key_base64);
   return html('a', { href: keyAddress(bucket, bytes) }, keyText(bytes));

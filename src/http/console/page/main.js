@@ -8,6 +8,7 @@ import { showConflicts } from './conflicts.js';
 import { button, failure, heading, html, notice, sentence } from './dom.js';
 import { showKey } from './key.js';
 import { showKeys } from './keys.js';
+import { showTop } from './top.js';
 
 const main = /** @type {HTMLElement} */ (document.querySelector('main'));
 const session = /** @type {HTMLElement} */ (document.querySelector('#session'));
@@ -27,6 +28,7 @@ async function route() {
     if (key) await showKey(view, { bucket, key: percentDecoded(key) }, rights);
     else if (path === '#/keys') await showKeys(view, new URLSearchParams(query), rights);
     else if (path === '#/conflicts') await showConflicts(view, new URLSearchParams(query), rights);
+    else if (path === '#/top') await showTop(view, new URLSearchParams(query), rights);
     else if (path === '#/changes') await showChanges(view, rights);
     else await showCluster(view);
   } catch (error) {

@@ -72,6 +72,14 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::ReadJournal => watches::read_journal(),
         Kind::JournalPage => watches::journal_page(),
         Kind::EndWait => watches::between_members(WaitMessage::EndWait),
+        Kind::Activity => {
+            let query = ringdove::wire::ActivityQuery::Top { bucket: Some("cart".to_owned()) };
+            let message = Box::new(ringdove::wire::ActivityMessage::Query(query));
+            Sample {
+                spoken: Spoken::Payload(framed(Payload::Activity(message))),
+                fields: Vec::new(),
+            }
+        }
         Kind::Time => Sample {
             spoken: Spoken::Payload(framed(Payload::Time(ringdove::wire::Time(1_700_000_000_000)))),
             fields: Vec::new(),

@@ -22,6 +22,9 @@ pub const ALWAYS_WELL_FORMED: [&str; 4] = [
 /// The commands that Redis 7.0 lacks. `serial.rs`, `leases.rs` and `watches.rs` cover them.
 pub const NEWER_COMMANDS: [&str; 4] = ["DELIFEQ", "DELEX", "RD.LEASE", "RD.WATCH"];
 
+/// The commands that tell of the server itself. `monitoring.rs` covers them.
+pub const MONITORING_COMMANDS: [&str; 3] = ["MEMORY", "PUBSUB", "SLOWLOG"];
+
 /// The commands by which clients find a live node. A standalone Redis refuses them or means
 /// something else by them, so they are not compared. `discovery.rs` and the tests of
 /// `resp::commands::failover` cover them, and `pubsub.rs` covers subscriptions.

@@ -235,6 +235,7 @@ fn random_commands_have_the_replies_of_redis() {
     let supported = supported.items().iter().map(|name| name.text().to_uppercase());
     let compared = supported.filter(|name| !differences::FAILOVER_COMMANDS.contains(&&**name));
     let compared = compared.filter(|name| !differences::NEWER_COMMANDS.contains(&&**name));
+    let compared = compared.filter(|name| !differences::MONITORING_COMMANDS.contains(&&**name));
     let untested: Vec<_> = compared.filter(|name| !worked.contains(name)).collect();
     assert!(untested.is_empty(), "{untested:?} never succeeded; add entries to commands.rs");
 }

@@ -416,7 +416,9 @@ impl ClusterModel {
             | Payload::Peer(PeerMessage::Inspect(_))
             | Payload::Peer(PeerMessage::Inspected(_)) => {}
             Payload::Wait(_) => unreachable!("the model's clients watch nothing"),
-            Payload::Publish(_) => unreachable!("shards publish nothing"),
+            Payload::Publish(_) | Payload::Activity(_) => {
+                unreachable!("only the server sends these")
+            }
             Payload::Time(_) => unreachable!("the model keeps no history"),
             Payload::WriteBatch(_) => unreachable!("the model's clients send no commands"),
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}

@@ -1,0 +1,364 @@
+//! Reads the keys of one database of a Redis server, a batch at a time.
+//!
+//! ```text
+//! SCAN ─▶ TYPE and deadline ─▶ size ─▶ first page, in groups ─▶ further pages of a large collection
+//! ```
+//!
+//! Invariant: memory is bounded whatever the number of keys and members, and so is each reply of the
+//! server, unless one member is huge. A key that does not fit is found before its first page leaves,
+//! except for a long member of a large collection.
+
+use std::io;
+
+use async_channel::{Receiver, Sender};
+use bytes::Bytes;
+
+use super::server::{Server, Words};
+use crate::cli::bulk::{InFlightBudget, Permit};
+use crate::cli::expiry::now_ms;
+use crate::cli::words::size;
+use crate::key::{Key, VALUE_BYTES_MAX, is_serial_bucket};
+use crate::resp::SourceReply;
+use crate::types::{Content, DataType, MEMBER_BYTES_MAX, Score};
+use crate::wire::Member;
+
+const SCAN_COUNT: u64 = 500;
+const PAGE_MEMBERS: u64 = 256;
+/// The first pages of a group of keys have about this many bytes, if a member has [`MEMBER_GUESS`].
+const GROUP_BYTES: u64 = 4 << 20;
+const MEMBER_GUESS: u64 = 4 << 10;
+
+/// A type of Redis that Ringdove has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Typed(DataType),
+    List,
+}
+
+impl Kind {
+    fn of(name: &[u8]) -> Option<Self> {
+        let typed = DataType::ALL.into_iter().find(|it| it.name().as_bytes() == name);
+        typed.map(Kind::Typed).or((name == b"list").then_some(Kind::List))
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Kind::Typed(data_type) => data_type.name(),
+            Kind::List => "list",
+        }
+    }
+
+    /// The commands that tell the size of a key, and that read it.
+    fn commands(self) -> [&'static str; 2] {
+        match self {
+            Kind::Typed(DataType::String) => ["STRLEN", "GET"],
+            Kind::Typed(DataType::Hash) => ["HLEN", "HSCAN"],
+            Kind::Typed(DataType::Set) => ["SCARD", "SSCAN"],
+            Kind::Typed(DataType::SortedSet) => ["ZCARD", "ZSCAN"],
+            Kind::List => ["LLEN", "LRANGE"],
+        }
+    }
+}
+
+/// What is known of a key before its contents are read.
+#[derive(Debug, Clone)]
+pub(super) struct Header {
+    pub(super) key: Key,
+    pub(super) kind: Kind,
+    /// The number of its members, or the length of a string.
+    pub(super) size: u64,
+    /// When it expires, in milliseconds since 1970.
+    pub(super) deadline: Option<u64>,
+    /// Whether the server has told the deadline, and not just the time that is left.
+    pub(super) is_deadline_exact: bool,
+}
+
+/// Members of a key. A string, and each element of a list, is one without a name.
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    pub(super) members: Vec<Member>,
+    pub(super) is_last: bool,
+    _permit: Option<Permit>,
+}
+
+/// A key of the source.
+pub(super) struct SourceKey {
+    pub(super) header: Header,
+    pub(super) first: Page,
+    /// The further pages, or why the key does not fit after all. Dropping it ends their reading.
+    pub(super) rest: Receiver<Result<Page, String>>,
+}
+
+/// What the reader finds.
+pub(super) enum Found {
+    Key(Box<SourceKey>),
+    /// The key with this name cannot be copied, for this reason.
+    Unfit(Bytes, String),
+    /// A key has expired or was deleted since it was listed.
+    Gone,
+}
+
+/// Reads one database of one server.
+pub(super) struct KeyReader<'a> {
+    pub(super) server: &'a mut Server,
+    pub(super) bucket: &'a str,
+    pub(super) has_field_ttls: bool,
+    pub(super) budget: &'a InFlightBudget,
+    /// Takes what is found. It fails when the command has stopped.
+    pub(super) emit: &'a mut dyn FnMut(Found) -> io::Result<()>,
+}
+
+fn words(command: &'static str, name: &[u8]) -> Words {
+    vec![command.into(), Bytes::copy_from_slice(name)]
+}
+
+/// Why a key could not be read.
+fn unreadable(reply: &SourceReply) -> String {
+    match reply {
+        SourceReply::Error(why)
+            if ["WRONGTYPE", "MOVED", "ASK"].iter().any(|it| why.starts_with(it)) =>
+        {
+            "it has changed its type or its node while it was read; run the command again"
+                .to_owned()
+        }
+        SourceReply::Error(why) => format!("the source refuses to read it: {}", why.escape_debug()),
+        _ => "the source's reply for it is not understood".to_owned(),
+    }
+}
+
+impl KeyReader<'_> {
+    /// Reads all keys. Blocks.
+    pub(super) fn run(mut self) -> io::Result<()> {
+        // Before Redis 7 only the time that is left can be asked for.
+        let probe = self.server.try_ask("PEXPIRETIME probe")?;
+        let is_exact = !matches!(probe, SourceReply::Error(why) if why.starts_with("ERR"));
+        let mut cursor = "0".to_owned();
+        loop {
+            let reply = self.server.ask(&format!("SCAN {cursor} COUNT {SCAN_COUNT}"))?;
+            let [SourceReply::Text(next), names] = reply.elements() else {
+                return Err(io::Error::other("its reply to SCAN is not understood"));
+            };
+            let names = Vec::from_iter(names.elements().iter().filter_map(SourceReply::text));
+            let headers = self.describe(&names, is_exact)?;
+            let headers = self.measure(headers)?;
+            self.read_groups(headers)?;
+            cursor = String::from_utf8_lossy(next).into_owned();
+            if cursor == "0" {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Asks for the types and the deadlines of keys.
+    fn describe(&mut self, names: &[&Bytes], is_exact: bool) -> io::Result<Vec<Header>> {
+        let ttl = if is_exact { "PEXPIRETIME" } else { "PTTL" };
+        let commands = names.iter().flat_map(|name| [words("TYPE", name), words(ttl, name)]);
+        let origin = if is_exact { 0 } else { now_ms() };
+        let replies = self.server.ask_all(&Vec::from_iter(commands))?;
+        let mut headers = Vec::new();
+        for (name, replies) in names.iter().zip(replies.chunks(2)) {
+            let described = match replies {
+                [SourceReply::Text(kind), _] if kind == "none" => None,
+                [_, SourceReply::Number(-2)] => None,
+                [SourceReply::Text(kind), SourceReply::Number(time)] => {
+                    let deadline = u64::try_from(*time).ok().map(|it| it.saturating_add(origin));
+                    Some(self.fit(name, kind).map(|(key, kind)| Header {
+                        key,
+                        kind,
+                        size: 0,
+                        deadline,
+                        is_deadline_exact: is_exact,
+                    }))
+                }
+                [SourceReply::Text(_), failed] | [failed, ..] => Some(Err(unreadable(failed))),
+                [] => unreachable!("a chunk is not empty"),
+            };
+            match described {
+                Some(Ok(header)) => headers.push(header),
+                Some(Err(why)) => (self.emit)(Found::Unfit((*name).clone(), why))?,
+                None => (self.emit)(Found::Gone)?,
+            }
+        }
+        Ok(headers)
+    }
+
+    /// The key and its type in Ringdove, or why it has none.
+    fn fit(&self, name: &[u8], kind: &[u8]) -> Result<(Key, Kind), String> {
+        let key = Key::new(self.bucket, name).map_err(|why| why.to_string())?;
+        match Kind::of(kind) {
+            Some(Kind::List) if !is_serial_bucket(self.bucket) => {
+                Err("only serial buckets have lists; copy its database with --bucket serial:db256"
+                    .to_owned())
+            }
+            Some(kind) => Ok((key, kind)),
+            None => Err(format!("Ringdove does not have its type, {}", kind.escape_ascii())),
+        }
+    }
+
+    fn unfit(&mut self, header: &Header, why: String) -> io::Result<()> {
+        (self.emit)(Found::Unfit(Bytes::copy_from_slice(header.key.key()), why))
+    }
+
+    /// Asks for the sizes of keys.
+    fn measure(&mut self, headers: Vec<Header>) -> io::Result<Vec<Header>> {
+        let commands = headers.iter().map(|it| words(it.kind.commands()[0], it.key.key()));
+        let replies = self.server.ask_all(&Vec::from_iter(commands))?;
+        let mut measured = Vec::new();
+        for (header, reply) in headers.into_iter().zip(replies) {
+            match reply.number().and_then(|it| u64::try_from(it).ok()) {
+                Some(bytes)
+                    if header.kind == Kind::Typed(DataType::String)
+                        && bytes > VALUE_BYTES_MAX as u64 =>
+                {
+                    self.unfit(&header, too_long("it", bytes as usize, VALUE_BYTES_MAX))?;
+                }
+                Some(size) => measured.push(Header { size, ..header }),
+                None => self.unfit(&header, unreadable(&reply))?,
+            }
+        }
+        Ok(measured)
+    }
+
+    fn read_groups(&mut self, headers: Vec<Header>) -> io::Result<()> {
+        let mut group = Vec::new();
+        let mut bytes = 0;
+        for header in headers {
+            bytes += match header.kind {
+                Kind::Typed(DataType::String) => header.size,
+                _ => header.size.min(PAGE_MEMBERS) * MEMBER_GUESS,
+            };
+            group.push(header);
+            if bytes >= GROUP_BYTES {
+                self.read_group(std::mem::take(&mut group))?;
+                bytes = 0;
+            }
+        }
+        self.read_group(group)
+    }
+
+    fn read_group(&mut self, group: Vec<Header>) -> io::Result<()> {
+        let commands = Vec::from_iter(group.iter().map(|it| page_command(it, 0)));
+        for (header, reply) in group.into_iter().zip(self.server.ask_all(&commands)?) {
+            match self.page(&header, 0, &reply)? {
+                Err(why) => self.unfit(&header, why)?,
+                Ok((page, _)) if page.is_last && page.members.is_empty() => {
+                    (self.emit)(Found::Gone)?
+                }
+                Ok((first, cursor)) => {
+                    let (pages, rest) = async_channel::bounded(1);
+                    let large = (!first.is_last).then(|| header.clone());
+                    (self.emit)(Found::Key(Box::new(SourceKey { header, first, rest })))?;
+                    if let Some(header) = large {
+                        self.read_rest(&header, cursor, &pages)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_rest(
+        &mut self,
+        header: &Header,
+        mut cursor: u64,
+        pages: &Sender<Result<Page, String>>,
+    ) -> io::Result<()> {
+        loop {
+            let reply = self.server.ask_all(&[page_command(header, cursor)])?.remove(0);
+            let page = self.page(header, cursor, &reply)?.map(|(page, next)| {
+                cursor = next;
+                page
+            });
+            let goes_on = page.as_ref().is_ok_and(|it| !it.is_last);
+            if pages.send_blocking(page).is_err() || !goes_on {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The page at a cursor, with the cursor of the next; or why the key does not fit.
+    fn page(
+        &mut self,
+        header: &Header,
+        cursor: u64,
+        reply: &SourceReply,
+    ) -> io::Result<Result<(Page, u64), String>> {
+        let Some((members, next)) = members_of(header.kind, cursor, reply) else {
+            return Ok(Err(unreadable(reply)));
+        };
+        for (name, content) in &members {
+            if name.len() > MEMBER_BYTES_MAX {
+                return Ok(Err(too_long("the name of a member", name.len(), MEMBER_BYTES_MAX)));
+            }
+            if content.size() > VALUE_BYTES_MAX {
+                return Ok(Err(too_long("a value in it", content.size(), VALUE_BYTES_MAX)));
+            }
+        }
+        if self.any_field_expires(header, &members)? {
+            return Ok(
+                Err("its fields have TTLs, and Ringdove has one for a whole key".to_owned()),
+            );
+        }
+        let bytes = members.iter().map(|(name, content)| name.len() + content.size()).sum();
+        let page = Page { members, is_last: next == 0, _permit: Some(self.budget.acquire(bytes)) };
+        Ok(Ok((page, next)))
+    }
+
+    fn any_field_expires(&mut self, header: &Header, fields: &[Member]) -> io::Result<bool> {
+        if !self.has_field_ttls || header.kind != Kind::Typed(DataType::Hash) || fields.is_empty() {
+            return Ok(false);
+        }
+        let mut command = words("HPTTL", header.key.key());
+        command.extend(["FIELDS".into(), fields.len().to_string().into()]);
+        command.extend(fields.iter().map(|(name, _)| name.clone()));
+        Ok(match self.server.ask_all(&[command])?.remove(0) {
+            SourceReply::Array(ttls) => ttls.iter().any(|it| it.number() >= Some(0)),
+            reply => {
+                return Err(io::Error::other(format!("{}: {}", header.key, unreadable(&reply))));
+            }
+        })
+    }
+}
+
+fn too_long(what: &str, bytes: usize, limit: usize) -> String {
+    format!("{what} has {bytes} bytes, and the limit is {}", size(limit as u64))
+}
+
+fn page_command(header: &Header, cursor: u64) -> Words {
+    let mut command = words(header.kind.commands()[1], header.key.key());
+    let number = |number: u64| Bytes::from(number.to_string());
+    match header.kind {
+        Kind::Typed(DataType::String) => {}
+        Kind::Typed(_) => command.extend([number(cursor), "COUNT".into(), number(PAGE_MEMBERS)]),
+        Kind::List => command.extend([number(cursor), number(cursor + PAGE_MEMBERS - 1)]),
+    }
+    command
+}
+
+/// The members in the reply to a [`page_command`], and the next cursor, which is 0 at the end.
+fn members_of(kind: Kind, cursor: u64, reply: &SourceReply) -> Option<(Vec<Member>, u64)> {
+    let unnamed = |it: &SourceReply| Some((Bytes::new(), Content::Bytes(it.text()?.clone())));
+    let data_type = match (kind, reply) {
+        (Kind::Typed(DataType::String), SourceReply::Null) => return Some((Vec::new(), 0)),
+        (Kind::Typed(DataType::String), _) => return Some((vec![unnamed(reply)?], 0)),
+        (Kind::List, SourceReply::Array(elements)) => {
+            let next =
+                if elements.len() as u64 == PAGE_MEMBERS { cursor + PAGE_MEMBERS } else { 0 };
+            return Some((elements.iter().map(unnamed).collect::<Option<_>>()?, next));
+        }
+        (Kind::List, _) => return None,
+        (Kind::Typed(data_type), _) => data_type,
+    };
+    let [next, parts] = reply.elements() else { return None };
+    let member = |parts: &[SourceReply]| {
+        let content = match data_type {
+            DataType::Set => Content::EMPTY,
+            DataType::SortedSet => Content::Score(Score::parse(parts.get(1)?.text()?)?),
+            DataType::Hash | DataType::String => Content::Bytes(parts.get(1)?.text()?.clone()),
+        };
+        Some((parts[0].text()?.clone(), content))
+    };
+    let members = parts.elements().chunks(if data_type == DataType::Set { 1 } else { 2 });
+    let next = str::from_utf8(next.text()?).ok()?.parse().ok()?;
+    Some((members.map(member).collect::<Option<_>>()?, next))
+}

@@ -1,0 +1,174 @@
+//! Records the commands of one connection in the node's `statistics`.
+//!
+//! Invariant: a connection that has ended no longer counts as blocked, and no entry of the slow log
+//! has the arguments of a login.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::channels::subscriptions::Kind;
+use super::commands::{COMMANDS, Footprint};
+use super::parse::Arguments;
+use super::reply::{Reply, Version};
+use super::statistics::{ClientRecord, CommandCounts, SlowEntry};
+use super::step::Settings;
+use crate::key::KEY_BYTES_MAX;
+use crate::wire::{ClientFront, SLOW_MICROS, SlowRequest};
+
+/// As in Redis, the slow log has this many arguments of a command, and this many bytes of each.
+const LOGGED_ARGUMENTS: usize = 32;
+const LOGGED_BYTES: usize = 128;
+
+/// Where a connection's commands are recorded.
+#[derive(Debug)]
+pub struct Observer {
+    counts: Arc<CommandCounts>,
+    record: Arc<ClientRecord>,
+}
+
+/// A command that has its reply.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ended<'a> {
+    /// Its index in the table of commands.
+    pub(super) index: usize,
+    /// The indexes of the commands that have travelled with it.
+    pub(super) joined: &'a [usize],
+    pub(super) arguments: &'a Arguments,
+    pub(super) reply: &'a Reply,
+    pub(super) micros: u64,
+}
+
+impl Observer {
+    /// Records a client's commands in the counts of its driver, and in its own record.
+    pub fn new(counts: Arc<CommandCounts>, record: Arc<ClientRecord>) -> Self {
+        Observer { counts, record }
+    }
+
+    /// Counts a command that has arrived.
+    #[inline]
+    pub(super) fn on_arrival(&self, index: usize, now_ms: u64) {
+        self.counts.calls[index].add(1);
+        self.record.active_ms.set(now_ms);
+        self.record.last_command.set(index as u64 + 1);
+    }
+
+    /// Notes that a command has begun, which [`Observer::on_end`] will be told of.
+    #[inline]
+    pub(super) fn on_begin(&self, index: usize) {
+        if COMMANDS[index].may_wait() {
+            self.set_blocking(self.record.blocking.get() + 1);
+        }
+    }
+
+    fn set_blocking(&self, commands: u64) {
+        let before = u64::from(self.record.blocking.get() > 0);
+        self.counts.blocked.set(self.counts.blocked.get() - before + u64::from(commands > 0));
+        self.record.blocking.set(commands);
+    }
+
+    #[inline]
+    pub(super) fn on_end(&self, ended: Ended<'_>, settings: &Settings) {
+        let command = &COMMANDS[ended.index];
+        // As in Redis, the time that a command waits on purpose is not its cost.
+        if command.may_wait() {
+            return self.set_blocking(self.record.blocking.get() - 1);
+        }
+        self.counts.micros[ended.index].add(ended.micros);
+        if let Reply::Several(replies) = ended.reply {
+            let indexes = std::iter::once(&ended.index).chain(ended.joined);
+            indexes.zip(replies).for_each(|(index, reply)| self.count_lookups(*index, reply));
+        } else {
+            self.count_lookups(ended.index, ended.reply);
+        }
+        if !command.uses_data() {
+            self.describe(settings);
+        }
+        if ended.micros >= SLOW_MICROS && (command.uses_data() || command.name == "EXEC") {
+            self.log_slow(ended, settings);
+        }
+    }
+
+    #[inline]
+    fn count_lookups(&self, index: usize, reply: &Reply) {
+        let command = &COMMANDS[index];
+        if !command.looks_up_keys() {
+            return;
+        }
+        let is_hit = match reply {
+            Reply::Bulk(_) => true,
+            Reply::Error(_) => return,
+            Reply::Array(values) if command.name == "MGET" => {
+                return values.iter().for_each(|value| self.count_lookups(index, value));
+            }
+            Reply::Null | Reply::NullArray | Reply::Simple("none") | Reply::Number(-2) => false,
+            Reply::Number(0) => ["RANK", "TTL", "LPOS"].iter().any(|it| command.name.ends_with(it)),
+            Reply::Array(parts) => !parts.is_empty(),
+            Reply::Map(parts) => !parts.is_empty(),
+            Reply::Encoded(_, length, _) => *length > 0,
+            _ => true,
+        };
+        if is_hit { &self.counts.hits } else { &self.counts.misses }.add(1);
+    }
+
+    /// Publishes the connection's settings.
+    pub(super) fn describe(&self, settings: &Settings) {
+        let mut state = self.record.state();
+        state.name.clone_from(&settings.name);
+        state.bucket.clone_from(&settings.bucket);
+        state.database = settings.database;
+        state.is_resp3 = settings.version == Version::Three;
+        state.is_in_transaction = settings.transaction.is_some();
+        state.channels = settings.channels.subscriptions.count(Kind::Channel);
+        state.patterns = settings.channels.subscriptions.count(Kind::Pattern);
+    }
+
+    pub(super) fn record(&self) -> &Arc<ClientRecord> {
+        &self.record
+    }
+
+    #[cold]
+    fn log_slow(&self, Ended { index, arguments, micros, .. }: Ended<'_>, settings: &Settings) {
+        let Some(broker) = &settings.channels.broker else { return };
+        // The bytes are copied, because an argument may be a part of a large buffer.
+        broker.log_slow(micros, settings.now_ms, &|| {
+            let key = Footprint::of(arguments).keys(arguments).next();
+            let request = SlowRequest {
+                node: String::new(),
+                front: ClientFront::Redis,
+                time_ms: settings.now_ms,
+                micros,
+                command: COMMANDS[index].name.to_owned(),
+                bucket: Some(settings.bucket.clone()),
+                key: key.map(|it| Bytes::copy_from_slice(&it[..it.len().min(KEY_BYTES_MAX)])),
+            };
+            SlowEntry {
+                arguments: shortened(arguments),
+                address: self.record.address.clone(),
+                name: settings.name.clone(),
+                ..SlowEntry::of(request)
+            }
+        });
+    }
+}
+
+impl Drop for Observer {
+    fn drop(&mut self) {
+        self.set_blocking(0);
+    }
+}
+
+/// The beginning of a command, with notes on what is left out.
+fn shortened(arguments: &Arguments) -> Vec<Bytes> {
+    let shorten = |argument: &Bytes| match argument.split_at_checked(LOGGED_BYTES) {
+        Some((start, rest)) if !rest.is_empty() => {
+            [start, format!("... ({} more bytes)", rest.len()).as_bytes()].concat().into()
+        }
+        _ => Bytes::copy_from_slice(argument),
+    };
+    let shown =
+        if arguments.len() > LOGGED_ARGUMENTS { LOGGED_ARGUMENTS - 1 } else { arguments.len() };
+    let left = arguments.len() - shown;
+    let note = (left > 0).then(|| format!("... ({left} more arguments)").into());
+    arguments[..shown].iter().map(shorten).chain(note).collect()
+}

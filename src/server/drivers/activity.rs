@@ -1,0 +1,143 @@
+//! Samples a driver's requests, and answers questions about the clients of all nodes.
+//!
+//! Every driver can read what the others of its node have recorded. So the driver that is asked sends
+//! one query to each member, and the driver that gets it there answers at once.
+//!
+//! Invariant: a question is answered exactly once, at the latest at its deadline. Nothing here steps
+//! the shard.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::driver::Driver;
+use crate::ring::{Feature, MemberNumber, Slot};
+use crate::server::metrics::activity::DriverActivity;
+use crate::server::queues::inbox::frame_of;
+use crate::server::requests::activity_gathers::ActivityGather;
+use crate::shard::event::Origin;
+use crate::storage::Disk;
+use crate::wire::{
+    Activity, ActivityMessage, ActivityQuery, ClusterAnswer, FailureReason, Payload, Request,
+    Response, SlowRequest, TOP_MAX,
+};
+
+/// How long the other members have to answer.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A node names channels of at most this many bytes together. The answers of all must fit into memory.
+const NAME_BYTES_MAX: usize = 4 << 20;
+
+impl<D: Disk> Driver<D> {
+    pub(in crate::server) fn activity(&self) -> &DriverActivity {
+        self.context.drivers[usize::from(self.context.number)].activity()
+    }
+
+    /// Counts a client's request for the hot keys, if it is sampled.
+    #[inline]
+    pub(in crate::server) fn sample(&mut self, request: &Request) {
+        if let Some(weight) = self.sampler.sample()
+            && let Some(keyed) = request.spec().keyed()
+        {
+            self.activity().hot_keys().add(self.now.elapsed, keyed.key.as_bytes(), weight);
+        }
+    }
+
+    /// Begins to answer a client's question.
+    pub(in crate::server) fn gather_activity(&mut self, reply_to: Origin, query: ActivityQuery) {
+        // An older node would close the lane when it meets the query.
+        let Some(view) = self.lanes.view().filter(|view| view.ring.has(Feature::Activity)) else {
+            let ability = "show what the clients of all nodes do";
+            return self.fail(reply_to, FailureReason::upgrade_incomplete(ability));
+        };
+        let members = view.ring.members.iter().map(|it| it.number);
+        let silent = BTreeSet::from_iter(members.filter(|it| *it != view.me));
+        let asked = Vec::from_iter(silent.iter().copied().filter(|it| view.is_up(*it)));
+        let gather = ActivityGather {
+            reply_to,
+            deadline: self.now.elapsed + MEMBER_TIMEOUT,
+            silent,
+            pending: asked.len(),
+            sum: self.own_activity(&query),
+        };
+        if asked.is_empty() {
+            return self.answer_activity(gather);
+        }
+        let id = self.activity_gathers.begin(gather);
+        for member in asked {
+            let message = Payload::Activity(Box::new(ActivityMessage::Query(query.clone())));
+            self.send_unkeyed(member, (self.own_slot(), id), message);
+        }
+    }
+
+    /// Handles the query or the answer of a member.
+    pub(in crate::server) fn on_activity_message(
+        &mut self,
+        from: MemberNumber,
+        (slot, id): (Slot, u64),
+        message: ActivityMessage,
+    ) {
+        let part = match message {
+            ActivityMessage::Query(query) => {
+                let part = ActivityMessage::Part(self.own_activity(&query));
+                return self.send_unkeyed(from, (slot, id), Payload::Activity(Box::new(part)));
+            }
+            ActivityMessage::Part(part) => part,
+        };
+        if let Some(gather) = self.activity_gathers.add(id, from, part) {
+            self.answer_activity(gather);
+        }
+    }
+
+    /// Answers the questions whose deadline has passed, without the members that are late.
+    pub(in crate::server) fn answer_overdue_activity(&mut self) {
+        while let Some(gather) = self.activity_gathers.take_overdue(self.now.elapsed) {
+            self.answer_activity(gather);
+        }
+    }
+
+    fn answer_activity(&mut self, gather: ActivityGather) {
+        let ActivityGather { reply_to, silent, mut sum, .. } = gather;
+        sum.rank(TOP_MAX);
+        sum.missing = silent.into_iter().filter_map(|it| self.name_of(it)).collect();
+        let answer = Response::ClusterAnswer(ClusterAnswer::Activity(Box::new(sum)));
+        self.reply(reply_to, frame_of(reply_to.request, answer));
+    }
+
+    fn name_of(&self, member: MemberNumber) -> Option<String> {
+        Some(self.lanes.view()?.ring.member(member)?.name.clone())
+    }
+
+    /// This node's part of an answer.
+    fn own_activity(&self, query: &ActivityQuery) -> Activity {
+        let mut part = Activity::default();
+        match query {
+            ActivityQuery::Top { bucket } => {
+                let node = self.lanes.view().and_then(|it| self.name_of(it.me)).unwrap_or_default();
+                for activity in self.context.drivers.iter().map(|it| it.activity()) {
+                    let rates = activity.hot_keys().rates(self.now.elapsed, bucket.as_deref());
+                    part.hot_keys.extend(rates);
+                    let entries = activity.slow_log.entries(self.now.wall_ms).into_iter();
+                    let slow = entries.map(|it| SlowRequest { node: node.clone(), ..it.request });
+                    part.slow_requests
+                        .extend(slow.filter(|it| bucket.is_none() || it.bucket == *bucket));
+                }
+                part.rank(TOP_MAX);
+            }
+            ActivityQuery::Subscriptions { bucket, crosses_buckets, wanted } => {
+                let mut bytes = 0;
+                for driver in self.context.drivers.iter() {
+                    let sender = (bucket.as_str(), *crosses_buckets);
+                    for (name, count) in driver.subscribers().list(wanted, sender, self.now.wall_ms)
+                    {
+                        bytes += name.len() + 16;
+                        part.is_incomplete = bytes > NAME_BYTES_MAX;
+                        if part.is_incomplete {
+                            return part;
+                        }
+                        *part.subscriptions.entry(name).or_default() += count;
+                    }
+                }
+            }
+        }
+        part
+    }
+}

@@ -1,0 +1,271 @@
+//! Moves keys from a real Redis to a node, and back.
+
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
+use super::tools::{free_addr, output_of};
+
+fn eventually(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// A Redis on loopback that keeps nothing on its disk.
+struct Redis {
+    process: Child,
+    addr: SocketAddr,
+    _directory: TempDir,
+}
+
+impl Redis {
+    fn start(flags: &[&str]) -> Self {
+        let addr = free_addr();
+        let directory = directory();
+        let process = Command::new("redis-server")
+            .args(["--bind", "127.0.0.1", "--port", &addr.port().to_string(), "--save", ""])
+            .args(["--enable-debug-command", "yes"])
+            .args(flags)
+            .current_dir(&directory)
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("cannot run redis-server; .ci/programs installs it");
+        eventually("Redis listens", || TcpStream::connect(addr).is_ok());
+        Redis { process, addr, _directory: directory }
+    }
+
+    fn url(&self) -> String {
+        format!("redis://{}", self.addr)
+    }
+
+    /// What redis-cli prints for this input.
+    fn cli(&self, flags: &[&str], input: &[u8]) -> String {
+        let mut command = Command::new("redis-cli");
+        command.args(["-p", &self.addr.port().to_string()]).args(flags);
+        let mut file = tempfile::NamedTempFile::new().expect("there is a temporary directory");
+        file.write_all(input).expect("the disk has room");
+        output_of(command.stdin(file.reopen().expect("the file still exists")))
+    }
+
+    fn ask(&self, lines: &str) -> String {
+        self.cli(&[], lines.as_bytes())
+    }
+}
+
+impl Drop for Redis {
+    fn drop(&mut self) {
+        // The process may already have ended.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn numbered(count: u32, words: impl Fn(u32) -> String) -> String {
+    (0..count).map(words).collect()
+}
+
+fn export(peer: &Peer, flags: &[&str]) -> std::process::Output {
+    ringdove(&["export", "--format", "resp", "--endpoint", &peer.addr])
+        .args(flags)
+        .output()
+        .expect("the binary starts")
+}
+
+/// The keys that a command has named as problems, in order.
+fn named(ended: &Ended) -> Vec<String> {
+    let problem =
+        |line: &str| serde_json::from_str::<Value>(line).expect("each problem is a line of JSON");
+    let name = |it: Value| {
+        format!(
+            "{} {:.6}",
+            it["outcome"].as_str().expect("it is text"),
+            it["key"].as_str().expect("it is text")
+        )
+    };
+    let mut names = Vec::from_iter(ended.err.lines().map(problem).map(name));
+    names.sort();
+    names
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn keys_of_all_types_go_in_and_come_back_equal() {
+    let [source, target] = [(); 2].map(|()| Redis::start(&[]));
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    source.ask(&format!(
+        "SET \"\\xff\\r\\n\" \"\\x00\\xfe\" PXAT 4000000000123\nSET empty \"\"\nINCRBY visits 7\n\
+         HSET hash{}\nPEXPIREAT hash 4000000000456\nSADD set \"\" 1 a\nSELECT 3\n\
+         ZADD sorted -inf a 0.1 b 1e300 c{}\nSELECT 5\nRPUSH list{}\nPEXPIREAT list 4000000000789\n",
+        numbered(700, |it| format!(" field{it} {it}")),
+        numbered(600, |it| format!(" {it} m{it}")),
+        numbered(512, |it| format!(" {}", it % 7)),
+    ));
+    let before = source.ask("DEBUG DIGEST\nINFO persistence\n");
+    // What is there already is replaced, and the default TTL of a bucket does not apply.
+    peer.typed("put hash other").with(0);
+    peer.typed("bucket set default --ttl 1h").with(0);
+    let import = |flags: &str| peer.typed(&format!("import {}{flags} -o json", source.url()));
+    for _ in 0..2 {
+        let all = import("").with(1);
+        assert_eq!((all.json()["ok"].as_u64(), named(&all)), (Some(6), vec!["unfit list".into()]));
+        import("/5 --bucket serial:db256").with(0);
+    }
+    for flags in ["/0", "/3", "/5 --bucket serial:db256"] {
+        import(&format!("{flags} --verify")).with(0);
+    }
+    assert_eq!(source.ask("DEBUG DIGEST\nINFO persistence\n"), before, "the source is only read");
+
+    let all = export(&peer, &[]);
+    assert_eq!(all.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&all.stderr).contains("the bucket serial:db256 is left out"));
+    target.cli(&["--pipe"], &all.stdout);
+    target.cli(&["--pipe", "-n", "5"], &export(&peer, &["-b", "serial:db256"]).stdout);
+    let state =
+        "DEBUG DIGEST\nPEXPIRETIME \"\\xff\\r\\n\"\nPEXPIRETIME hash\nSELECT 5\nPEXPIRETIME list\n";
+    assert_eq!(target.ask(state), source.ask(state));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn every_key_that_does_not_fit_is_named_beforehand_and_leaves_nothing() {
+    let source = Redis::start(&[]);
+    let long = "n".repeat(5_000);
+    source.ask(&format!(
+        "SET good 1\nSET \"\" 1\nSET {long} 1\nSETRANGE large 9000000 x\nLPUSH list a\nSADD set {long}{}\n{}",
+        numbered(1_000, |it| format!(" m{it}")),
+        numbered(30, |it| format!("XADD stream{it} * a b\n")),
+    ));
+    let dry = run(&["import", &source.url(), "--dry-run", "-o", "json"]).with(1);
+    let mut expected =
+        ["", "large", "list", "nnnnnn", "set"].map(|it| format!("unfit {it}")).to_vec();
+    expected.extend(vec!["unfit stream".to_owned(); 30]);
+    assert_eq!(named(&dry), expected);
+    let report = dry.json();
+    assert_eq!(report["unsupported_commands"], serde_json::json!({"SETRANGE": 1, "XADD": 30}));
+    assert_eq!(report["serial_only_commands"], serde_json::json!({"LPUSH": 1}));
+    assert!(report["disk_bytes"].as_u64() > Some(100));
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    assert_eq!(named(&peer.typed(&format!("import {} -o json", source.url())).with(1)), expected);
+    assert_eq!(peer.typed("keys").with(0).out, "good\n");
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn verify_names_each_kind_of_difference_and_skip_existing_keeps_it() {
+    let source = Redis::start(&[]);
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    source.ask(
+        "MSET same 1 value 1 ttl 1 type 1 gone 1\nHSET field a 1\nSADD size a\nRPUSH list a b\n",
+    );
+    let import =
+        |flags: &str| peer.typed(&format!("import {} -b serial:b -o json{flags}", source.url()));
+    import("").with(0);
+    source.ask(
+        "MSET value 2 new 1\nEXPIRE ttl 900\nDEL type gone\nSADD type a\nHSET field a 2\nSADD size b\nLSET list 1 c\n",
+    );
+    let different =
+        |keys: &str| Vec::from_iter(keys.split(' ').map(|it| format!("different {it}")));
+    assert_eq!(
+        named(&import(" --verify").with(1)),
+        different("field gone list new size ttl type value")
+    );
+    assert_eq!(import(" --skip-existing").with(0).json()["ok"], 1);
+    assert_eq!(
+        named(&import(" --verify").with(1)),
+        different("field gone list size ttl type value")
+    );
+    import("").with(0);
+    assert_eq!(named(&import(" --verify").with(1)), different("gone"));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn all_primaries_of_a_cluster_are_copied() {
+    let nodes = [(); 2].map(|()| {
+        let bus = free_addr().port().to_string();
+        (Redis::start(&["--cluster-enabled", "yes", "--cluster-port", &bus]), bus)
+    });
+    let [(first, _), (second, bus)] = &nodes;
+    second.ask("CLUSTER ADDSLOTSRANGE 8000 16383\n");
+    first.ask(&format!(
+        "CLUSTER ADDSLOTSRANGE 0 7999\nCLUSTER MEET 127.0.0.1 {} {bus}\n",
+        second.addr.port()
+    ));
+    eventually("they are a cluster", || {
+        nodes.iter().all(|it| it.0.ask("CLUSTER INFO\n").contains("state:ok"))
+    });
+    first.cli(&["-c"], numbered(50, |it| format!("SET key{it} {it}\n")).as_bytes());
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    for flags in ["", " --verify"] {
+        assert_eq!(
+            peer.typed(&format!("import {} -o json{flags}", first.url())).with(0).json()["ok"],
+            50
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server, redis-cli and openssl"]
+fn a_reader_logs_in_over_tls_and_no_output_has_its_password() {
+    let dir = directory();
+    let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=source -addext subjectAltName=IP:127.0.0.1 \
+        -addext basicConstraints=CA:FALSE -keyout key -out cert";
+    output_of(Command::new("openssl").args(request.split_whitespace()).current_dir(&dir));
+    let [key, cert] = ["key", "cert"].map(|it| dir.path().join(it).display().to_string());
+    let port = free_addr().port().to_string();
+    let source = Redis::start(&[
+        "--tls-port",
+        &port,
+        "--tls-cert-file",
+        &cert,
+        "--tls-key-file",
+        &key,
+        "--tls-auth-clients",
+        "no",
+    ]);
+    source
+        .ask("SET k v\nACL SETUSER ann on >hid@den ~* +@read +@connection +info +cluster|slots\n");
+    let dry_run = |url: &str, variables: &[(&str, &str)]| {
+        let mut command = ringdove(&["import", url, "--dry-run"]);
+        let ended = Ended::of(command.envs(variables.iter().copied()).output().unwrap());
+        assert!(!format!("{}{}", ended.out, ended.err).contains("hid"), "{}", ended.err);
+        ended
+    };
+    let trusted = ("SSL_CERT_FILE", cert.as_str());
+    let url = |login: &str| format!("rediss://{login}@127.0.0.1:{port}");
+    assert!(dry_run(&url("ann:hid%40den"), &[trusted]).with(0).out.starts_with("1 key: 1 would"));
+    dry_run(&url("ann:"), &[trusted, ("REDISCLI_AUTH", "hid@den")]).with(0);
+    assert!(dry_run(&url("ann:hidden"), &[trusted]).with(1).err.contains("WRONGPASS"));
+    assert!(dry_run(&url("ann:hid%40den"), &[]).with(1).err.contains("certificate"));
+    for malformed in ["redis:/ann:hidden@db", "redis://ann:hidden", "redis://ann:hidden@db/x"] {
+        dry_run(malformed, &[]).with(2);
+    }
+}
+
+#[test]
+fn an_export_for_redis_has_the_newest_sibling_and_names_its_key() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    peer.typed("put cart tea --blind -b db2").with(0);
+    peer.typed("put cart milk --blind -b db2").with(0);
+    let exported = peer.typed("export --format resp").with(4);
+    assert_eq!(
+        exported.out,
+        "*2\r\n$6\r\nSELECT\r\n$1\r\n2\r\n*3\r\n$3\r\nSET\r\n$4\r\ncart\r\n$4\r\nmilk\r\n"
+    );
+    assert!(exported.err.contains("db2/cart: only one of its 2"), "{}", exported.err);
+    let top = peer.typed("top -b db2").with(0).out;
+    assert!(top.contains("REQUESTS/S  BUCKET  KEY") && top.contains("db2     cart"), "{top}");
+}
