@@ -98,7 +98,11 @@ class Redis:
             case "MULTI swap":
                 for queued in (["MULTI"], ["MGET", *copies_of(op)], ["MSET", *pairs]):
                     self._call(*queued)
-                op.seen = one_value(self._call("EXEC")[0])
+                read, written = self._call("EXEC")
+                # An unknown outcome stands in the place of each command.
+                if isinstance(written, redis.ResponseError):
+                    raise written
+                op.seen = one_value(read)
             case _:
                 raise ValueError(op.via)
         op.outcome = "done" if is_done else "unmet"
