@@ -135,10 +135,18 @@ impl Parser {
 /// is typically a key, and the command's length. Returns `None` unless the command is complete and
 /// has few arguments. The command is not validated.
 pub(super) fn first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
+    // Every pipelined command passes here, so this reads only the usual form of a length.
     let length = |at: usize, mark: u8| {
-        let (digits, next) =
-            line(bytes, at + 1, "count string").ok()?.filter(|_| bytes[at] == mark)?;
-        Some((usize::try_from(number(digits)?).ok()?, next))
+        let digits = bytes.get(at..)?.strip_prefix(&[mark])?;
+        let mut length = 0;
+        for (place, byte) in digits.iter().take(9).enumerate() {
+            match byte {
+                b'0'..=b'9' => length = length * 10 + usize::from(byte - b'0'),
+                b'\r' => return Some((length, at + place + "$\r\n".len())),
+                _ => return None,
+            }
+        }
+        None
     };
     let (count, mut at) = length(0, b'*').filter(|(count, _)| *count <= ARGUMENTS_FEW)?;
     let mut first = None;
