@@ -1,7 +1,7 @@
 //! Moves keys from a real Redis to a node, and back.
 
-use std::io::Write;
-use std::net::{SocketAddr, TcpStream};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -191,6 +191,77 @@ fn verify_names_each_kind_of_difference_and_skip_existing_keeps_it() {
 
 #[test]
 #[ignore = "needs redis-server and redis-cli"]
+fn a_serial_bucket_takes_values_up_to_its_own_limit() {
+    let source = Redis::start(&[]);
+    source.ask("SETRANGE fits 4194303 x\nSETRANGE large 4194304 x\nRPUSH list a\n");
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    for flags in ["", " --dry-run"] {
+        let ended = peer.typed(&format!("import {} -b serial:b -o json{flags}", source.url()));
+        let ended = ended.with(1);
+        assert_eq!(
+            (ended.json()["ok"].as_u64(), named(&ended)),
+            (Some(2), vec!["unfit large".into()])
+        );
+        assert!(!ended.out.contains("LRANGE"), "the command's own reads are not the application's");
+    }
+}
+
+/// Passes connections on to a server, and deletes the key `large` there before its second page is
+/// asked for. Returns its own URL.
+fn deleting_proxy(server: SocketAddr) -> std::io::Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let url = format!("redis://{}", listener.local_addr()?);
+    std::thread::spawn(move || {
+        // The command connects once to look for a cluster, and once to read.
+        for client in listener.incoming().take(2) {
+            let mut client = client?;
+            let mut upstream = TcpStream::connect(server)?;
+            let mut replies = (upstream.try_clone()?, client.try_clone()?);
+            std::thread::spawn(move || std::io::copy(&mut replies.0, &mut replies.1));
+            let mut buffer = [0; 4096];
+            let mut pages = 0;
+            while let length @ 1.. = client.read(&mut buffer)? {
+                pages += usize::from(buffer[..length].windows(5).any(|it| it == b"HSCAN"));
+                if pages == 2 {
+                    let mut other = TcpStream::connect(server)?;
+                    other.write_all(b"DEL large\r\n")?;
+                    other.read_exact(&mut [0])?;
+                }
+                upstream.write_all(&buffer[..length])?;
+            }
+        }
+        Ok::<_, std::io::Error>(())
+    });
+    Ok(url)
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_part_of_a_collection_does_not_pass_for_all_of_it() {
+    let source = Redis::start(&[]);
+    source.ask(&format!("HSET large{}\n", numbered(2_000, |it| format!(" field{it} {it}"))));
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    // This is what an interrupted import leaves.
+    peer.typed("map set large field1 1").with(0);
+    let repeated = peer.typed(&format!("import {} --skip-existing -o json", source.url()));
+    assert_eq!(named(&repeated.with(1)), ["different large"]);
+
+    let url = deleting_proxy(source.addr).unwrap();
+    assert_eq!(peer.typed(&format!("import {url} -o json")).with(0).json()["expired"], 1);
+    assert_eq!(peer.typed("keys").with(0).out, "");
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_replica_without_its_primarys_keys_is_refused() {
+    let source = Redis::start(&["--replicaof", "127.0.0.1", &free_addr().port().to_string()]);
+    assert!(run(&["import", &source.url(), "--dry-run"]).with(1).err.contains("it is a replica"));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
 fn all_primaries_of_a_cluster_are_copied() {
     let nodes = [(); 2].map(|()| {
         let bus = free_addr().port().to_string();
@@ -247,9 +318,13 @@ fn a_reader_logs_in_over_tls_and_no_output_has_its_password() {
     let url = |login: &str| format!("rediss://{login}@127.0.0.1:{port}");
     assert!(dry_run(&url("ann:hid%40den"), &[trusted]).with(0).out.starts_with("1 key: 1 would"));
     dry_run(&url("ann:"), &[trusted, ("REDISCLI_AUTH", "hid@den")]).with(0);
+    dry_run(&url("ann"), &[trusted, ("REDISCLI_AUTH", "hid@den")]).with(0);
+    assert!(!run(&["import", "redis://db", &url("ann:hidden")]).with(2).err.contains("hid"));
     assert!(dry_run(&url("ann:hidden"), &[trusted]).with(1).err.contains("WRONGPASS"));
     assert!(dry_run(&url("ann:hid%40den"), &[]).with(1).err.contains("certificate"));
-    for malformed in ["redis:/ann:hidden@db", "redis://ann:hidden", "redis://ann:hidden@db/x"] {
+    for malformed in
+        ["redis:/ann:hidden@db", "redis://ann:hidden", "redis://ann:hidden@db/x", "ann:hidden@db"]
+    {
         dry_run(malformed, &[]).with(2);
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn explain(
                 Exit::Refused,
                 format!("{key} is a list, whose writes are never concurrent"),
                 "there is nothing to explain",
-                "`ringdove export` prints it, and `ringdove history` its changes if its bucket keeps them",
+                "`ringdove export` prints it, and `ringdove history KEY` its changes if its bucket keeps them",
             ));
         }
         // That read is available already, and the command has no flag for it.

@@ -84,7 +84,9 @@ pub(crate) async fn import(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let url = args.source.to_string_lossy();
-    if RedisAddress::is_meant(&url) && !args.source.exists() {
+    // Without its scheme a URL would be taken for a file, and printed with its password.
+    let has_login = url.split_once(':').is_some_and(|(_, rest)| rest.contains('@'));
+    if (RedisAddress::is_meant(&url) || has_login) && !args.source.exists() {
         return import_redis(common, args, &url, output).await;
     }
     if args.into.is_some() || args.dry_run || args.verify {

@@ -78,6 +78,8 @@ pub(super) struct Header {
 pub(super) struct Page {
     pub(super) members: Vec<Member>,
     pub(super) is_last: bool,
+    /// Whether the key was deleted while it was read, so that its pages are only a part of it.
+    pub(super) is_cut_short: bool,
     _permit: Option<Permit>,
 }
 
@@ -195,6 +197,11 @@ impl KeyReader<'_> {
         }
     }
 
+    /// A serial operation can write only half as much as a plain one.
+    fn value_bytes_max(&self) -> usize {
+        if is_serial_bucket(self.bucket) { VALUE_BYTES_MAX / 2 } else { VALUE_BYTES_MAX }
+    }
+
     fn unfit(&mut self, header: &Header, why: String) -> io::Result<()> {
         (self.emit)(Found::Unfit(Bytes::copy_from_slice(header.key.key()), why))
     }
@@ -208,9 +215,9 @@ impl KeyReader<'_> {
             match reply.number().and_then(|it| u64::try_from(it).ok()) {
                 Some(bytes)
                     if header.kind == Kind::Typed(DataType::String)
-                        && bytes > VALUE_BYTES_MAX as u64 =>
+                        && bytes > self.value_bytes_max() as u64 =>
                 {
-                    self.unfit(&header, too_long("it", bytes as usize, VALUE_BYTES_MAX))?;
+                    self.unfit(&header, too_long("it", bytes as usize, self.value_bytes_max()))?;
                 }
                 Some(size) => measured.push(Header { size, ..header }),
                 None => self.unfit(&header, unreadable(&reply))?,
@@ -265,10 +272,15 @@ impl KeyReader<'_> {
     ) -> io::Result<()> {
         loop {
             let reply = self.server.ask_all(&[page_command(header, cursor)])?.remove(0);
-            let page = self.page(header, cursor, &reply)?.map(|(page, next)| {
+            let mut page = self.page(header, cursor, &reply)?.map(|(page, next)| {
                 cursor = next;
                 page
             });
+            // The end of a collection looks the same as a page of a key that has gone.
+            if let Ok(last @ Page { is_last: true, .. }) = &mut page {
+                let kind = self.server.ask_all(&[words("TYPE", header.key.key())])?.remove(0);
+                last.is_cut_short = kind.text().is_some_and(|it| it == "none");
+            }
             let goes_on = page.as_ref().is_ok_and(|it| !it.is_last);
             if pages.send_blocking(page).is_err() || !goes_on {
                 return Ok(());
@@ -286,12 +298,13 @@ impl KeyReader<'_> {
         let Some((members, next)) = members_of(header.kind, cursor, reply) else {
             return Ok(Err(unreadable(reply)));
         };
+        let limit = self.value_bytes_max();
         for (name, content) in &members {
             if name.len() > MEMBER_BYTES_MAX {
                 return Ok(Err(too_long("the name of a member", name.len(), MEMBER_BYTES_MAX)));
             }
-            if content.size() > VALUE_BYTES_MAX {
-                return Ok(Err(too_long("a value in it", content.size(), VALUE_BYTES_MAX)));
+            if content.size() > limit {
+                return Ok(Err(too_long("a value in it", content.size(), limit)));
             }
         }
         if self.any_field_expires(header, &members)? {
@@ -300,7 +313,8 @@ impl KeyReader<'_> {
             );
         }
         let bytes = members.iter().map(|(name, content)| name.len() + content.size()).sum();
-        let page = Page { members, is_last: next == 0, _permit: Some(self.budget.acquire(bytes)) };
+        let _permit = Some(self.budget.acquire(bytes));
+        let page = Page { members, is_last: next == 0, is_cut_short: false, _permit };
         Ok(Ok((page, next)))
     }
 

@@ -90,8 +90,13 @@ fn address_of(url: &str, args: &ImportArgs) -> Result<RedisAddress, CliError> {
             "leave it out; an import that is repeated doubles nothing",
         ));
     }
-    let from_variable = || Some(std::env::var_os(PASSWORD_VARIABLE)?.into_encoded_bytes());
-    address.password = address.password.or_else(from_variable).filter(|it| !it.is_empty());
+    if let Some(password) = std::env::var_os(PASSWORD_VARIABLE).filter(|it| !it.is_empty()) {
+        // A login without a colon is a password to redis-cli, but beside this one it is a user.
+        if address.user.is_empty() && !url.contains("://:") {
+            address.user = address.password.take().unwrap_or_default();
+        }
+        address.password.get_or_insert(password.into_encoded_bytes());
+    }
     Ok(address)
 }
 

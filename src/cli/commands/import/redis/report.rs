@@ -14,6 +14,9 @@ use crate::resp::{Support, support};
 
 /// Redis runs these for its replicas and its cluster, so they say nothing about an application.
 const INTERNAL: [&str; 5] = ["PSYNC", "SYNC", "REPLCONF", "REPLICAOF", "RESTORE-ASKING"];
+/// An earlier run of this command has sent these. An application that reads lists or the TTLs of
+/// fields also writes them, and those commands are reported.
+const OWN: [&str; 3] = ["LLEN", "LRANGE", "HPTTL"];
 
 /// What the command does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -55,7 +58,8 @@ impl Report {
         let commands = |wanted: Support| {
             let mut calls = command_calls.clone()?;
             calls.retain(|name, _| {
-                support(name.as_bytes()) == wanted && !INTERNAL.contains(&name.as_str())
+                let is_of_application = !INTERNAL.iter().chain(&OWN).any(|it| it == name);
+                is_of_application && support(name.as_bytes()) == wanted
             });
             Some(calls)
         };

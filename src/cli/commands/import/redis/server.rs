@@ -68,15 +68,13 @@ impl Server {
     ) -> io::Result<Vec<SourceReply>> {
         let mut out = Vec::new();
         commands.iter().for_each(|command| write_command(&mut out, command));
-        self.stream.get_mut().write_all(&out)?;
-        self.stream.get_mut().flush()?;
-        let read = |_| {
-            SourceReply::read(&mut self.stream).map_err(|error| match error.kind() {
-                io::ErrorKind::WouldBlock => io::Error::other("it has not answered for a minute"),
-                _ => error,
-            })
+        let explained = |error: io::Error| match error.kind() {
+            io::ErrorKind::WouldBlock => io::Error::other("it has not answered for a minute"),
+            _ => error,
         };
-        commands.iter().map(read).collect()
+        let stream = self.stream.get_mut();
+        stream.write_all(&out).and_then(|()| stream.flush()).map_err(explained)?;
+        commands.iter().map(|_| SourceReply::read(&mut self.stream).map_err(explained)).collect()
     }
 
     /// Sends a command whose words are separated by blanks.
@@ -99,6 +97,14 @@ impl Server {
         let reply = self.try_ask(&format!("INFO {section}"))?;
         let field = |line: &str| line.split_once(':').map(|(a, b)| (a.to_owned(), b.to_owned()));
         Ok(reply.text().map(|it| String::from_utf8_lossy(it).lines().filter_map(field).collect()))
+    }
+
+    /// Whether this is a replica that has never had its primary's keys, and so seems empty.
+    pub(super) fn is_unsynced_replica(&mut self) -> io::Result<bool> {
+        let never_linked = |(name, value): &(String, String)| {
+            name == "master_link_down_since_seconds" && value == "-1"
+        };
+        Ok(self.info("replication")?.is_some_and(|fields| fields.iter().any(never_linked)))
     }
 
     /// The databases that have keys; `None` if the server does not tell.

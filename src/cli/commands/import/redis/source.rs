@@ -22,12 +22,16 @@ pub(super) struct Source {
 /// The error for a server that cannot be read.
 fn failed(address: &RedisAddress, error: &io::Error) -> CliError {
     let what = format!("the source at {address} cannot be read: {error}");
-    let next = if what.contains("NOAUTH") || what.contains("refuses the login") {
+    let next = if what.contains("CaUsedAsEndEntity") {
+        "give the server a certificate that is not that of an authority: basicConstraints=CA:FALSE"
+    } else if what.contains("NOAUTH") || what.contains("refuses the login") {
         "put the password into REDISCLI_AUTH, or write redis://USER:PASSWORD@HOST"
     } else if what.contains("certificate") {
         "name the server as its certificate does, and a private authority in SSL_CERT_FILE"
+    } else if ["it refuses", "its cluster", "it is a replica"].iter().any(|it| what.contains(it)) {
+        "change that in the source or in the URL, and run the command again"
     } else {
-        "check the URL, with rediss:// for TLS, and run the command again"
+        "check that the server runs, and the URL, with rediss:// only for TLS; then try again"
     };
     CliError::new(Exit::Error, what, "the source is unchanged", next)
 }
@@ -138,6 +142,9 @@ impl Source {
 /// Connects to a server, and asks for the databases that the address stands for.
 fn open_server(address: &RedisAddress) -> io::Result<(Server, BTreeMap<i64, Database>)> {
     let mut server = Server::connect(address)?;
+    if server.is_unsynced_replica()? {
+        return Err(io::Error::other("it is a replica that has not copied its primary yet"));
+    }
     let databases = match (address.database, server.databases()?) {
         (None, Some(all)) => all,
         (Some(number), Some(all)) => {

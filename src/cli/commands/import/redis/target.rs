@@ -16,7 +16,8 @@ use crate::resp::stored_bytes;
 use crate::rt;
 use crate::types::DataType;
 use crate::wire::{
-    Command, CommandResult, Conditions, Consistency, Description, End, Expiry, ListCommand, Member,
+    Command, CommandResult, Conditions, Consistency, Description, End, Expiry, FailureReason,
+    ListCommand, Member,
 };
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
@@ -51,7 +52,9 @@ enum Stop {
 impl From<RequestError> for Stop {
     fn from(error: RequestError) -> Self {
         match error {
-            RequestError::Command(_) | RequestError::Invalid(_) => {
+            RequestError::Command(_)
+            | RequestError::Invalid(_)
+            | RequestError::Refused(FailureReason::SerialTooLarge { .. }) => {
                 Stop::Key(Outcome::Unfit(error.problem()))
             }
             error => Stop::Cluster(error),
@@ -93,6 +96,9 @@ impl Pages {
                 page.map_err(|why| Stop::Key(Outcome::Unfit(why)))?
             }
         };
+        if page.is_cut_short {
+            return Err(Stop::Key(Outcome::Gone));
+        }
         self.source.first.is_last = page.is_last;
         let before = self.members;
         let key_bytes = self.source.header.key.as_bytes().len();
@@ -130,6 +136,24 @@ impl Target {
 async fn measure(pages: &mut Pages) -> Result<(), Stop> {
     while pages.next().await?.is_some() {}
     Ok(())
+}
+
+fn kind_of(about: &Description) -> Kind {
+    if about.is_list { Kind::List } else { Kind::Typed(about.data_type) }
+}
+
+/// The outcome for a key that the cluster keeps. One that takes several writes and has too few
+/// members is named, because an interrupted import may have left it.
+fn kept(source: &SourceKey, about: &Description) -> Outcome {
+    let SourceKey { header, first, .. } = source;
+    let takes_several_writes = !first.is_last || parts(&first.members).count() > 1;
+    if !takes_several_writes || kind_of(about) != header.kind || about.members >= header.size {
+        return Outcome::Skipped;
+    }
+    let sizes = both("the number of its members", header.size, about.members);
+    Outcome::Differs(format!(
+        "it is kept, but {sizes}; if an interrupted import has left it, delete it and import again"
+    ))
 }
 
 fn differs<T>(how: String) -> Result<T, Stop> {
@@ -172,8 +196,8 @@ impl Cluster {
         pages: &mut Pages,
         skip_existing: bool,
     ) -> Result<(), Stop> {
-        if skip_existing && self.describe(header).await?.is_some() {
-            return Err(Stop::Key(Outcome::Skipped));
+        if skip_existing && let Some(about) = self.describe(header).await? {
+            return Err(Stop::Key(kept(&pages.source, &about)));
         }
         let is_string = header.kind == Kind::Typed(DataType::String);
         if !is_string {
@@ -232,7 +256,7 @@ impl Cluster {
         let Some(about) = self.describe(header).await? else {
             return differs("only the source has it".to_owned());
         };
-        let kind = if about.is_list { Kind::List } else { Kind::Typed(about.data_type) };
+        let kind = kind_of(&about);
         if kind != header.kind {
             return differs(both("its type", header.kind.name(), kind.name()));
         }
