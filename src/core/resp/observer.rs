@@ -74,7 +74,8 @@ impl Observer {
         if command.may_wait() {
             return self.set_blocking(self.record.blocking.get() - 1);
         }
-        self.counts.micros[ended.index].add(ended.micros);
+        // The clock stands still within a round of the driver, in which a command may begin and end.
+        self.counts.micros[ended.index].add(ended.micros.max(command.uses_data().into()));
         if let Reply::Several(replies) = ended.reply {
             let indexes = std::iter::once(&ended.index).chain(ended.joined);
             indexes.zip(replies).for_each(|(index, reply)| self.count_lookups(*index, reply));

@@ -23,6 +23,11 @@ pub fn is_reserved(channel: &[u8]) -> bool {
         || UNSIGNED_EVENTS.contains(&channel)
 }
 
+/// Whether the client's token may read every bucket.
+pub fn reads_all_buckets(settings: &Settings) -> bool {
+    check(settings, RequiredRole::Read, Scope::AllBuckets).is_ok()
+}
+
 /// Refuses what the client's token does not allow.
 pub fn check(settings: &Settings, role: RequiredRole, scope: Scope<'_>) -> Result<(), Reply> {
     let checked = match &settings.channels.broker {

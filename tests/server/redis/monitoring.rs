@@ -42,11 +42,18 @@ fn info_counts_the_commands_and_lookups_of_all_shards_and_expired_keys() {
     );
     assert!(info(&mut first, "cmdstat_get").starts_with("calls=4,usec="));
     assert_eq!(info(&mut first, "cmdstat_del"), "absent");
+    first.ask("ECHO untimed");
+    assert_eq!(info(&mut first, "cmdstat_echo"), "calls=1");
+    assert_eq!(first.ask("COMMAND GETKEYS MEMORY USAGE a").items()[0].text(), "a");
     assert!(!first.ask("INFO").text().contains("cmdstat"));
     assert!(info(&mut first, "total_net_input_bytes").parse::<u64>().unwrap() > 200);
     first.pipeline(&["SET a 1 PX 1", "SADD s a b c", "PEXPIRE s 1"]);
+    wait_for_info(&mut first, "expired_keys", "2");
     second.ask("SET a 1 PX 1");
     wait_for_info(&mut first, "expired_keys", "3");
+    // This write waits for the end of the turn that deletes the key.
+    second.ask("SET b 1");
+    assert_eq!(info(&mut first, "expired_keys"), "3");
 }
 
 #[test]

@@ -74,16 +74,19 @@ fn the_monitoring_commands_tell_a_token_nothing_of_other_buckets() {
     exchange(&mut other, &format!("CLIENT SETNAME m-name\r\nSADD m-key{members}\r\n"), ":9000");
     exchange(&mut other, "SUBSCRIBE m-channel\r\n", ":1");
     let seen_by = |mut redis: BufReader<Tls>| {
-        let commands = "CLIENT LIST\r\nSLOWLOG GET\r\nPUBSUB CHANNELS\r\nQUIT\r\n";
+        let commands = "CLIENT LIST\r\nSLOWLOG GET\r\nPUBSUB CHANNELS\r\nINFO all\r\nQUIT\r\n";
         redis.get_mut().write_all(commands.as_bytes()).unwrap();
         let replies = rest(redis);
-        ["m-name", "m-key", "m-channel"].map(|it| replies.contains(it))
+        ["m-name", "m-key", "m-channel", "cmdstat_sadd", "keyspace_hits"]
+            .map(|it| replies.contains(it))
     };
-    assert_eq!(seen_by(open(Role::Admin, "db1", 1)), [false; 3]);
+    assert_eq!(seen_by(open(Role::Admin, "db1", 1)), [false; 5]);
     exchange(&mut open(Role::Admin, "db1", 1), "CLIENT KILL TYPE pubsub\r\n", ":0");
     exchange(&mut open(Role::Admin, "db1", 1), "SLOWLOG RESET\r\n", "+OK");
     exchange(&mut open(Role::Write, "*", 1), "CLIENT KILL TYPE pubsub\r\n", "-NOPERM");
     exchange(&mut open(Role::Write, "*", 1), "SLOWLOG RESET\r\n", "-NOPERM");
+    exchange(&mut open(Role::Read, "default", 0), "DBSIZE\r\n", ":0");
+    exchange(&mut open(Role::Read, "db1", 0), "RD.BUCKET db1\r\nDBSIZE\r\n", ":0");
     exchange(&mut open(Role::Read, "db1", 2), "MEMORY USAGE m-key\r\n", "-NOPERM");
-    assert_eq!(seen_by(open(Role::Read, "*", 1)), [true; 3]);
+    assert_eq!(seen_by(open(Role::Read, "*", 1)), [true; 5]);
 }

@@ -166,8 +166,8 @@ fn kill_filter(arguments: &Arguments) -> Result<Filter, Reply> {
             "SKIPME" if value.eq_ignore_ascii_case(b"no") => filter.skips_own = false,
             "USER" => {
                 return Err(Reply::error(
-                    "there are tokens in place of users; `ringdove token revoke` disconnects the \
-                     clients of one",
+                    "there are tokens in place of users; `ringdove token revoke NUMBER` disconnects \
+                     the clients of one",
                 ));
             }
             _ => return Err(syntax()),

@@ -9,6 +9,7 @@ use super::key::delete_keys;
 use super::scan::{KEYS_PAGE, listed, listed_with_types, page, query};
 use crate::key::{DEFAULT_BUCKET, SERIAL_PREFIX, TAGGED_PREFIX};
 use crate::resp::parse::Arguments;
+use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax, written};
 use crate::wire::{Basis, KeyPage, KeyTypes, Question, Request, TypedKey, TypedKeyPage};
@@ -62,9 +63,10 @@ pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Done(Reply::OK))
 }
 
-/// `DBSIZE`. In database 0 it is the count of all buckets, which needs no listing.
+/// `DBSIZE`. In the default bucket it is the count of all buckets, which needs no listing, if the
+/// client may read them all.
 pub fn dbsize(settings: &mut Settings, _: &Arguments) -> StepResult {
-    if settings.database != 0 {
+    if settings.bucket != DEFAULT_BUCKET || !reads_all_buckets(settings) {
         return count_from(settings, String::new(), 0);
     }
     Ok(Step::Ask(

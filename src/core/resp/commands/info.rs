@@ -10,6 +10,7 @@ use super::connection::{COMPATIBLE, status};
 use super::keyspace::Keyspace;
 use crate::resp::node_stats::NodeStats;
 use crate::resp::parse::Arguments;
+use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
 use crate::resp::statistics::{COMMANDS_MAX, CommandCounts};
 use crate::resp::step::{Settings, Step, StepResult};
@@ -20,13 +21,18 @@ use crate::wire::{Question, Request, Status};
 const SAMPLED_KEYS: u64 = 1_000;
 /// How many keys are listed for a client that names that section.
 const COUNTED_KEYS: u64 = 100_000;
+/// The fields that tell what happens to the keys of every bucket.
+const ABOUT_ALL_BUCKETS: [&str; 4] =
+    ["blocked_clients", "expired_keys", "keyspace_hits", "keyspace_misses"];
 
 /// `INFO [section ...]`
 pub fn info(settings: &mut Settings, arguments: &Arguments, names: CommandNames) -> StepResult {
     let lower = |section: &bytes::Bytes| String::from_utf8_lossy(section).to_ascii_lowercase();
     let sections: Vec<String> = arguments[1..].iter().map(lower).collect();
     let figures = settings.figures;
-    let counts = settings.channels.broker.as_ref().map_or(Vec::new(), |it| it.command_counts());
+    // These counts are of all buckets together, so a token for some gets none.
+    let broker = settings.channels.broker.as_ref().filter(|_| reads_all_buckets(settings));
+    let counts = broker.map_or(Vec::new(), |it| it.command_counts());
     Ok(Step::Ask(
         Request::Question(Question::Status),
         Box::new(move |answer, _| {
@@ -63,7 +69,12 @@ fn command_stats(counts: &[Arc<CommandCounts>], names: CommandNames) -> String {
         (calls > 0).then(|| {
             let name = names(index).to_lowercase();
             let mean = micros as f64 / calls as f64;
-            format!("cmdstat_{name}:calls={calls},usec={micros},usec_per_call={mean:.2}\r\n")
+            match micros {
+                0 => format!("cmdstat_{name}:calls={calls}\r\n"),
+                _ => format!(
+                    "cmdstat_{name}:calls={calls},usec={micros},usec_per_call={mean:.2}\r\n"
+                ),
+            }
         })
     };
     format!("# Commandstats\r\n{}", String::from_iter((0..COMMANDS_MAX).filter_map(line)))
@@ -144,7 +155,9 @@ fn render(
         ),
     ];
     let section = |(name, fields): (&str, Vec<(&str, String)>)| {
-        let lines = fields.into_iter().map(|(field, value)| format!("{field}:{value}\r\n"));
+        let is_shown = |field: &str| !counts.is_empty() || !ABOUT_ALL_BUCKETS.contains(&field);
+        let fields = fields.into_iter().filter(|(field, _)| is_shown(field));
+        let lines = fields.map(|(field, value)| format!("{field}:{value}\r\n"));
         format!("# {name}\r\n{}", lines.collect::<String>())
     };
     sections.into_iter().filter(|(name, _)| is_wanted(name, wanted)).map(section).collect()

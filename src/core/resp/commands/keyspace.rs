@@ -1,12 +1,14 @@
 //! Counts the keys of each database for `INFO`. No node keeps such counts, so the keys are listed.
 //!
 //! Invariant: the listing is bounded, and a count that it has not established is marked as an
-//! estimate. Keys are listed in the order of their hashes, so the first are a fair sample.
+//! estimate. Keys are listed in the order of their hashes, so the first are a fair sample of all
+//! buckets but the serial ones. Each of those lies in one slot, and is seen whole or not at all.
 
 use std::collections::BTreeMap;
 
-use super::databases::database_of;
+use super::databases::{bucket_of_database, database_of};
 use super::scan::KEYS_PAGE;
+use crate::key::SERIAL_PREFIX;
 use crate::resp::step::{Step, StepResult};
 use crate::wire::{Answer, FailureReason, KeyPage, Question, Request, Response};
 
@@ -68,14 +70,22 @@ impl Keyspace {
         self.next = page.next;
     }
 
+    /// How many keys each listed one stands for, if the listing has ended at this token.
+    fn scale(&self, token: u64) -> f64 {
+        let by_token = u64::MAX as f64 / token as f64;
+        let by_total = self.total.max(self.listed) as f64 / self.listed as f64;
+        // The total gives the better estimate, unless serial buckets have many of the keys.
+        let is_fair = self.bucket.is_none() && (by_total / by_token - 1.0).abs() < 0.15;
+        if is_fair { by_total } else { by_token }
+    }
+
     fn lines(&self) -> String {
-        let scale = match self.next.parse::<u64>() {
-            Err(_) => 1.0,
-            Ok(token) if self.bucket.is_some() => u64::MAX as f64 / token as f64,
-            Ok(_) => self.total.max(self.listed) as f64 / self.listed as f64,
-        };
+        let scale = self.next.parse().map_or(1.0, |token| self.scale(token));
         let mark = if self.lacks_quorum || !self.next.is_empty() { ",estimated=1" } else { "" };
         let line = |(database, count): (&i64, &u64)| {
+            let is_in_one_slot =
+                bucket_of_database(*database).is_some_and(|it| it.starts_with(SERIAL_PREFIX));
+            let scale = if is_in_one_slot { 1.0 } else { scale };
             format!("db{database}:keys={:.0}{mark}\r\n", *count as f64 * scale)
         };
         self.counts.iter().map(line).collect()

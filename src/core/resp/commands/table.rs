@@ -458,6 +458,12 @@ fn list_names(filter: &[Bytes]) -> Result<Reply, Reply> {
 /// The reply to `COMMAND GETKEYS`, by which cluster clients route commands with `movablekeys`.
 fn keys_of(arguments: &Arguments) -> Result<Reply, Reply> {
     let command = find(&arguments[0]).ok_or_else(|| Reply::error("Invalid command specified"))?;
+    if let [_, subcommand, key, ..] = &arguments[..]
+        && command.name == "MEMORY"
+        && subcommand.eq_ignore_ascii_case(b"USAGE")
+    {
+        return Ok(Reply::Array(vec![Reply::Bulk(key.clone())]));
+    }
     if command.keys == NONE {
         return Err(Reply::error("The command has no key arguments"));
     }

@@ -88,4 +88,10 @@ fn info_counts_the_keys_of_each_database_or_says_that_it_estimates() {
     let info = redis.ask("INFO").text();
     let estimate = info.split_once("db12:keys=").unwrap().1.strip_suffix(",estimated=1\r\n");
     assert!(estimate.unwrap().parse::<u32>().unwrap().abs_diff(3_000) < 10, "{info}");
+    // The keys of a serial bucket are not spread over the ring, and must not count for the others.
+    redis.ask("SELECT 256");
+    redis.ask(&format!("MSET{}", String::from_iter((0..3_000).map(|key| format!(" {key} 1")))));
+    let info = redis.ask("INFO").text();
+    let estimate = info.split_once("db12:keys=").unwrap().1.split_once(',').unwrap().0;
+    assert!(estimate.parse::<u32>().unwrap().abs_diff(3_000) < 450, "{info}");
 }

@@ -65,7 +65,10 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Runs the group's requests, and leaves them finished if they write nothing.
     fn writes_nothing(&mut self, group: &mut Group) -> bool {
+        let expired_keys = self.core.metrics.expired_keys;
         let writes_nothing = self.judge(group).is_empty();
+        // This is only a trial. What it has deleted is counted when the decision does it again.
+        self.core.metrics.expired_keys = expired_keys;
         if !writes_nothing {
             requeue(group);
         }
