@@ -409,7 +409,8 @@ fn a_lookup_among_deleted_members_does_not_pass_them_all() {
     let token = Token::of(&parent);
     let from = Subkey::first_position(&parent);
     let members = Vec::from_iter(indexed.store.subkeys(token, &from).map(|it| it.0.into_owned()));
-    members[..9_999].iter().for_each(|it| indexed.stage(it.clone(), false));
+    // Enough are left that the collection is not cached as a whole.
+    members[..8_000].iter().for_each(|it| indexed.stage(it.clone(), false));
     let calls_for = |look: &dyn Fn()| {
         let before = indexed.disk.calls();
         look();
@@ -417,7 +418,7 @@ fn a_lookup_among_deleted_members_does_not_pass_them_all() {
     };
     let first = &members[0];
     let end = || Some(Subkey::end_of_cell(first));
-    let for_all = calls_for(&|| assert_eq!(indexed.store.subkeys(token, first).count(), 1));
+    let for_all = calls_for(&|| assert!(indexed.store.subkeys(token, first).next().is_some()));
     let for_one = calls_for(&|| {
         assert!(indexed.store.entry_at(token, first).is_none());
         assert!(indexed.store.subkeys_before(token, first, &end).all(|it| *it.0 != *first));
