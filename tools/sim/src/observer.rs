@@ -23,8 +23,8 @@ use crate::renewals::Observed;
 /// The event that a dot names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Event {
-    /// A value: its key, and a checksum of everything in it.
-    Value { key: Key, crc: u32 },
+    /// A value: its key, a checksum of everything in it, and its TTL.
+    Value { key: Key, crc: u32, ttl_ms: Option<u64> },
     /// A delete.
     Delete { key: Key },
 }
@@ -73,6 +73,14 @@ impl Observer {
         self.ops.get(&(slot, dot)).copied()
     }
 
+    /// The TTL with which a value was written, if any frame has had the value.
+    pub(crate) fn written_ttl(&self, slot: Slot, dot: Dot) -> Option<Option<u64>> {
+        match self.events.get(&(slot, dot))? {
+            Event::Value { ttl_ms, .. } => Some(*ttl_ms),
+            Event::Delete { .. } => None,
+        }
+    }
+
     /// Every dot that was minted for an operation.
     pub(crate) fn dots(&self) -> impl Iterator<Item = (Slot, Dot)> + '_ {
         self.ops.keys().copied()
@@ -116,7 +124,8 @@ impl Observer {
         }
         let mut bytes = Vec::new();
         value.encode(&mut bytes);
-        self.event(slot, dot, Event::Value { key: key.clone(), crc: crc32c::crc32c(&bytes) });
+        let crc = crc32c::crc32c(&bytes);
+        self.event(slot, dot, Event::Value { key: key.clone(), crc, ttl_ms: value.meta.ttl_ms });
         match history.by_operation(value.meta.operation) {
             _ if version.is_some() => {}
             None if Subkey::is_marks(key) || key.is_serial() => {}

@@ -9,7 +9,7 @@
 //! (`checkers`).
 
 use ringdove::key::DEFAULT_BUCKET;
-use ringdove::ring::{Epoch, Slot};
+use ringdove::ring::{CLOCK_SKEW_MAX_MS, Epoch, Slot};
 use ringdove::shard::Origin;
 use ringdove::storage::{DiskCall, MemoryDisk};
 use ringdove::wire;
@@ -21,6 +21,15 @@ use crate::clients::{Clients, SavedContext, Waiting};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::{Answered, Basis, Kind, Op, OpId, Outcome, Shown};
+
+/// Whether a value may have this TTL if its write has asked for the other. A TTL counts from the stamp,
+/// and so is shorter by as much as the hybrid clock was ahead of the wall clock.
+fn is_ttl_for(ttl_ms: Option<u64>, asked: Option<u64>) -> bool {
+    match (ttl_ms, asked) {
+        (Some(ttl), Some(asked)) => ttl <= asked && asked - ttl <= CLOCK_SKEW_MAX_MS,
+        _ => ttl_ms == asked,
+    }
+}
 
 impl Clients {
     /// Lets a client issue its next operation.
@@ -253,11 +262,24 @@ impl Clients {
             match origin_of(&cluster.history, key, value) {
                 Ok(op) => {
                     shown.push(op);
-                    written.meta.ttl_ms = cluster.history.op(op).ttl_ms;
+                    let asked = cluster.history.op(op).ttl_ms;
+                    let observed = cluster.observer.written_ttl(slot, *dot);
+                    let mut candidates = observed.into_iter().chain([value.meta.ttl_ms]);
+                    written.meta.ttl_ms =
+                        candidates.find(|it| is_ttl_for(*it, asked)).unwrap_or(asked);
+                    match observed {
+                        Some(_) => cluster.observer.value(
+                            &mut cluster.history,
+                            slot,
+                            &place,
+                            *dot,
+                            &written,
+                        ),
+                        None => cluster.observer.minted(&mut cluster.history, slot, *dot, op),
+                    }
                 }
                 Err(violation) => cluster.violations.push(violation),
             }
-            cluster.observer.value(&mut cluster.history, slot, &place, *dot, &written);
             let (own, deadline) = (written.meta.expires_at(), value.meta.expires_at());
             let told = Shown { dot: *dot, stamp: value.meta.stamp, own, deadline };
             cluster.history.op_mut(id).deadlines.push(told);
