@@ -88,6 +88,7 @@ const readPlain = (key) => api.read(key).then(
  * @param {api.Key} key
  * @param {api.Rights} rights
  * @param {string | null} [written] the dot of the value that was just saved
+ * @returns {Promise<void>}
  */
 export async function showKey(view, key, rights, written) {
   const canWrite = rights.role !== 'read';
