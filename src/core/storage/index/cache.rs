@@ -99,7 +99,8 @@ impl Index {
         if let Some(summary) = builder.finish() {
             self.memory += summary_memory(&parent);
             summary.is_used.set(true);
-            slot.collections.get_or_insert_default().summaries.insert((token, parent), summary);
+            let summaries = &mut slot.collections.get_or_insert_default().summaries;
+            *summaries.get_or_add(&(token, parent)) = summary;
         }
         self.insert_loaded(token.slot(), entries);
         Ok(())
@@ -164,6 +165,7 @@ impl Index {
     /// Whether a key has subkeys that loading the key does not bring into the cache.
     pub(in crate::storage) fn is_partial(&self, token: Token, key: &[u8]) -> bool {
         self.slot(token.slot())
+            .filter(|it| !it.is_whole)
             .and_then(|it| it.summary_of(token, key))
             .is_some_and(|it| it.is_partial)
     }
@@ -210,7 +212,9 @@ impl Index {
         let (next, _) =
             collections.entries_from(after.as_ref().map_or(Unbounded, Excluded)).next()?;
         let parent = parent_of(collections, next.0, next.1.as_bytes());
-        let summary = &collections.summaries[&parent];
+        let (_, summary) = collections
+            .summary(parent.0, parent.1.parts())
+            .expect("a cached entry has its summary");
         let is_saved =
             |entry: &IndexEntry| !self.unsaved.has(entry.stamp()) || !holds(Rule::EvictSaved);
         let of_key =

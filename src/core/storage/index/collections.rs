@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Unbounded};
 
 use super::entry::IndexEntry;
+use super::summaries::Summaries;
 use super::summary::{Collection, live_values};
 use crate::causality::{Actor, Dot, DotSet};
 use crate::key::Key;
@@ -39,8 +40,7 @@ pub(in crate::storage) struct Collections {
     /// The key of each value that was written since its entry was loaded, so that the values which
     /// a peer lacks are found without a scan.
     by_dot: BTreeMap<Dot, Key>,
-    /// The summaries, by the client's key.
-    pub(super) summaries: BTreeMap<Position, Collection>,
+    pub(super) summaries: Summaries,
 }
 
 impl Collections {
@@ -60,22 +60,13 @@ impl Collections {
         self.entries.range((from, Unbounded))
     }
 
-    /// The summaries of the keys from a token on, in order.
-    pub(in crate::storage) fn summaries_from(
-        &self,
-        token: Token,
-    ) -> impl Iterator<Item = (&Position, &Collection)> {
-        self.summaries.range((token, Key::FIRST)..)
-    }
-
     /// The summary of the client's key that has this bucket and name.
     pub(in crate::storage) fn summary(
         &self,
         token: Token,
         parts: (&[u8], &[u8]),
     ) -> Option<(&Position, &Collection)> {
-        let mut of_token = self.summaries_from(token).take_while(|(at, _)| at.0 == token);
-        of_token.find(|(at, _)| at.1.parts() == parts)
+        self.summaries.find(token, parts)
     }
 
     pub(super) fn summary_mut(&mut self, parent: &Position) -> Option<&mut Collection> {
@@ -146,7 +137,7 @@ impl Collections {
         };
         let cell_changed =
             exists != is_live(before.as_ref()) && !self.has_live_neighbour(at, &subkey);
-        let summary = self.summaries.entry(parent.clone()).or_default();
+        let summary = self.summaries.get_or_add(parent);
         summary.is_used.set(true);
         if let Some(before) = &before {
             before.each_dot(|dot| _ = self.by_dot.remove(&dot));

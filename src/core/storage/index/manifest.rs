@@ -158,7 +158,7 @@ impl SlotIndex {
             out.put_varint(delete.recorded.into());
             out.put_run(&delete.key.to_bytes());
         });
-        let summaries = self.collections.iter().flat_map(|it| &it.summaries);
+        let summaries = self.collections.iter().flat_map(|it| it.summaries.iter());
         let large = summaries.filter(|(_, it)| it.is_partial || it.entries() > small_entries);
         put_list(out, large, |out, ((_, key), summary)| {
             // The marks of a slot belong to no valid key, so a subkey stands for the key.
@@ -297,8 +297,8 @@ impl Index {
         if counts.subkeys > 0 {
             index.unindexed = clock.clone();
         }
-        if !large.is_empty() {
-            index.collections.get_or_insert_default().summaries = large;
+        for (key, summary) in large {
+            *index.collections.get_or_insert_default().summaries.get_or_add(&key) = summary;
         }
         index.is_whole = counts.entries == 0;
         index.stamp = stamp;

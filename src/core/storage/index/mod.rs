@@ -36,6 +36,7 @@ pub(super) mod slots;
 pub(super) mod space;
 pub(super) mod stored;
 pub(super) mod subkeys;
+mod summaries;
 pub(super) mod summary;
 #[cfg(test)]
 mod tests;

@@ -140,7 +140,7 @@ impl SlotIndex {
         let plain = self.keys.walk(None).map(|(_, _, entry)| entry.heap_bytes());
         let subkeys = self.collections.iter().flat_map(|it| {
             let entries = it.entries.iter().map(|(at, entry)| entry_memory(&at.1, entry));
-            entries.chain(it.summaries.keys().map(|at| summary_memory(&at.1)))
+            entries.chain(it.summaries.iter().map(|(at, _)| summary_memory(&at.1)))
         });
         self.keys.needed_memory() as u64 + plain.chain(subkeys).sum::<u64>()
     }
@@ -344,9 +344,19 @@ impl Index {
                 .fold(slot.keys.prefetch_block(token), |sum, (_, runs)| sum ^ runs.base())
         });
         let near = slots.clone().map(|(slot, token)| slot.keys.prefetch_tokens(token));
+        let typed =
+            slots.clone().filter_map(|(slot, token)| Some((slot.collections.as_ref()?, token)));
+        let roots = typed.clone().map(|(it, _)| u64::from(it.is_empty()));
+        let summaries = typed.map(|(it, token)| u64::from(it.summaries.has_token(token)));
         let cells = slots.filter_map(|(slot, token)| slot.keys.likely(token));
         let cells = cells.map(|(key, held)| key.len() as u64 ^ held.bytes());
-        heads.chain(lists).chain(near).chain(cells).fold(0, |sum, read| sum ^ read)
+        heads
+            .chain(lists)
+            .chain(roots)
+            .chain(near)
+            .chain(cells)
+            .chain(summaries)
+            .fold(0, |sum, read| sum ^ read)
     }
 
     /// Makes room in a slot for the keys of `count` records that are about to be replayed.

@@ -420,7 +420,7 @@ impl Index {
             return Box::new(std::iter::empty());
         };
         if index.is_whole {
-            let cached = index.collections.iter().flat_map(move |it| it.summaries_from(from));
+            let cached = index.collections.iter().flat_map(move |it| it.summaries.iter_from(from));
             return Box::new(cached.map(|(at, summary)| (at.clone(), Cow::Borrowed(summary))));
         }
         let subkeys_after = move |after: &Position| {
