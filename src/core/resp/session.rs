@@ -395,8 +395,9 @@ impl Session {
             self.settings.reads_at_coordinator()
                 || self.settings.key(key).is_ok_and(|key| self.settings.renews_here(&key))
         };
-        let reads =
-            footprint.reads || footprint.renews && !arguments.get(1).is_some_and(renews_here);
+        let reads = footprint.reads
+            || footprint.deletes && !self.settings.reads_at_coordinator()
+            || footprint.renews && !arguments.get(1).is_some_and(renews_here);
         let reads = if reads { named } else { 0 };
         let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes };
         // Writes of one key run one at a time and each waits for an fsync, so a queued write is

@@ -69,6 +69,8 @@ enum Kind {
     Blocks,
     /// Changes the TTL of its key, and reads the key first unless this node can renew it.
     Renews,
+    /// Deletes its keys, and reads them first unless their coordinators do.
+    Deletes,
     /// Uses the connection's settings or the node's state, and therefore runs alone.
     Connection,
     /// Depends on no other command.
@@ -189,7 +191,7 @@ impl Command {
             Kind::Reads | Kind::Waits => vec![Reply::Simple("readonly")],
             // Whether a script writes is not known before it runs.
             _ if self.name.starts_with("EVAL") => Vec::new(),
-            Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews => {
+            Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews | Kind::Deletes => {
                 vec![Reply::Simple("write")]
             }
             Kind::Connection | Kind::Other => Vec::new(),
@@ -239,8 +241,8 @@ pub static COMMANDS: &[Command] = &[
     Command::new("GETSET", 3, ONE, Kind::Changes, string::getset).or(string::plan_getset),
     Command::new("GETDEL", 2, ONE, Kind::Changes, string::getdel).or(string::plan_getdel),
     Command::new("GETEX", -2, ONE, Kind::Changes, string::getex).or(string::plan_getex),
-    Command::new("DEL", -2, ALL, Kind::Changes, key::del).or(key::plan_del),
-    Command::new("UNLINK", -2, ALL, Kind::Changes, key::del).or(key::plan_del),
+    Command::new("DEL", -2, ALL, Kind::Deletes, key::del).or(key::plan_del),
+    Command::new("UNLINK", -2, ALL, Kind::Deletes, key::del).or(key::plan_del),
     Command::new("EXISTS", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists),
     Command::new("TOUCH", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists),
     Command::new("STRLEN", 2, ONE, Kind::Reads, string::strlen).or(string::plan_strlen),
@@ -583,6 +585,8 @@ pub struct Footprint {
     pub reads: bool,
     /// Whether the command changes a TTL, which needs a read on some nodes.
     pub renews: bool,
+    /// Whether the command deletes its keys, which needs reads in a cluster with older nodes.
+    pub deletes: bool,
     /// Whether the command may change its keys.
     pub writes: bool,
     /// Whether the command reads or writes keys, and does not just wait for a change.
@@ -616,7 +620,11 @@ impl Footprint {
             reads: matches!(kind, Kind::Reads | Kind::Changes)
                 || command.name == "SET" && string::set_reads(arguments),
             renews: kind == Kind::Renews,
-            writes: matches!(kind, Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews),
+            deletes: kind == Kind::Deletes,
+            writes: matches!(
+                kind,
+                Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews | Kind::Deletes
+            ),
             uses_data: command.uses_data(),
             is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
             keys: (first as usize, keys as usize, step.unsigned_abs() as usize),

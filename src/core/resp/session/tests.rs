@@ -222,6 +222,19 @@ fn renewals_on_a_replica_do_not_wait_for_room_for_values() {
 }
 
 #[test]
+fn deletes_wait_for_room_for_values_only_if_they_read_them() {
+    for (feature, in_flight) in [(Feature::Coordinator, 100), (Feature::Renewals, 8)] {
+        let (mut model, keys) = with_feature(feature, true);
+        for line in keys.iter().map(|key| format!("DEL {key}")) {
+            if model.takes(&line) {
+                model.send(&line);
+            }
+        }
+        assert_eq!(model.in_flight.len(), in_flight);
+    }
+}
+
+#[test]
 fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
     for command in ["DEL k", "SET k v GET", "SET k v KEEPTTL", "EXPIRE k 9", "GETEX k PERSIST"] {
         let (mut model, _) = with_feature(Feature::Coordinator, false);
