@@ -212,8 +212,7 @@ impl<E: From<RequestError>> Client<E> {
 
     /// The route of a request for a key. A wait for a change always goes to the endpoint.
     fn route(&self, frame: &Frame<Request>, policy: &RetryPolicy) -> Option<Route> {
-        let may_route =
-            self.is_routed && policy.wait.is_none() && frame.message.spec().keyed().is_some();
+        let may_route = self.is_routed && policy.wait.is_none() && frame.message.keyed().is_some();
         may_route.then(|| self.pool.route(frame.token))?
     }
 

@@ -125,6 +125,12 @@ impl Ring {
 
     /// The index of a slot's partition in [`Ring::partitions`].
     pub fn partition_index(&self, slot: Slot) -> usize {
+        // A request asks this several times, and in most rings all partitions have the same size.
+        let guess = usize::from(slot.number()) * self.partitions.len() / usize::from(SLOTS);
+        let ends_later = self.partitions.get(guess + 1).is_none_or(|next| next.first > slot);
+        if ends_later && self.partitions[guess].first <= slot {
+            return guess;
+        }
         self.partitions.partition_point(|partition| partition.first <= slot) - 1
     }
 

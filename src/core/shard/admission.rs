@@ -120,14 +120,14 @@ impl<D: Disk> Shard<D> {
             return;
         }
         let scope = self.apply_policy(reply_to, &mut request);
-        let token = request.spec().keyed().map_or(head.token, |keyed| Token::of(keyed.key));
+        let token = request.keyed().map_or(head.token, |keyed| Token::of(keyed.key));
         let floor = match self.check_request(reply_to, &request, token) {
             Ok(floor) => floor,
             Err(failure) => {
                 return self.core.refuse(reply_to, token, failure);
             }
         };
-        let keyed = request.spec().keyed();
+        let keyed = request.keyed();
         if let Some((keyed, commands)) = keyed.zip(request.commands())
             && commands.span_slots(keyed.key)
         {
@@ -161,7 +161,7 @@ impl<D: Disk> Shard<D> {
 
     /// Coordinates a routed request that has been admitted earlier.
     pub(super) fn resume_request(&mut self, reply_to: ReplyTo, request: Request) {
-        let keyed = request.spec().keyed().expect("a request about a key");
+        let keyed = request.keyed().expect("a request about a key");
         let token = Token::of(keyed.key);
         if self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot())) {
             return self.coordinate(reply_to, Head::key(token, 0), request, DotSet::EMPTY);

@@ -48,8 +48,8 @@ use crate::key::is_serial;
 use crate::ring::{Feature, MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
-    self, BatchRef, Content, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Relay,
-    RelayRef, Relayed, Response,
+    self, BatchRef, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Relay,
+    RelayRef, Relayed, Request, Response,
 };
 
 /// The sender of a frame.
@@ -88,12 +88,28 @@ impl<D: Disk> Shard<D> {
             };
         };
         let taken = match from {
-            Sender::Client(origin) => message.token().is_some_and(|token| {
-                let options = Options::from_flags(header.flags);
-                self.try_request(ReplyTo::Client(origin), token, options, message)
-            }),
+            Sender::Client(origin) => {
+                self.try_client_request(origin, Options::from_flags(header.flags), message)
+            }
             Sender::Member(member) => self.try_peer_frame(member, header, message),
         };
+        self.finish_step(taken)
+    }
+
+    #[inline]
+    fn try_client_request(
+        &mut self,
+        origin: Origin,
+        options: Options,
+        message: MessageRef<'_>,
+    ) -> bool {
+        let reply_to = ReplyTo::Client(origin);
+        message.token().is_some_and(|token| self.try_request(reply_to, token, options, message))
+    }
+
+    /// Runs what a message has made ready, if the fast path has taken it. Returns whether it has.
+    #[inline]
+    fn finish_step(&mut self, taken: bool) -> bool {
         if taken {
             self.core.metrics.fast += 1;
             self.run_ready();
@@ -123,11 +139,7 @@ impl<D: Disk> Shard<D> {
             Head { slot, token, request, epoch, scope },
             &batch,
         );
-        if taken {
-            self.core.metrics.fast += 1;
-            self.run_ready();
-        }
-        taken
+        self.finish_step(taken)
     }
 
     /// Tries the fast path for a replica's reply to a request that this node has forwarded.
@@ -403,9 +415,7 @@ impl<D: Disk> Shard<D> {
     /// Like [`Shard::try_fast_path`], but for an event with a decoded message.
     pub fn take_event(&mut self, now: Now, event: &Event) -> bool {
         match event {
-            Event::Client(origin, frame) if frame.message.kind().may_take_fast_path() => {
-                self.take_frame(now, Sender::Client(*origin), frame)
-            }
+            Event::Client(origin, frame) => self.take_request(now, *origin, &frame.message),
             Event::Peer(member, frame) if frame.message.kind().may_take_fast_path() => {
                 self.take_frame(now, Sender::Member(*member), frame)
             }
@@ -413,8 +423,18 @@ impl<D: Disk> Shard<D> {
         }
     }
 
+    /// Tries the fast path for a request that has not come in a frame, such as one of the Redis or the
+    /// HTTP front.
+    fn take_request(&mut self, now: Now, origin: Origin, request: &Request) -> bool {
+        let Some(message) = MessageRef::of(request).filter(|_| is_enabled()) else { return false };
+        assert!(now.elapsed >= self.core.now.elapsed, "time does not go back");
+        self.core.now = now;
+        let taken = self.try_client_request(origin, request.options(), message);
+        self.finish_step(taken)
+    }
+
     /// Encodes a message, and tries the fast path on its bytes.
-    fn take_frame<M: Content>(&mut self, now: Now, from: Sender, frame: &Frame<M>) -> bool {
+    fn take_frame(&mut self, now: Now, from: Sender, frame: &Frame<Payload>) -> bool {
         let mut bytes = Vec::with_capacity(FRAME_BYTES);
         let header = wire::encode(frame, &mut bytes).and_then(|()| wire::peek(&bytes));
         let Ok(Some(header)) = header else { return false };

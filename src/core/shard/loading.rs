@@ -101,7 +101,7 @@ impl<D: Disk> Core<D> {
         let Some(HeldRequest { mut event, deadline }) = self.gate.requests.take(id) else { return };
         self.gate.requests.remove(id);
         let (reply_to, request) = request_in(&mut event).expect("it is a request");
-        let token = Token::of(request.spec().keyed().expect("it has a key").key);
+        let token = Token::of(request.keyed().expect("it has a key").key);
         match deadline.saturating_sub(self.now.elapsed).as_millis() as u32 {
             0 => self.refuse(reply_to, token, FailureReason::Overloaded),
             left_ms => {
@@ -115,7 +115,7 @@ impl<D: Disk> Core<D> {
     pub(super) fn next_released(&mut self) -> Option<Event> {
         let event = *self.gate.released.pop_front()?;
         let key = match &event {
-            Event::Client(_, frame) => frame.message.spec().keyed().map(|it| it.key),
+            Event::Client(_, frame) => frame.message.keyed().map(|it| it.key),
             Event::Peer(_, frame) => frame.message.spec().key,
             _ => None,
         };
@@ -142,7 +142,7 @@ impl<D: Disk> Core<D> {
         if request.wait_ms().is_some() {
             return None;
         }
-        let key = request.spec().keyed()?.key;
+        let key = request.keyed()?.key;
         let commands = match request {
             Request::Operation(operation) => match &operation.action {
                 Action::Commands(commands) => &commands.commands[..],
@@ -158,9 +158,9 @@ impl<D: Disk> Core<D> {
                     .filter_map(move |name| Some(Subkey::member(data_type?, name).key(key)))
             })
         };
-        let is_write = request.spec().effect != SideEffect::None;
+        let is_read = || request.spec().effect == SideEffect::None;
         let token = self.gate_of_key(key, members());
-        if token.is_some() || !is_write || self.retention(key.as_bytes()).is_none() {
+        if token.is_some() || self.retention(key.as_bytes()).is_none() || is_read() {
             return token;
         }
         let history = key.history();

@@ -32,11 +32,11 @@ impl<D: Disk> Shard<D> {
     /// request is routed. Returns the scope in which its coordinator is chosen.
     pub(super) fn apply_policy(&self, reply_to: ReplyTo, request: &mut Request) -> Scope {
         let policies = self.policies(reply_to);
-        let policy = policies.and_then(|all| all.of(request.spec().keyed()?.key.bucket()));
+        let policy = policies.and_then(|all| all.of(request.keyed()?.key.bucket()));
         if let Some(policy) = policy {
             request.apply_policy(policy);
         }
-        let is_serial = request.spec().keyed().is_some_and(|it| it.key.is_serial());
+        let is_serial = request.keyed().is_some_and(|it| it.key.is_serial());
         if is_serial && matches!(reply_to, ReplyTo::Client(_)) && holds(Rule::PlainIsSerial) {
             request.set_serial_terms();
         }

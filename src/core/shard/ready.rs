@@ -167,7 +167,7 @@ impl<D: Disk> Shard<D> {
         request: Request,
         failure: Option<FailureReason>,
     ) {
-        let keyed = request.spec().keyed().expect("only requests about a key are forwarded");
+        let keyed = request.keyed().expect("only requests about a key are forwarded");
         let (token, level) = (Token::of(keyed.key), keyed.level);
         let may_read_hints = level == Level::One || keyed.options.available;
         // A replica that could not meet the level has counted the fallbacks too. This node would

@@ -153,7 +153,7 @@ impl Request {
     /// How the request meets its level. Requests without a key have no options.
     #[inline]
     pub fn options(&self) -> Options {
-        self.spec().keyed().map_or(Options::NONE, |keyed| keyed.options)
+        self.keyed().map_or(Options::NONE, |keyed| keyed.options)
     }
 
     /// The options, if the request is about a key.

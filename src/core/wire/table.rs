@@ -172,9 +172,22 @@ impl Request {
         }
     }
 
+    /// The same as [`RequestSpec::keyed`], without the cost of the other properties.
+    #[inline]
+    pub fn keyed(&self) -> Option<Keyed<'_>> {
+        match self {
+            Request::Get(read) => get_spec(read).keyed(),
+            Request::Put(write) => put_spec(write).keyed(),
+            Request::Operation(operation) => Some(operation_keyed(operation)),
+            Request::Question(_) | Request::Cluster(_) => None,
+        }
+    }
+
     fn names_serial_bucket(&self) -> bool {
+        if let Some(keyed) = self.keyed() {
+            return keyed.key.is_serial();
+        }
         match (self.spec().scope, self) {
-            (Scope::Key(keyed), _) => keyed.key.is_serial(),
             (Scope::Bucket(bucket), _) => is_serial_bucket(bucket),
             (
                 _,
@@ -183,7 +196,7 @@ impl Request {
                     | SettingChange::UnsetPolicy { pattern },
                 )),
             ) => is_serial_bucket(pattern.as_str()),
-            (Scope::AllBuckets | Scope::Cluster, _) => false,
+            (Scope::Key(_) | Scope::AllBuckets | Scope::Cluster, _) => false,
         }
     }
 
@@ -316,10 +329,19 @@ fn put_spec(Write { put, options, .. }: &Write) -> RequestSpec<'_> {
     }
 }
 
+#[inline]
+fn operation_keyed(operation: &Operation) -> Keyed<'_> {
+    let Operation { ref key, timeout_ms, forwarded, options, .. } = *operation;
+    let level = match &operation.action {
+        Action::Commands(commands) if !commands.writes() => commands.read,
+        Action::Commands(_) | Action::Renew(_) | Action::Watch(_) => operation.level,
+    };
+    Keyed { key, level, timeout_ms, forwarded, options }
+}
+
 fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
-    let Operation { ref key, level, strict, timeout_ms, forwarded, options, ref action } =
-        *operation;
-    let scope = Scope::Key(Keyed { key, level, timeout_ms, forwarded, options });
+    let Operation { ref key, strict, ref action, .. } = *operation;
+    let scope = Scope::Key(operation_keyed(operation));
     match action {
         Action::Watch(watch) => RequestSpec {
             role: RequiredRole::Read,
@@ -355,8 +377,6 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
                     label: MetricLabel::Put,
                 };
             }
-            let scope =
-                Scope::Key(Keyed { key, level: commands.read, timeout_ms, forwarded, options });
             RequestSpec {
                 role: RequiredRole::Read,
                 scope,

@@ -35,7 +35,7 @@ impl<D: Disk> Driver<D> {
     #[inline]
     pub(in crate::server) fn sample(&mut self, request: &Request) {
         if let Some(weight) = self.sampler.sample()
-            && let Some(keyed) = request.spec().keyed()
+            && let Some(keyed) = request.keyed()
         {
             self.activity().hot_keys().add(self.now.elapsed, keyed.key.as_bytes(), weight);
         }

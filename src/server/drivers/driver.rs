@@ -32,7 +32,7 @@ use super::index_writer::IndexWriter;
 use super::log_appender::LogAppender;
 use super::sockets::Sockets;
 use super::turn::Turn;
-use crate::resp::{Switches, Topology};
+use crate::resp::{self, Switches, Topology};
 use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
 #[cfg(feature = "http")]
@@ -90,6 +90,8 @@ pub(in crate::server) struct Driver<D: Disk> {
     /// The buffer into which sockets are read.
     pub(in crate::server) buffer: Vec<u8>,
     pub(in crate::server) effects: Vec<Effect>,
+    /// The buffer for the requests that one step of a Redis session makes.
+    pub(super) redis_requests: Vec<resp::Request>,
     /// Messages for other drivers, sent at the end of the round.
     pub(in crate::server) outbox: Vec<(u16, Completion)>,
     /// The IDs of the Redis connections whose commands can go on without waiting for an answer.
@@ -155,6 +157,7 @@ impl<D: Disk> Driver<D> {
             readers,
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
+            redis_requests: Vec::new(),
             outbox: Vec::new(),
             scheduled_redis_clients: VecDeque::new(),
             must_append_again: false,

@@ -188,8 +188,6 @@ impl<D: Disk> Driver<D> {
     /// Runs the complete commands in the input, as many as may be in flight. Returns whether it
     /// stopped because the client has used up its turn.
     fn run_commands(&mut self, at: usize, turn: &mut Turn) -> bool {
-        // The first command is not prefetched: it may be the only one, or make the others wait.
-        let mut prepared = 1;
         loop {
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
@@ -209,13 +207,14 @@ impl<D: Disk> Driver<D> {
                 }
                 continue;
             }
-            if prepared == 0 {
+            // The first command of a read is not ahead yet, so a single one is never prefetched.
+            if redis.prefetched == 0 && !redis.input.ahead().is_empty() {
                 let mut tokens = [Token(0); PREFETCH_COMMANDS];
                 let (tokens, _) = redis.session.tokens_ahead(redis.input.ahead(), &mut tokens);
                 self.shard.store().prefetch(tokens);
-                prepared = tokens.len().max(1);
+                redis.prefetched = tokens.len();
             }
-            prepared -= 1;
+            redis.prefetched = redis.prefetched.saturating_sub(1);
             match redis.input.parse() {
                 Ok(Parsed::Command(arguments, len)) if redis.session.must_wait(&arguments) => {
                     redis.deferred = Some((arguments, len));
@@ -253,7 +252,7 @@ impl<D: Disk> Driver<D> {
             redis.session.set_node_stats(node_stats(&self.context, self.now.elapsed));
         }
         redis.session.set_view(self.shard.view());
-        let mut requests = Vec::new();
+        let mut requests = std::mem::take(&mut self.redis_requests);
         redis.session.set_clock(self.now_micros);
         redis.session.command(arguments, self.now.wall_ms, &mut requests, out);
         self.context.counters.client_frames.add_single_writer(1);
@@ -261,11 +260,12 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Queues the requests that a step of a session has made, and schedules its other effects.
-    fn after_session_step(&mut self, at: usize, requests: Vec<Request>) {
+    fn after_session_step(&mut self, at: usize, mut requests: Vec<Request>) {
         let id = self.sockets.connections.id(at);
         let connection = self.sockets.connections.get_mut(at);
         let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
-        redis.queued.extend(requests);
+        redis.queued.extend(requests.drain(..));
+        self.redis_requests = requests;
         if redis.has_work() && !std::mem::replace(&mut redis.is_scheduled, true) {
             self.scheduled_redis_clients.push_back(id);
         }
@@ -308,7 +308,7 @@ impl<D: Disk> Driver<D> {
             if let Some(request) = redis.queued.pop_front() {
                 self.dispatch_redis_request(at, request);
             } else if redis.session.has_yielded() {
-                let mut requests = Vec::new();
+                let mut requests = std::mem::take(&mut self.redis_requests);
                 redis.session.set_clock(self.now_micros);
                 redis.session.resume(self.now.wall_ms, &mut requests, out);
                 self.after_session_step(at, requests);
@@ -360,7 +360,7 @@ impl<D: Disk> Driver<D> {
         let took = self.now.elapsed.saturating_sub(entry.at);
         let timings = self.context.drivers[usize::from(self.context.number)].redis_timings();
         timings.record(entry.kind, answer.spec().outcome, took);
-        let mut requests = Vec::new();
+        let mut requests = std::mem::take(&mut self.redis_requests);
         redis.session.set_clock(self.now_micros);
         redis.session.answer(request, answer, self.now.wall_ms, &mut requests, out);
         self.after_session_step(at, requests);

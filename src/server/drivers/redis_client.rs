@@ -38,6 +38,8 @@ pub(in crate::server) struct RedisClient {
     pub(in crate::server) is_scheduled: bool,
     /// The bytes that the client has sent and that are not parsed yet.
     pub(in crate::server) input: Input,
+    /// How many of the next commands have had their keys prefetched.
+    pub(in crate::server) prefetched: usize,
     /// A command that must run alone and waits for the earlier ones, with its length in bytes.
     pub(in crate::server) deferred: Option<(Arguments, usize)>,
     /// The part of [`Session::expected`] that the driver has counted.
@@ -73,6 +75,7 @@ impl RedisClient {
             input,
             queued: VecDeque::new(),
             is_scheduled: false,
+            prefetched: 0,
             deferred: None,
             counted: 0,
             is_under_memory_pressure: false,

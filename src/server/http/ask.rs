@@ -158,7 +158,7 @@ pub(super) async fn ask_with_wait(
         .map_err(|denial| Some(Problem::forbidden(denial.to_string())))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
-    let key = message.spec().keyed().map(|keyed| (keyed.key.clone(), keyed.options));
+    let key = message.keyed().map(|keyed| (keyed.key.clone(), keyed.options));
     let is_serial = kind != MetricLabel::Watch
         && message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
     let deadline = Deadline::of(&message, &context.timeouts).extended(wait);

@@ -247,7 +247,7 @@ impl Batch {
     }
 
     fn start(&mut self, message: Request, asked: LineRequest, bytes: usize) {
-        let Some(key) = message.spec().keyed().map(|keyed| keyed.key.clone()) else { return };
+        let Some(key) = message.keyed().map(|keyed| keyed.key.clone()) else { return };
         let same = |entry: &PendingLine| matches!(entry, PendingLine::InFlight { key: other, .. } if *other == key);
         // Two requests for one key could otherwise overtake each other.
         if self.in_flight.iter().any(same) {

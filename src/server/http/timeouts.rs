@@ -31,7 +31,7 @@ impl Default for Timeouts {
 impl Timeouts {
     /// How long the front waits for the reply to a request.
     pub(super) fn for_reply(&self, request: &Request) -> Duration {
-        request.spec().keyed().map_or(self.question, |keyed| {
+        request.keyed().map_or(self.question, |keyed| {
             Duration::from_millis(keyed.timeout_ms.into()) + self.grace
         })
     }

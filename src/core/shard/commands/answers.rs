@@ -70,7 +70,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Ends a group, and all of its requests.
-    pub(super) fn fail_group(&mut self, id: u64, group: Group, reason: &FailureReason) {
+    pub(super) fn fail_group(&mut self, id: u64, group: Box<Group>, reason: &FailureReason) {
         self.end_group(id, group.token);
         for job in group.finished.into_iter().chain(group.jobs) {
             self.fail_job(job, group.token, reason.clone());
@@ -79,7 +79,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Ends a group whose key this node no longer has. Its requests go on to the replicas, unless
     /// they have written something.
-    pub(super) fn pass_on_group(&mut self, id: u64, group: Group) {
+    pub(super) fn pass_on_group(&mut self, id: u64, group: Box<Group>) {
         self.end_group(id, group.token);
         self.state.surveys.remove(&(group.token, id));
         for job in group.finished.into_iter().chain(group.jobs) {

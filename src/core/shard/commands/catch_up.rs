@@ -22,7 +22,7 @@ pub(super) const PULL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Runs a group's commands if the local copy is up to date, and otherwise lets it wait.
-    pub(super) fn catch_up(&mut self, id: u64, mut group: Group) {
+    pub(super) fn catch_up(&mut self, id: u64, mut group: Box<Group>) {
         let (slot, now) = (group.token.slot(), self.core.now.elapsed);
         // A node that has lost the slot takes no pages, and would wait in vain.
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
@@ -107,7 +107,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Handles a group's timer.
-    pub(in crate::shard) fn on_group_timer(&mut self, id: u64, group: Group) {
+    pub(in crate::shard) fn on_group_timer(&mut self, id: u64, group: Box<Group>) {
         match group.stage {
             Stage::Gathering => self.begin_survey(id, group),
             Stage::Queued => self.on_queued_timer(id, group),
@@ -133,7 +133,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Adapts a group to a new replica set of its key.
-    pub(in crate::shard) fn on_group_view(&mut self, id: u64, group: Group, view: &View) {
+    pub(in crate::shard) fn on_group_view(&mut self, id: u64, group: Box<Group>, view: &View) {
         match group.stage {
             // The write goes on with the new replicas.
             Stage::Writing => self.state.groups.restore(id, group),
@@ -153,7 +153,7 @@ impl<D: Disk> Coordinator<'_, D> {
     pub(in crate::shard) fn on_group_peer_lost(
         &mut self,
         id: u64,
-        group: Group,
+        group: Box<Group>,
         lost: MemberNumber,
     ) {
         let is_awaited = group.survey.ahead.iter().any(|(member, _)| *member == lost);

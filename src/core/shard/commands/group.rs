@@ -9,6 +9,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::shard::execution::Progress;
 use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
+use crate::storage::Position;
 use crate::wire::CommandResult;
 
 /// One request of a group.
@@ -107,10 +108,10 @@ pub(in crate::shard) struct Group {
 }
 
 impl Group {
-    /// A group without requests.
-    pub(super) fn new(key: Key, terms: Terms, deadline: Duration) -> Self {
-        Group {
-            token: Token::of(&key),
+    /// A group without requests. It is boxed, because it is large and moves at each of its steps.
+    pub(super) fn new((token, key): Position, terms: Terms, deadline: Duration) -> Box<Self> {
+        Box::new(Group {
+            token,
             key,
             terms,
             stage: Stage::Gathering,
@@ -125,7 +126,7 @@ impl Group {
             waits_until: None,
             awaits_disk: false,
             turn: None,
-        }
+        })
     }
 
     /// The state of a group of serial requests.

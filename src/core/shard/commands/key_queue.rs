@@ -133,7 +133,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Lets a group wait if another owns its key. Otherwise gives it back.
-    pub(super) fn queue_group(&mut self, id: u64, mut group: Group) -> Option<Group> {
+    pub(super) fn queue_group(&mut self, id: u64, mut group: Box<Group>) -> Option<Box<Group>> {
         let token = group.token;
         let is_owned = self.state.key_queues.get(&token).is_some_and(|queue| queue.owner != id);
         let Some((level, _)) = group.terms.write.filter(|_| is_owned && !group.is_under_way())
@@ -152,7 +152,8 @@ impl<D: Disk> Coordinator<'_, D> {
         self.state.behind.remove(&(group.slot(), id));
         group.had.union(self.core.store.clock(token.slot()));
         self.state.groups.rearm(id, until);
-        self.state.groups.restore(id, Group { stage: Stage::BehindOwner, ..group });
+        group.stage = Stage::BehindOwner;
+        self.state.groups.restore(id, group);
         None
     }
 

@@ -55,7 +55,7 @@ use sweep::Sweeper;
 /// The typed requests that a shard coordinates, and the batches that it has yet to acknowledge.
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) groups: Waiting<Group>,
+    pub(super) groups: Waiting<Box<Group>>,
     /// The surveys in flight, by their key's token and their group's ID.
     surveys: BTreeMap<(Token, u64), OpenSurvey>,
     pub(super) held_acks: Waiting<HeldAck>,

@@ -76,7 +76,7 @@ struct Round {
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one batch. The local copy is up to date.
-    pub(super) fn run_group(&mut self, id: u64, group: Group) {
+    pub(super) fn run_group(&mut self, id: u64, group: Box<Group>) {
         let (token, slot) = (group.token, group.token.slot());
         // The ring may have changed during the survey.
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
@@ -136,7 +136,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Replicates what a round has written, or answers at once if that is nothing. The replicas
     /// acknowledge the batch when they also have `needs`.
-    fn end_round(&mut self, id: u64, mut group: Group, round: Round, needs: DotSet) {
+    fn end_round(&mut self, id: u64, mut group: Box<Group>, round: Round, needs: DotSet) {
         self.update_ownership(id, &group);
         if round.draft.deltas.is_empty() {
             self.answer_finished(&mut group, None);
@@ -369,7 +369,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Lets other keys have their turn if a group has more to do, and otherwise ends it.
-    fn pause_or_end(&mut self, id: u64, group: Group) {
+    fn pause_or_end(&mut self, id: u64, group: Box<Group>) {
         if group.jobs.is_empty() {
             return self.end_group(id, group.token);
         }
@@ -377,7 +377,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Lets a group wait for this long, or until the disk has read what it needs.
-    pub(super) fn pause_group(&mut self, id: u64, mut group: Group, mut pause: Duration) {
+    pub(super) fn pause_group(&mut self, id: u64, mut group: Box<Group>, mut pause: Duration) {
         group.awaits_disk = self.core.gate.is_closed(group.token);
         if group.awaits_disk {
             self.core.gate.hold(group.token, Held::Group(id));
@@ -422,12 +422,13 @@ impl<D: Disk> Coordinator<'_, D> {
                 if !goes_on {
                     return self.fail_group(id, group, &reason);
                 }
-                let survey = Survey {
+                group.survey = Survey {
                     began_ms: self.core.now.wall_ms,
                     answered: (0, 1),
                     ..Survey::default()
                 };
-                self.run_group(id, Group { survey, asks_majority: true, ..group });
+                group.asks_majority = true;
+                self.run_group(id, group);
             }
             (Stage::Writing, Response::PutReply(reply)) => {
                 if let Some(job) = group.jobs.front_mut().filter(|job| job.has_begun) {

@@ -52,7 +52,7 @@ impl<D: Disk> Coordinator<'_, D> {
             self.state.groups.restore(id, group);
         }
         let id = self.core.ids.draw();
-        let mut group = Group::new(request.key.clone(), request.terms, request.deadline);
+        let mut group = Group::new((token, request.key.clone()), request.terms, request.deadline);
         group.jobs.push_back(Job::new(request));
         if let Some(open) = open {
             open.next = Some(id);
@@ -60,7 +60,10 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         self.state.groups.begin(id, self.timer_after(&group), bytes);
         match survey {
-            Some(survey) => self.catch_up(id, Group { survey, ..group }),
+            Some(survey) => {
+                group.survey = survey;
+                self.catch_up(id, group);
+            }
             None => self.begin_survey(id, group),
         }
     }
@@ -71,7 +74,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Asks the replicas for their clocks.
-    pub(super) fn begin_survey(&mut self, id: u64, mut group: Group) {
+    pub(super) fn begin_survey(&mut self, id: u64, mut group: Box<Group>) {
         let (token, now) = (group.token, self.core.now.elapsed);
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot())) {
             return self.pass_on_group(id, group);
@@ -132,9 +135,10 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Continues a group whose survey has met its level.
     pub(in crate::shard) fn on_surveyed(&mut self, id: u64, survey: Survey) {
-        let Some(group) = self.state.groups.take(id) else { return };
+        let Some(mut group) = self.state.groups.take(id) else { return };
         self.end_survey(group.token, id);
-        self.catch_up(id, Group { survey, ..group });
+        group.survey = survey;
+        self.catch_up(id, group);
     }
 
     /// Finds out whether all replicas have the local clock of a key's slot on their disks, unless
@@ -148,14 +152,15 @@ impl<D: Disk> Coordinator<'_, D> {
             is_read_and_write: false,
         };
         let is_of_slot = |group: &Group| group.stabilises.is_some() && group.token.slot() == slot;
-        if !self.reaches_all(slot) || self.state.groups.any(is_of_slot) {
+        if !self.reaches_all(slot) || self.state.groups.any(|group| is_of_slot(group)) {
             return;
         }
         let (id, deadline) =
             (self.core.ids.draw(), self.core.now.elapsed + self.core.config.timeout_default);
-        let stabilises = Some(self.core.store.clock(slot).clone());
+        let mut group = Group::new((token, key.clone()), terms, deadline);
+        group.stabilises = Some(self.core.store.clock(slot).clone());
         self.state.groups.begin(id, deadline, 0);
-        self.begin_survey(id, Group { stabilises, ..Group::new(key.clone(), terms, deadline) });
+        self.begin_survey(id, group);
     }
 
     /// Whether all replicas of a slot are up.

@@ -93,8 +93,14 @@ impl<D: Disk> Execution<'_, D> {
 
     /// Whether the key may have something to delete before commands run.
     pub(in crate::shard) fn has_expired(&mut self) -> Result<bool, Stop> {
-        let has_only_ttl_record =
-            self.collection().is_some_and(|it| it.has_ttl_record() && !it.is_live());
+        let collection = self.collection();
+        // Every command asks this, and in most keys nothing has a deadline.
+        if collection.is_none_or(|it| !it.has_ttl_record() && it.earliest_deadline().is_none())
+            && self.entry(self.key).values().is_empty()
+        {
+            return Ok(false);
+        }
+        let has_only_ttl_record = collection.is_some_and(|it| it.has_ttl_record() && !it.is_live());
         Ok(has_only_ttl_record && !self.unused_ttl_records(false)?.is_empty()
             || !self.renewals_of_kept_values()?.is_empty()
             || !self.expired_plain_values().is_empty()

@@ -166,7 +166,7 @@ impl Forwards {
         mut request: Request,
         deadline: Duration,
     ) {
-        let token = Token::of(request.spec().keyed().expect("a request about a key").key);
+        let token = Token::of(request.keyed().expect("a request about a key").key);
         // A member that has forwarded the request tries the next replica by itself.
         if !matches!(reply_to, ReplyTo::Client(_)) {
             return core.refuse(reply_to, token, FailureReason::NotAReplicaAfterRead);
@@ -359,7 +359,7 @@ impl Forwards {
     ) {
         let over = core.now.elapsed >= forward.deadline;
         if forward.options.routed && !over {
-            let key = forward.request.spec().keyed().expect("a request about a key").key;
+            let key = forward.request.keyed().expect("a request about a key").key;
             forward.pending.iter().for_each(|replica| probe(core, *replica, key));
             let is_late = core.now.elapsed >= forward.hedge_at
                 || forward.pending.iter().all(|replica| is_silent(core, *replica));

@@ -79,7 +79,7 @@ impl Router {
         routed: RoutedRequest,
     ) {
         let RoutedRequest { origin, token, scope, arrived, .. } = routed;
-        let keyed = routed.request.spec().keyed().expect("a request about a key");
+        let keyed = routed.request.keyed().expect("a request about a key");
         let now = core.now.elapsed;
         let timeout = core.config.timeout(keyed.timeout_ms);
         if now >= arrived + timeout {

@@ -5,10 +5,15 @@
 //! every process, so an answer to a request of an earlier process matches nothing. Not here: what
 //! the requests wait for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use foldhash::HashMap;
+
 use super::fault::scheduling_fault;
+
+/// The number of requests for which an empty list keeps its memory.
+const IDLE_CAPACITY: usize = 1 << 11;
 
 /// The source of a shard's request IDs. All lists share it, so an ID is in at most one list.
 #[derive(Debug)]
@@ -33,15 +38,16 @@ struct Waiter<T> {
 /// The waiting requests of one part.
 #[derive(Debug)]
 pub(in crate::shard) struct Waiting<T> {
-    /// Boxed, because a request has hundreds of bytes, and the tree shifts its values.
-    waiters: BTreeMap<u64, Box<Waiter<T>>>,
+    /// Boxed, because a request may have hundreds of bytes. Nothing depends on their order here,
+    /// which differs from one process to the next.
+    waiters: HashMap<u64, Box<Waiter<T>>>,
     wakes: BTreeSet<(Duration, u64)>,
     bytes: u64,
 }
 
 impl<T> Default for Waiting<T> {
     fn default() -> Self {
-        Waiting { waiters: BTreeMap::new(), wakes: BTreeSet::new(), bytes: 0 }
+        Waiting { waiters: HashMap::default(), wakes: BTreeSet::new(), bytes: 0 }
     }
 }
 
@@ -126,6 +132,9 @@ impl<T> Waiting<T> {
         if let Some(waiter) = self.waiters.remove(&id) {
             self.wakes.remove(&(waiter.wake, id));
             self.bytes -= waiter.bytes;
+            if self.waiters.is_empty() {
+                self.waiters.shrink_to(IDLE_CAPACITY);
+            }
         }
     }
 
@@ -155,7 +164,10 @@ impl<T> Waiting<T> {
     /// skipped.
     pub(in crate::shard) fn ids(&self, is: impl Fn(&T) -> bool) -> Vec<u64> {
         let meets = |waiter: &Waiter<T>| waiter.request.as_ref().is_some_and(&is);
-        self.waiters.iter().filter(|(_, waiter)| meets(waiter)).map(|(id, _)| *id).collect()
+        let matching = self.waiters.iter().filter(|(_, waiter)| meets(waiter));
+        let mut ids = Vec::from_iter(matching.map(|(id, _)| *id));
+        ids.sort_unstable();
+        ids
     }
 
     /// Whether any request meets a condition. Requests that are taken are skipped.

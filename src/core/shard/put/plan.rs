@@ -62,8 +62,9 @@ pub(super) fn plan_put<D: Disk>(
         Some(delta) => delta.context.clone(),
         None => replaced_dots(core, hints, view, token, put)?,
     };
-    // An earlier attempt has passed this check, and may be on other replicas already.
-    if earlier.is_none() {
+    // An earlier attempt has passed this check, and may be on other replicas already. A delete adds
+    // no sibling.
+    if earlier.is_none() && put.value.is_some() {
         check_siblings(core, hints, view, token, put, &seen)?;
     }
     if !replica {
@@ -138,8 +139,7 @@ fn check_siblings<D: Disk>(
     } else {
         hints.joined(core, &put.key).values.iter().map(|(dot, _)| *dot).collect()
     };
-    let kept = dots.iter().filter(|dot| !seen.contains(**dot)).count();
-    let after = kept + usize::from(put.value.is_some());
+    let after = dots.iter().filter(|dot| !seen.contains(**dot)).count() + 1;
     // Repair ignores the limit, so a key can be above it. A write that adds no sibling must still
     // pass, or the conflict could not be resolved step by step.
     if after <= core.config.siblings_max || after <= dots.len() {

@@ -41,7 +41,7 @@ impl World {
 
     /// Sends a request, without delivering what the node sends.
     fn send(&mut self, node: u16, message: Request) -> u64 {
-        let token = Token::of(message.spec().keyed().expect("a request about a key").key);
+        let token = Token::of(message.keyed().expect("a request about a key").key);
         let (slot, request) = (token.slot(), self.next_id());
         self.cluster.client(node, Frame { slot, epoch: Epoch(1), request, token, message });
         request

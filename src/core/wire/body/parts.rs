@@ -26,6 +26,8 @@ use crate::ring::Slot;
 use crate::types::Subkey;
 use crate::wire::{Level, PREVIEW_BYTES_MAX, ValuePreview};
 
+/// The most values for which memory is taken before they are decoded.
+const VALUES_EXPECTED_MAX: usize = 16;
 /// The size of a dot.
 const DOT_BYTES: usize = 16;
 /// Flags of a delta's optional parts.
@@ -253,7 +255,12 @@ impl BodyReader<'_> {
 
     pub(super) fn values<V: DotPayload>(&mut self) -> Result<Vec<(Dot, V)>, Malformed> {
         let count = self.reader.count(DOT_BYTES + V::MIN_BYTES)?;
-        (0..count).map(|_| Ok((self.dot()?, V::take(self)?))).collect()
+        // Collecting results would allocate room for four large values, and move each several times.
+        let mut values = Vec::with_capacity(count.min(VALUES_EXPECTED_MAX));
+        for _ in 0..count {
+            values.push((self.dot()?, V::take(self)?));
+        }
+        Ok(values)
     }
 
     pub(super) fn delta<V: DotPayload>(&mut self) -> Result<Delta<V>, Malformed> {

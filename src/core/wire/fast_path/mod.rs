@@ -9,7 +9,7 @@
 
 use super::body::{HAS_DEADLINE, HAS_SUBKEYS, HAS_TTL, WriteParts, take_ttl};
 use super::legacy::ttl::split_writer;
-use super::{Kind, Level, NAME_BYTES_MAX, Ttl, write};
+use super::{Basis, Kind, Level, NAME_BYTES_MAX, Read, Request, Ttl, Write, write};
 use crate::causality::{Dot, ValueRef, VersionVectorRef};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::{Key, parts};
@@ -154,6 +154,19 @@ impl<'a> MessageRef<'a> {
         }
     }
 
+    /// What [`MessageRef::read`] would find in the frame of a request.
+    #[inline]
+    pub fn of(request: &'a Request) -> Option<Self> {
+        match request {
+            Request::Put(write) => PutRef::of(write).map(MessageRef::Put),
+            Request::Get(Read { get, .. }) => get.floor.is_empty().then(|| {
+                let key = get.key.as_bytes();
+                MessageRef::Get(GetRef { level: get.level, timeout_ms: get.timeout_ms, key })
+            }),
+            Request::Operation(_) | Request::Question(_) | Request::Cluster(_) => None,
+        }
+    }
+
     /// The token of the message's key, if it names one.
     #[inline]
     pub fn token(&self) -> Option<Token> {
@@ -197,28 +210,59 @@ impl<'a> PutRef<'a> {
         let options = reader.byte().ok()?;
         let timeout_ms = reader.u32_le().ok()?;
         let operation = reader.u128_le().ok()?;
-        let writer = reader.text().ok().filter(|writer| writer.len() <= NAME_BYTES_MAX)?;
+        let writer = reader.text().ok()?;
         let key = key(reader.run().ok()?)?;
         let context = match options & !(STRICT | HAS_VALUE | HAS_TTL | HAS_DEADLINE) {
             OVERWRITE => None,
             WITH_CONTEXT => Some(reader.run().ok()?),
             _ => return None,
         };
-        let (writer, ttl) = match take_ttl(&mut reader, options).ok()? {
-            None => split_writer(writer),
-            ttl => (writer, ttl),
-        };
-        // An invalid TTL is left to the slow path, which refuses it.
-        if ttl.is_some() {
-            write::check(writer, ttl).ok()?;
-        }
+        let ttl = take_ttl(&mut reader, options).ok()?;
         let value = match options & HAS_VALUE {
-            0 if ttl.is_some() || !reader.rest().is_empty() => return None,
+            0 if !reader.rest().is_empty() => return None,
             0 => None,
             _ => Some(reader.rest()),
         };
         let strict = options & STRICT != 0;
-        Some(PutRef { level, strict, timeout_ms, operation, writer, ttl, key, context, value })
+        PutRef { level, strict, timeout_ms, operation, writer, ttl, key, context, value }.checked()
+    }
+
+    #[inline]
+    fn of(Write { put, ttl, .. }: &'a Write) -> Option<Self> {
+        let context = match &put.basis {
+            Basis::Overwrite if !put.again => None,
+            Basis::Context(context) if !put.again => Some(&context[..]),
+            Basis::Blind | Basis::Overwrite | Basis::Context(_) => return None,
+        };
+        let unchecked = PutRef {
+            level: put.level,
+            strict: put.strict,
+            timeout_ms: put.timeout_ms,
+            operation: put.operation,
+            writer: &put.writer,
+            ttl: *ttl,
+            key: put.key.as_bytes(),
+            context,
+            value: put.value.as_deref(),
+        };
+        unchecked.checked()
+    }
+
+    /// Takes an earlier release's TTL out of the writer's name. An invalid name or TTL is left to the
+    /// slow path, which refuses it.
+    #[inline(always)]
+    fn checked(mut self) -> Option<Self> {
+        if self.writer.len() > NAME_BYTES_MAX {
+            return None;
+        }
+        if self.ttl.is_none() {
+            (self.writer, self.ttl) = split_writer(self.writer);
+        }
+        if self.ttl.is_some() {
+            self.value?;
+            write::check(self.writer, self.ttl).ok()?;
+        }
+        Some(self)
     }
 
     /// The bytes of the key and the value.

@@ -131,6 +131,36 @@ fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
 }
 
 #[test]
+fn a_request_takes_the_fast_path_exactly_as_its_frame_would() {
+    let frame = split(&mut frames()[0].as_slice().into()).expect("valid").expect("whole");
+    let Message::Put(put) = frame.message.clone() else { panic!("a put") };
+    let mut puts = vec![
+        Put { again: true, ..put.clone() },
+        Put { writer: "w".repeat(NAME_BYTES_MAX + 1), ..put.clone() },
+        crate::wire::legacy::ttl::with_ttl(put.clone(), 90_000),
+    ];
+    for basis in [Basis::Blind, Basis::Overwrite, Basis::Context("token".into())] {
+        puts.push(Put { basis: basis.clone(), ..put.clone() });
+        puts.push(Put { basis, value: None, ..put.clone() });
+    }
+    let ttls = [None, Some(Ttl::of_ms(0)), Some(Ttl::of_ms(5)), Some(Ttl::until(9, 2))];
+    let writes = puts.iter().flat_map(|put| ttls.map(|ttl| Write::from(put.clone()).with_ttl(ttl)));
+    let reads = ["", "floor"].map(|floor| {
+        let (key, floor) = (put.key.clone(), Bytes::from(floor));
+        Request::Get(Get { key, floor, level: Level::All, timeout_ms: 9, forwarded: false }.into())
+    });
+    let mut taken = 0;
+    for request in writes.map(Request::Put).chain(reads) {
+        let mut bytes = Vec::new();
+        encode(&frame.clone().map(|_| request.clone()), &mut bytes).expect("it fits into a frame");
+        let framed = MessageRef::read(request.kind(), &bytes[crate::wire::HEADER_BYTES..]);
+        assert_eq!(format!("{:?}", MessageRef::of(&request)), format!("{framed:?}"), "{request:?}");
+        taken += usize::from(framed.is_some());
+    }
+    assert!(taken >= 10, "only {taken} requests qualify");
+}
+
+#[test]
 fn an_answer_tells_whether_the_key_has_subkeys() {
     let mut body = frames().pop().expect("a `Fetched`").split_off(crate::wire::HEADER_BYTES);
     let has_subkeys = [0, HAS_SUBKEYS, HAS_SUBKEYS | 1].map(|flags| {

@@ -23,7 +23,8 @@ impl<D: Disk> Coordinator<'_, D> {
             let deadline = job.request.deadline;
             let id = *self.state.lock_waits.entry(group.slot()).or_insert_with(|| {
                 let id = self.core.ids.draw();
-                let mut waiting = Group::new(group.key.clone(), group.terms, deadline);
+                let mut waiting =
+                    Group::new((group.token, group.key.clone()), group.terms, deadline);
                 waiting.stage = Stage::Locked;
                 let wake = deadline.min(self.core.now.elapsed + RETRY_INTERVAL);
                 self.state.groups.insert(id, wake, 0, waiting);
@@ -60,7 +61,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Fails the waiting requests whose time is over, and gets a turn for the others.
-    pub(in crate::shard::commands) fn on_locked_timer(&mut self, id: u64, mut group: Group) {
+    pub(in crate::shard::commands) fn on_locked_timer(&mut self, id: u64, mut group: Box<Group>) {
         let now = self.core.now.elapsed;
         let jobs = std::mem::take(&mut group.jobs).into_iter();
         let (late, left): (VecDeque<Job>, _) = jobs.partition(|job| job.request.deadline <= now);

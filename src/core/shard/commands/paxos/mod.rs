@@ -44,7 +44,7 @@ use std::time::Duration;
 
 use super::group::{Group, Job, Stage};
 use super::survey::GROUP_MAX;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::shard::commands::Coordinator;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::{Terms, TypedRequest};
@@ -81,7 +81,7 @@ impl<D: Disk> Coordinator<'_, D> {
             options: Options::NONE,
             is_read_and_write: false,
         };
-        let mut group = Group::new(request.key.clone(), terms, deadline);
+        let mut group = Group::new((Token::of(&request.key), request.key.clone()), terms, deadline);
         (group.stage, group.turn) = (Stage::Queued, Some(Box::default()));
         group.jobs.push_back(Job::new(request));
         self.state.groups.insert(id, deadline, bytes, group);
@@ -105,7 +105,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Fails the requests of a queued group whose time is over.
-    pub(super) fn on_queued_timer(&mut self, id: u64, mut group: Group) {
+    pub(super) fn on_queued_timer(&mut self, id: u64, mut group: Box<Group>) {
         let now = self.core.now.elapsed;
         for job in std::mem::take(&mut group.jobs) {
             match job.request.deadline > now {
@@ -120,10 +120,11 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Lets a group wait for its timer.
-    fn rest(&mut self, id: u64, group: Group, stage: Stage, until: Duration) {
+    fn rest(&mut self, id: u64, mut group: Box<Group>, stage: Stage, until: Duration) {
         self.update_ownership(id, &group);
         self.state.groups.rearm(id, until);
-        self.state.groups.restore(id, Group { stage, ..group });
+        group.stage = stage;
+        self.state.groups.restore(id, group);
     }
 
     /// Takes a group that has ended out of its slot's queue, if it is in it.

@@ -33,11 +33,11 @@ const LOSSES_MAX: u32 = 6;
 const BLOCKED_PAUSE: Duration = Duration::from_millis(200);
 
 /// The steps below give their group back with the reason for which it must fail.
-type Failed = (Group, FailureReason);
+type Failed = (Box<Group>, FailureReason);
 
 impl<D: Disk> Coordinator<'_, D> {
     /// Begins to get a turn for the requests of a group, or ends the group if it has none left.
-    pub(super) fn begin_turn(&mut self, id: u64, mut group: Group) {
+    pub(super) fn begin_turn(&mut self, id: u64, mut group: Box<Group>) {
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(group.slot())) {
             return self.pass_on_group(id, group);
         }
@@ -77,13 +77,13 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Continues a group whose round or pause has ended. The local copy has all that the replicas
     /// had when they acknowledged that round.
-    pub(in crate::shard::commands) fn continue_turn(&mut self, id: u64, group: Group) {
+    pub(in crate::shard::commands) fn continue_turn(&mut self, id: u64, group: Box<Group>) {
         self.state.behind.remove(&(group.slot(), id));
         self.in_turn(id, group, Self::next_step);
     }
 
     /// Asks a majority again, because the group cannot catch up with the one that has answered.
-    pub(in crate::shard::commands) fn repeat_round(&mut self, id: u64, mut group: Group) {
+    pub(in crate::shard::commands) fn repeat_round(&mut self, id: u64, mut group: Box<Group>) {
         let phase = std::mem::take(&mut group.state().phase);
         if let Err(failed) = self.read(id, group, phase) {
             self.fail_group(id, failed.0, &failed.1);
@@ -94,8 +94,8 @@ impl<D: Disk> Coordinator<'_, D> {
     fn in_turn(
         &mut self,
         id: u64,
-        mut group: Group,
-        step: impl FnOnce(&mut Self, u64, Group, Vec<(Dot, Mark)>) -> Result<(), Box<Failed>>,
+        mut group: Box<Group>,
+        step: impl FnOnce(&mut Self, u64, Box<Group>, Vec<(Dot, Mark)>) -> Result<(), Box<Failed>>,
     ) {
         let slot = group.slot();
         // A decision that another coordinator has committed is no longer in doubt.
@@ -136,7 +136,7 @@ impl<D: Disk> Coordinator<'_, D> {
     fn next_step(
         &mut self,
         id: u64,
-        mut group: Group,
+        mut group: Box<Group>,
         marks: Vec<(Dot, Mark)>,
     ) -> Result<(), Box<Failed>> {
         let (slot, now) = (group.slot(), self.core.now.elapsed);
@@ -214,25 +214,30 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Reads a majority with an empty batch. A plain survey would not do: each replica must be read
     /// after it has got the group's marks, and it acknowledges a batch only when it has.
-    fn read(&mut self, id: u64, group: Group, phase: Phase) -> Result<(), Box<Failed>> {
+    fn read(&mut self, id: u64, group: Box<Group>, phase: Phase) -> Result<(), Box<Failed>> {
         let key = group.key.clone();
         self.write(id, group, phase, |_| (key, Vec::new(), 0))
     }
 
-    fn pause(&mut self, id: u64, mut group: Group, phase: Phase, pause: Duration) {
+    fn pause(&mut self, id: u64, mut group: Box<Group>, phase: Phase, pause: Duration) {
         group.state().phase = phase;
         self.pause_group(id, group, pause);
     }
 
     /// Lets a group wait until a turn is over, or until this time.
-    fn wait(&mut self, id: u64, mut group: Group, turn: u64, until: Duration) {
+    fn wait(&mut self, id: u64, mut group: Box<Group>, turn: u64, until: Duration) {
         group.state().phase = Phase::Waiting(turn, until);
         self.state.behind.insert((group.slot(), id));
         let until = until.min(group.deadline);
         self.rest(id, group, Stage::Paused, until);
     }
 
-    fn claim(&mut self, id: u64, group: Group, marks: Vec<(Dot, Mark)>) -> Result<(), Box<Failed>> {
+    fn claim(
+        &mut self,
+        id: u64,
+        group: Box<Group>,
+        marks: Vec<(Dot, Mark)>,
+    ) -> Result<(), Box<Failed>> {
         self.claim_after(id, group, marks, 0)
     }
 
@@ -241,7 +246,7 @@ impl<D: Disk> Coordinator<'_, D> {
     fn claim_after(
         &mut self,
         id: u64,
-        mut group: Group,
+        mut group: Box<Group>,
         marks: Vec<(Dot, Mark)>,
         waited: u64,
     ) -> Result<(), Box<Failed>> {
@@ -291,7 +296,7 @@ impl<D: Disk> Coordinator<'_, D> {
     fn propose(
         &mut self,
         id: u64,
-        mut group: Group,
+        mut group: Box<Group>,
         claim: Mark,
         marks: Vec<(Dot, Mark)>,
     ) -> Result<(), Box<Failed>> {
@@ -354,7 +359,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Writes the decision of a turn to its key.
-    fn commit(&mut self, id: u64, group: Group, decided: Mark) -> Result<(), Box<Failed>> {
+    fn commit(&mut self, id: u64, group: Box<Group>, decided: Mark) -> Result<(), Box<Failed>> {
         if self.is_fenced(&decided) {
             return Err(Box::new((group, NO_TURN)));
         }
@@ -371,7 +376,7 @@ impl<D: Disk> Coordinator<'_, D> {
     fn write(
         &mut self,
         id: u64,
-        mut group: Group,
+        mut group: Box<Group>,
         phase: Phase,
         apply: impl FnOnce(&mut Self) -> (Key, Vec<(Key, Delta<Value>)>, u64),
     ) -> Result<(), Box<Failed>> {
@@ -416,7 +421,9 @@ impl<D: Disk> Coordinator<'_, D> {
                 let (voters, began_ms) = (clocks.len() as u8 + 1, group.survey.began_ms);
                 let answered = (voters, voters);
                 let survey = Survey { began_ms, ahead: clocks, answered, is_majority: true };
-                self.catch_up(id, Group { survey, stage: Stage::Surveying, ..group });
+                group.survey = survey;
+                group.stage = Stage::Surveying;
+                self.catch_up(id, group);
             }
             Phase::Confirming => {
                 let turn = state.surveyed_turn;
@@ -437,7 +444,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Answers the finished requests of a group. A majority has this turn, and all that they have
     /// read and written.
-    fn finish_turn(&mut self, id: u64, mut group: Group, turn: u64) {
+    fn finish_turn(&mut self, id: u64, mut group: Box<Group>, turn: u64) {
         let (key, slot) = (group.key.clone(), group.slot());
         let state = std::mem::take(group.state());
         if let Some(own) = &state.own {
