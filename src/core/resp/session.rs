@@ -401,10 +401,13 @@ impl Session {
         let reads = if reads { named } else { 0 };
         let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes };
         // Writes of one key run one at a time and each waits for an fsync, so a queued write is
-        // replaced by a later one that supersedes it.
+        // replaced by a later one that supersedes it. In a serial bucket they travel together instead,
+        // and a history must have every write.
         if let Some(last) = self.commands.back_mut()
             && let Stage::Queued(earlier, _) = &mut last.stage
             && supersedes(&arguments, earlier)
+            && !self.settings.is_serial()
+            && self.settings.policy().history_ms.is_none()
         {
             (*earlier, last.replies) = (arguments, last.replies + 1);
             return self.load.change(&mut last.load, load);

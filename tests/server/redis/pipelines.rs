@@ -59,6 +59,20 @@ fn later_commands_wait_for_one_of_many_keys_and_for_a_list() {
 }
 
 #[test]
+fn each_command_has_one_reply_after_a_run_of_writes_in_every_kind_of_bucket() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for database in [0, 256, 512] {
+        assert_eq!(redis.ask(&format!("SELECT {database}")).text(), "OK");
+        let lines = ["SET a 1", "SET a 2", "SET a 3", "SET a 4", "INCR a", "GET a", "ECHO end"];
+        let replies = pipelined(&mut redis, &lines);
+        assert!(replies[..4].iter().all(|it| it.text() == "OK"), "{database}: {replies:?}");
+        let expected = [Reply::Number(5), Reply::bulk("5"), Reply::bulk("end")];
+        assert_eq!(replies[4..], expected, "{database}");
+    }
+}
+
+#[test]
 fn a_command_that_was_done_in_part_does_not_say_that_nothing_was_written() {
     let mut cluster = Cluster::start_unswitched(&[1]);
     restart_with(&mut cluster, |config| config.key_memory = Some(20_000));

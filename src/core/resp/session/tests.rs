@@ -8,7 +8,7 @@ use super::super::parse::{Parsed, Parser};
 use super::*;
 use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 use crate::key::Key;
-use crate::ring::Ring;
+use crate::ring::{BucketPolicy, MemberNumber, Ring};
 use crate::rings::{member, ring_of};
 use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source};
 
@@ -163,6 +163,21 @@ fn a_run_of_writes_of_one_key_takes_two_requests() {
     (0..2).for_each(|_| model.serve(0));
     assert_eq!(model.out.first(), b"+OK\r\n".repeat(16));
     assert_eq!(model.values.into_values().collect::<Vec<_>>(), ["15"]);
+}
+
+#[test]
+fn a_bucket_with_history_gets_each_write_of_a_run() {
+    let mut ring = ring_of((1..=3).map(member)).with_all_features();
+    let policy = BucketPolicy { history_ms: Some(60_000), ..BucketPolicy::default() };
+    ring.policies.set(&"default".parse().expect("a pattern"), Some(policy));
+    let mut model = Model::new();
+    model.session.settings.switched_ring = Some((Arc::new(ring), MemberNumber(1)));
+    (0..16).for_each(|value| model.send(&format!("SET k {value}")));
+    for value in 0..16 {
+        model.serve(0);
+        assert_eq!(Vec::from_iter(model.values.values()), [&value.to_string()]);
+    }
+    assert_eq!(model.out.first(), b"+OK\r\n".repeat(16));
 }
 
 #[test]
