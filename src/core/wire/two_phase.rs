@@ -28,7 +28,12 @@ pub struct Attempt {
 impl Attempt {
     /// Whether the transaction is older than another, and so may make that one begin again.
     pub fn is_older_than(self, other: Attempt) -> bool {
-        (self.began_ms, self.nonce) < (other.began_ms, other.nonce)
+        self.seniority() < other.seniority()
+    }
+
+    /// Sorts transactions from the oldest to the youngest.
+    pub(crate) fn seniority(self) -> (u64, u64) {
+        (self.began_ms, self.nonce)
     }
 }
 

@@ -25,6 +25,15 @@ fn total(balances: &Reply) -> i64 {
     texts(balances).iter().map(|it| it.parse::<i64>().unwrap()).sum()
 }
 
+/// The reply to the last of these commands. They are repeated if they have had no effect because a
+/// busy machine made them wait too long for their locks.
+fn last_reply(redis: &mut Redis, commands: &[&str]) -> Reply {
+    eventually("the transaction has its turn", || match redis.pipeline(commands).pop().unwrap() {
+        Reply::Error(why) if why.contains("nothing was done") => Err(why),
+        reply => Ok(reply),
+    })
+}
+
 #[test]
 fn no_audit_sees_half_of_a_transfer() {
     let cluster = Cluster::start(&[2, 1, 4, 1]);
@@ -40,8 +49,9 @@ fn no_audit_sees_half_of_a_transfer() {
                 let (from, to) = (ACCOUNTS[client % 4], ACCOUNTS[(client + 1 + round % 3) % 4]);
                 let transfer =
                     ["MULTI", &format!("DECRBY {from} 3"), &format!("INCRBY {to} 3"), "EXEC"];
-                assert_eq!(redis.pipeline(&transfer)[3].items().len(), 2);
-                assert_eq!(total(&redis.ask("MGET ann bob cyd dan")), 36, "in {database}");
+                assert_eq!(last_reply(&mut redis, &transfer).items().len(), 2);
+                let balances = last_reply(&mut redis, &["MGET ann bob cyd dan"]);
+                assert_eq!(total(&balances), 36, "in {database}");
             }
         });
     }

@@ -11,6 +11,7 @@
 //!    the slot's tagged keys. That gives the results. One slot is the *primary*, and comes first.
 //! 2. *Wait-die* prevents deadlocks. A transaction that holds a lock waits for a younger one, but
 //!    aborts at an older one. It begins again with its first age, so in the end it is the oldest.
+//!    A lock that ends goes to the oldest transaction that waits for it.
 //! 3. The turn that commits the primary's intent decides the transaction. It leaves a *commit record*.
 //! 4. The other slots commit their intents. When all have, the client is answered, and the record is deleted.
 //!

@@ -3,7 +3,8 @@
 //! They leave the slot's queue, so that the step which ends the lock can get its turn, and they run
 //! again right behind that step. A timer covers a lock that another coordinator ends.
 //!
-//! Invariant: a request that waits has had no effect, and no later request overtakes it.
+//! Invariant: a request that waits has had no effect. Of those that want the lock, the oldest transaction
+//! comes first, and the other requests keep their order.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -39,7 +40,7 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     /// Orders the requests for a turn in a tagged bucket: the steps that end locks, the requests that
-    /// have waited for that, and the others.
+    /// take none, and then those that take one.
     pub(super) fn take_up_locked(&mut self, id: u64, group: &mut Group) {
         if !group.key.is_tagged() || group.jobs.is_empty() {
             return;
@@ -54,10 +55,14 @@ impl<D: Disk> Coordinator<'_, D> {
             waiting.jobs.append(&mut group.jobs);
             group.jobs = waiting.jobs;
         }
-        let ends_lock = |job: &Job| {
-            matches!(job.request.commands.commit_step(), Some(CommitStep::Finish { .. }))
+        // A younger transaction that got the lock first would abort at the older one's other slots,
+        // and all would wait for that.
+        let rank = |job: &Job| match job.request.commands.commit_step() {
+            Some(CommitStep::Finish { .. }) => (0, None),
+            Some(CommitStep::Forget(_)) | None => (1, None),
+            Some(CommitStep::Prepare { attempt, .. }) => (2, Some(attempt.seniority())),
         };
-        group.jobs.make_contiguous().sort_by_key(|job| !ends_lock(job));
+        group.jobs.make_contiguous().sort_by_key(rank);
     }
 
     /// Fails the waiting requests whose time is over, and gets a turn for the others.
