@@ -35,11 +35,11 @@ environment variables take precedence over the file:
   name = \"ann\"
   fronts = [\"native\", \"http\", \"redis\"]
   sync = \"always\"                # or interval (every 100 ms), or os
-  [limits]                       # of each shard; more is refused as overloaded
-  requests = 65_536              # in progress at once
+  [limits]                       # of each shard
+  requests = 65_536              # in progress at once; more are refused
   request-bytes = 268_435_456    # their keys and values
   hint-bytes = 1_073_741_824     # hints for down nodes
-  key-memory = 8_589_934_592     # memory for keys";
+  key-memory = 8_589_934_592     # the cache of keys";
 
 /// The arguments of `start`. For a field that is `None`, the configuration file or the default
 /// applies.

@@ -36,7 +36,7 @@ pub(crate) struct KeyEncoding {
 /// Names one bucket.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BucketArgs {
-    /// The bucket that the key is in: 1 to 64 of a-z A-Z 0-9 . _ -, or serial:NAME [default: default]
+    /// The bucket that the key is in: 1 to 64 of a-z A-Z 0-9 . _ -, or serial:NAME or tagged:NAME [default: default]
     #[arg(short, long, value_name = "NAME", env = "RINGDOVE_BUCKET", hide_env = true)]
     pub bucket: Option<String>,
 }

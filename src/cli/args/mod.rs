@@ -271,7 +271,7 @@ pub(crate) enum Command {
     Inspect(InspectArgs),
     /// Print all keys with their values, a line of JSON each
     Export(ExportArgs),
-    /// Write an export, or a lone node's data or backup, to this cluster
+    /// Load an export, a running Redis, or a lone node's data or backup
     Import(ImportArgs),
 }
 
