@@ -191,12 +191,11 @@ fn a_log_stays_within_twice_its_live_data_and_a_few_segments() {
             // catch up. So let the estimate decay slowly.
             lately = (live + hints.sum::<u64>()).max(lately - lately / 50);
             let most = 2 * lately + 8 * segment;
-            assert!(
-                disk.used() <= most,
-                "seed {seed}: {} of {most} bytes after {round}, log {:?}",
-                disk.used(),
-                store.log_bytes()
-            );
+            let (log, _) = store.log_bytes();
+            assert!(log <= most, "seed {seed}: {log} of {most} bytes after {round}");
+            // The rest are key files, checkpoints and the segment that is made ahead.
+            let rest = disk.used() - log;
+            assert!(rest <= log / 5 + 2 * segment, "seed {seed}: {rest} bytes beside {log}");
         }
         compact(&mut store, &mut writer);
         assert_eq!(state(&mut store), writer.state);

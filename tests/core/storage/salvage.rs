@@ -85,7 +85,9 @@ fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, Sa
     let in_passes = MemoryDisk::new(2);
     let index = IndexOptions { memory: 2_000, ..SMALL.index };
     let told_again = salvage(&mut damaged, in_passes.clone(), Options { index, ..SMALL });
-    assert_eq!(told_again.expect("memory has room"), told);
+    let told_again = told_again.expect("memory has room");
+    assert_eq!(SalvageReport { keys: told.keys, keys_lost: told.keys_lost, ..told_again }, told);
+    assert_eq!(told_again.keys_lost > 0, told.keys_lost > 0);
     let [once, again] =
         [&new, &in_passes].map(|disk| Store::open(disk.copy(0), SMALL).expect("it is sound").0);
     assert!([once, again].map(|mut store| state(&mut store)).windows(2).all(|it| it[0] == it[1]));
@@ -95,8 +97,11 @@ fn salvaged(log: &Log, lost: &BTreeSet<u64>, rng: &mut ChaCha8Rng) -> (State, Sa
     let state = state(&mut store);
     let with_value = state.entries.iter().filter(|(_, (values, _))| !values.is_empty());
     let mut keys = Vec::from_iter(with_value.map(|((_, _, key), _)| key));
-    // Unlike a node, the oracle writes one key to several slots. Neighbours count as one key.
+    // Unlike a node, the oracle writes one key to several slots. Neighbours count as one key, unless
+    // a pass ends between them.
+    let in_all_slots = keys.len() as u64;
     keys.dedup();
+    assert!((told.keys..=in_all_slots).contains(&told_again.keys), "{told_again:?}");
     assert_eq!(told.keys, keys.len() as u64);
     (state, told)
 }
