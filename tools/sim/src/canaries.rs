@@ -372,7 +372,7 @@ const REGISTER_TIMES: u64 = 20;
 /// How many windows of seeds a rule is tried in.
 pub const WINDOWS: u64 = 5;
 /// The distance between the first seeds of two windows.
-const WINDOW_SEEDS: u64 = 100_000;
+pub(crate) const WINDOW_SEEDS: u64 = 100_000;
 /// The markers around the table in a Markdown file.
 const BEGINS: &str = "<!-- canaries: made by the command, not by hand -->\n";
 const ENDS: &str = "<!-- /canaries -->";

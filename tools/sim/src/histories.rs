@@ -281,11 +281,15 @@ fn regression_seeds_pass() {
 #[cfg(feature = "canaries")]
 #[test]
 fn broken_rules_are_noticed() {
-    use crate::canaries::{SCRIPTED, TYPES, catch, limit_of};
+    use crate::canaries::{SCRIPTED, TYPES, WINDOW_SEEDS, WINDOWS, catch, limit_of};
     use ringdove::rules::Rule;
     let scripted = |rule: &Rule| SCRIPTED.iter().any(|(other, _)| other == rule);
     let others = Rule::ALL.into_iter().filter(|rule| !scripted(rule) || TYPES.contains(rule));
-    let seeds = |rule| 0..limit_of(rule, 400).max(400);
-    let unnoticed: Vec<Rule> = others.filter(|rule| catch(*rule, seeds(*rule)).is_none()).collect();
+    // Any change of the code gives a seed another history, so a rare case may miss one window.
+    let is_noticed = |rule: Rule| {
+        let mut firsts = (0..WINDOWS).map(|window| window * WINDOW_SEEDS);
+        firsts.any(|first| catch(rule, first..first + limit_of(rule, 400).max(400)).is_some())
+    };
+    let unnoticed: Vec<Rule> = others.filter(|rule| !is_noticed(*rule)).collect();
     assert!(unnoticed.is_empty(), "broken and not noticed: {unnoticed:?}");
 }
