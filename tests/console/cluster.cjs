@@ -112,11 +112,18 @@ test('keys are paged and searched, and a delete spares a value that it has not s
 test('a hot key is listed as text, and leads to its page', async (t) => {
   const { page, run, visit } = await open(t);
   await visit();
-  for (let times = 0; times < 3; times++) run(['put', '<b>hot</b>', 'tea']);
-  await follow(page, 'Top');
-  await page.getByRole('heading', { name: 'Slowest requests' }).waitFor();
-  await checkUsable(page);
-  assert.equal(await page.locator('main b').count(), 0);
-  await page.getByRole('link', { name: '<b>hot</b>' }).first().click();
+  // A key stays hot for only 10 to 20 seconds, and a busy machine takes longer for the checks below.
+  const load = setInterval(() => run(['put', '<b>hot</b>', 'tea']), 1000);
+  const link = page.getByRole('link', { name: '<b>hot</b>' }).first();
+  try {
+    await follow(page, 'Top');
+    await page.getByRole('heading', { name: 'Slowest requests' }).waitFor();
+    await link.waitFor();
+    await checkUsable(page);
+    assert.equal(await page.locator('main b').count(), 0);
+    await link.click();
+  } finally {
+    clearInterval(load);
+  }
   await page.getByRole('heading', { name: '<b>hot</b>' }).waitFor();
 });
