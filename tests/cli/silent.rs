@@ -66,12 +66,17 @@ fn no_write_is_unknown_after_a_node_has_stopped_while_the_client_was_idle() {
     });
 }
 
-/// The first line of a node's reply to each of these Redis commands.
-fn redis_replies(peer: &Peer, commands: impl Iterator<Item = String>) -> Vec<String> {
+/// Sends these Redis commands on a new connection, without waiting for their replies.
+fn send_commands(peer: &Peer, commands: impl Iterator<Item = String>) -> TcpStream {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
     let commands = String::from_iter(commands.map(|command| command + "\r\n"));
     stream.write_all(format!("{commands}QUIT\r\n").as_bytes()).expect("sent");
-    let replies = std::io::read_to_string(stream).expect("text");
+    stream
+}
+
+/// The lines of a node's replies to these Redis commands, except `+OK`.
+fn redis_replies(peer: &Peer, commands: impl Iterator<Item = String>) -> Vec<String> {
+    let replies = std::io::read_to_string(send_commands(peer, commands)).expect("text");
     replies.lines().filter(|line| *line != "+OK").map(str::to_owned).collect()
 }
 
@@ -95,6 +100,29 @@ fn a_frozen_coordinator_is_replaced_and_drops_its_requests_when_it_thaws() {
     three.at(0).thaw();
     three.at(0).run(&["status", "--wait", "60s"]).with(0);
     assert_eq!(redis_replies(three.at(0), increments()), counted(3));
+}
+
+#[test]
+fn a_thawed_coordinator_drops_requests_that_did_not_fit_into_its_socket() {
+    let three = Three::start();
+    let keys = Vec::from_iter((0..120).map(|key| format!("k{key}")));
+    let set_all = |value: &str| {
+        redis_replies(three.at(1), keys.iter().map(|key| format!("SET {key} {value}")))
+    };
+    assert_eq!(set_all("first"), [""; 0]);
+    three.at(0).freeze();
+    // With many connections, more is forwarded before the coordinator counts as silent.
+    let large = "x".repeat(60_000);
+    let set_large = |key| send_commands(three.at(1), [format!("SET {key} {large}")].into_iter());
+    for stream in Vec::from_iter(keys.iter().map(set_large)) {
+        std::io::read_to_string(stream).expect("a reply");
+    }
+    assert_eq!(set_all("last"), [""; 0]);
+
+    three.at(0).thaw();
+    three.at(0).run(&["status", "--wait", "60s"]).with(0);
+    let lengths = redis_replies(three.at(0), keys.iter().map(|key| format!("STRLEN {key}")));
+    assert_eq!(lengths, [":4"; 120]);
 }
 
 #[test]

@@ -5,8 +5,10 @@
 //! Not here: the meaning of frames, and which side may send which.
 
 use std::io::{self, ErrorKind};
+use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
+use rustix::net::sockopt;
 
 use super::in_flight::{InFlightRequests, Pressure};
 use super::redis_client::RedisClient;
@@ -38,6 +40,9 @@ const CLIENT_KEEP_BYTES: usize = 8 << 10;
 /// The most buffers of a long reply that are written in one round. A client that reads fast never
 /// fills its socket, and would otherwise hold up the others until it has the whole reply.
 const BUFFERS_PER_WRITE: usize = 4;
+/// How often a lane that is being read is checked for a reset. It is shorter than any pause after
+/// which a member gives up on this node.
+const RESET_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The other end of a connection.
 #[derive(Debug)]
@@ -73,6 +78,8 @@ pub(in crate::server) struct Lane {
     /// Whether the member has closed its end. It has then told its clients that the outcome of their
     /// forwarded requests is unknown, and they may have written the keys again.
     pub(in crate::server) is_abandoned: bool,
+    /// When the socket was last checked for a reset.
+    checked_at: Instant,
     /// Dropped with the connection, which tells the dialling task to dial again.
     _guard: Option<LaneGuard>,
 }
@@ -167,6 +174,7 @@ impl Connection {
             number,
             state: LaneState::Intact,
             is_abandoned: false,
+            checked_at: Instant::now(),
             _guard: lane_guard,
         };
         Connection::new(lane.link, Role::Lane(role), Access::Unrestricted, protocol)
@@ -312,6 +320,32 @@ impl Connection {
         buffer: &mut [u8],
         counters: &Counters,
     ) -> io::Result<Filled> {
+        let filled = self.read_once(buffer, counters);
+        self.check_for_reset();
+        filled
+    }
+
+    /// Marks a lane as abandoned if the member has reset it. The poll reports that too, but this
+    /// node may have been paused between the poll and the read.
+    fn check_for_reset(&mut self) {
+        if let Role::Lane(lane) = &mut self.role
+            && lane.checked_at.elapsed() >= RESET_CHECK_INTERVAL
+        {
+            lane.checked_at = Instant::now();
+            // A socket that was reset has no peer, although its received bytes can still be read.
+            lane.is_abandoned |= self.socket.peer_addr().is_err();
+        }
+    }
+
+    /// Closes the connection with a reset, and discards what has not been sent. An orderly close
+    /// would reach the other end only after all of that.
+    pub(in crate::server) fn reset(self) {
+        if let Err(error) = sockopt::set_socket_linger(&self.socket, Some(Duration::ZERO)) {
+            log::debug!("a connection is closed without a reset: {error}");
+        }
+    }
+
+    fn read_once(&mut self, buffer: &mut [u8], counters: &Counters) -> io::Result<Filled> {
         assert_eq!(buffer.len(), BUFFER_BYTES);
         if let Some(whole) = self.large_frame() {
             return self.fill_large(whole, counters);

@@ -147,6 +147,9 @@ impl<D: Disk> Driver<D> {
             }
             Role::Lane(lane) => {
                 let (member, number) = (lane.member, lane.number);
+                // The forwarded writes in this lane now end as unknown. If the member is only paused,
+                // it must learn that before it reads them.
+                connection.reset();
                 self.on_lane_closed(at, member, number, why);
             }
         }
