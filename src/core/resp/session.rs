@@ -72,6 +72,8 @@ pub struct Session {
     alone: bool,
     /// Whether a command asked to close the connection.
     closing: bool,
+    /// The number of the first command that has closed the connection. Later ones do not begin.
+    last: Option<u64>,
     /// `None` if the session belongs to no node.
     observer: Option<Observer>,
     /// The node's monotonic clock, in microseconds.
@@ -146,6 +148,7 @@ impl Session {
             likely_bytes: ANSWER_BYTES_MIN,
             alone: false,
             closing: false,
+            last: None,
             observer: None,
             now_micros: 0,
         }
@@ -325,6 +328,12 @@ impl Session {
     /// Records that the client sends no more commands. The connection closes after the last reply.
     pub fn finish(&mut self) {
         self.closing = true;
+        self.note_hangup();
+    }
+
+    /// Records that the client has closed its side, although some of its commands may be unread.
+    /// They are still accepted, but none of them blocks.
+    pub fn note_hangup(&mut self) {
         self.settings.is_closing = true;
     }
 
@@ -547,7 +556,16 @@ impl Session {
             observer.on_begin(index);
             command.began_micros = self.now_micros;
         }
+        let is_too_late = self.last.is_some_and(|last| last < number);
+        let not_run = || Reply::error("not run, because the connection is closing");
         let finished = match (&mut command.stage, answer) {
+            (Stage::Queued(..), None) if is_too_late => {
+                Some(Finished { reply: not_run(), closes: true })
+            }
+            (Stage::QueuedTogether(all, _), None) if is_too_late => {
+                let replies = all.iter().map(|_| not_run()).collect();
+                Some(Finished { reply: Reply::Several(replies), closes: true })
+            }
             (Stage::Queued(arguments, _), None) => {
                 let mut running = Running::default();
                 let finished = running.step(begin(settings, arguments), settings, sender);
@@ -583,7 +601,11 @@ impl Session {
     /// Releases the locks of a finished command, and sends all replies that no longer wait for an
     /// earlier one.
     fn complete(&mut self, at: usize, finished: Finished, out: &mut Chunks) {
-        self.closing |= finished.closes;
+        if finished.closes {
+            let number = self.first + at as u64;
+            self.closing = true;
+            self.last = Some(self.last.map_or(number, |last| last.min(number)));
+        }
         self.alone = false;
         self.settings.channels.end_command(&finished.reply);
         let keys = std::mem::take(&mut self.commands[at].keys);

@@ -277,6 +277,7 @@ impl<D: Disk> Driver<D> {
             }
             if event.is_read_closed() {
                 self.abandon_lane(at);
+                self.on_redis_hangup(at);
             }
             if event.is_readable() || event.is_read_closed() || event.is_error() {
                 self.on_readable(at, event.is_read_closed() || event.is_error());

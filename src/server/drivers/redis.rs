@@ -141,6 +141,15 @@ impl<D: Disk> Driver<D> {
         self.sockets.account_memory(at);
     }
 
+    /// Ends the waits of a Redis client that has closed its side. Reading would not show that while
+    /// its next command waits for a blocked one, because the socket is not read then.
+    pub(in crate::server) fn on_redis_hangup(&mut self, at: usize) {
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+        let Some((redis, _)) = connection.as_redis() else { return };
+        redis.session.note_hangup();
+        self.end_waits_of(at);
+    }
+
     /// Whether to read from the socket, now that all commands that can run have begun. Also closes
     /// the connection if its session has ended.
     fn wants_input(&mut self, at: usize) -> bool {

@@ -65,6 +65,31 @@ fn a_client_that_has_gone_takes_no_element_and_the_next_in_line_gets_it() {
 }
 
 #[test]
+fn the_commands_behind_a_blocked_pop_do_not_run_once_their_client_has_gone() {
+    let cluster = Cluster::start(&[1]);
+    let mut other = in_database(cluster.addrs[0], 256);
+    other.ask("RPUSH ready a b");
+    let pipelines: [&[&str]; 4] = [
+        &["BLPOP ready 0"],
+        &["LPOP ready"],
+        &["LPOP ready", "LPOP ready"],
+        &["MULTI", "LPOP ready", "EXEC"],
+    ];
+    for behind in pipelines {
+        let mut gone = in_database(cluster.addrs[0], 256);
+        block(&mut gone, "BLPOP empty 0");
+        behind.iter().for_each(|command| block(&mut gone, command));
+        wait_for_blocked(&cluster, 1);
+        drop(gone);
+        eventually("the node has closed the connection", || {
+            let clients = other.ask("INFO clients").text();
+            if clients.contains("connected_clients:1\r") { Ok(()) } else { Err(clients) }
+        });
+        assert_eq!(texts(&other.ask("LRANGE ready 0 -1")), ["a", "b"], "{behind:?}");
+    }
+}
+
+#[test]
 fn a_list_that_is_too_large_for_one_turn_is_read_and_deleted_whole() {
     let cluster = Cluster::start(&[1]);
     let mut redis = in_database(cluster.addrs[0], 256);

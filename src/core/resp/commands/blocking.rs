@@ -3,7 +3,8 @@
 //! A blocking command alternates between a pop that does not wait and a wait that takes nothing
 //! (`shard::blocked`).
 //!
-//! Invariant: once its client has gone, a command sends no further pop.
+//! Invariant: once its client has gone, a command sends no further pop, and the commands that wait
+//! behind it do not run.
 
 use bytes::Bytes;
 
@@ -137,7 +138,7 @@ impl Pop {
 
     fn wait(self, since_ms: u64, settings: &mut Settings) -> StepResult {
         let Some(left_ms) = self.time_left(since_ms, settings) else {
-            return Ok(Step::Done(Reply::NullArray));
+            return Ok(give_up(settings));
         };
         let blocked = Some(Box::new(Blocked { sources: self.sources.clone(), since_ms }));
         let watch = Watch { blocked, ..Watch::new(None, left_ms.min(WAIT_MS_MAX.into()) as u32) };
@@ -146,13 +147,18 @@ impl Pop {
             Request::Operation(settings.operation(self.key.clone(), Action::Watch(watch))),
             Box::new(move |answer, settings| match answer {
                 Response::Watched(_) if self.time_left(since_ms, settings).is_none() => {
-                    Ok(Step::Done(Reply::NullArray))
+                    Ok(give_up(settings))
                 }
                 Response::Watched(_) => self.attempt(since_ms, settings),
                 other => Err(refusal(other)),
             }),
         ))
     }
+}
+
+/// Ends a pop that has found no element.
+fn give_up(settings: &Settings) -> Step {
+    if settings.is_closing { Step::Close(Reply::NullArray) } else { Step::Done(Reply::NullArray) }
 }
 
 /// `BLPOP key [key ...] timeout`, `BRPOP`, `BZPOPMIN`, `BZPOPMAX`, `BLMOVE`, `BRPOPLPUSH`, `BLMPOP` and
