@@ -45,7 +45,9 @@ pub fn typed_operation(target: &str, body: Option<&[u8]>) -> Option<Operation> {
     let query = Query::of(Some(query)).ok()?;
     let json = HeaderValue::from_static("application/json");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
-    let request = match (Route::of(path).ok()?, body) {
+    let method = if body.is_some() { Method::POST } else { Method::GET };
+    let route = Route::of(path).ok().filter(|route| route.allows_method(&method))?;
+    let request = match (route, body) {
         (Route::Typed(shape, key), Some(body)) => {
             writes::head(shape, key, query, &headers).and_then(|head| head.with_body(body))
         }

@@ -32,6 +32,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         "counter/b/k?explain&r=all",
         "map/b/k?name_base64=%2FwA%3D&explain",
         "set/b/k?after=77&limit=5",
+        "list/serial:b/k?limit=5",
         "sorted/b/k?min=(1.5&max=inf&reverse&after=QCIAAAAAAABhbm4",
         "sorted/b/k?range=name&min=%5Bann&max_base64=KP8%3D",
     ];
