@@ -65,6 +65,16 @@ impl World {
         self.cluster.excuse();
     }
 
+    /// Gives up all data of a node, as a restore that the operator declares.
+    pub(crate) fn restart_with_empty_disks(&mut self, node: usize) {
+        self.kill(node);
+        self.cluster.restore_backup(node, None);
+        self.cluster.nodes[node].restored = true;
+        self.actor_gc.note_rollback(node);
+        self.cluster.excuse();
+        self.start(node);
+    }
+
     /// Handles a rollback of a node's disks. If it is not `noticed`, most operators declare it.
     fn note_rollback(&mut self, node: usize, noticed: bool) {
         let told = !noticed && self.faults.rng.chance(TOLD);

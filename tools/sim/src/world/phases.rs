@@ -175,6 +175,11 @@ impl World {
             if self.cluster.nodes[node].process.is_none() {
                 self.start(node);
             }
+            // Compaction may have moved the damage to where no start finds it, and a backup may have
+            // brought some back. Without another copy of the value, only an operator can give it up.
+            if self.cluster.has_corrupt_value(node) {
+                self.restart_with_empty_disks(node);
+            }
         }
     }
 
