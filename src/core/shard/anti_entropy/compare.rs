@@ -298,11 +298,7 @@ impl AntiEntropy {
         let Some(view) = &core.view else { return };
         let first = view.ring.partition(slot).first;
         let recovers = self.is_peer_recovering(with, slot.shard(core.classes_with(with)), first);
-        // A source that lost data may lack acknowledged writes, so it does not count for a replica
-        // set change. Recovery notes it, but as a weaker source.
-        if !recovers {
-            core.on_transition_pulled(slot, with, epoch);
-        }
+        core.on_transition_pulled(slot, with, epoch, recovers);
         core.on_recovery_pulled(slot, (with, epoch), recovers);
     }
 

@@ -26,13 +26,33 @@ pub(in crate::shard) struct IncomingSlot {
     pub(in crate::shard) duty: Arc<Duty>,
     /// The members from which the slot was copied completely, after they had learned of the step.
     pub(in crate::shard) copied_from: BTreeSet<MemberNumber>,
+    /// The same for former replicas that have lost data. They copy nothing, so they never catch up.
+    pub(in crate::shard) copied_from_incomplete: BTreeSet<MemberNumber>,
     pub(in crate::shard) done: bool,
 }
 
 impl IncomingSlot {
-    /// Whether this node has copied from enough members to complete the step.
-    pub(in crate::shard) fn suffices(&self) -> bool {
-        self.duty.is_done(|source| self.copied_from.contains(&source))
+    /// A slot of which nothing has been copied in this step.
+    pub(in crate::shard) fn new(since: Epoch, duty: Arc<Duty>) -> Self {
+        IncomingSlot {
+            since,
+            duty,
+            copied_from: BTreeSet::new(),
+            copied_from_incomplete: BTreeSet::new(),
+            done: false,
+        }
+    }
+
+    /// Whether this node has copied from enough members to complete the step, or from all that are
+    /// left.
+    pub(in crate::shard) fn suffices(&self, ring: &Ring) -> bool {
+        let has_pulled = |source| self.copied_from.contains(&source);
+        let has_no_more = |source: &MemberNumber| {
+            self.copied_from_incomplete.contains(source) || ring.lost.contains(source)
+        };
+        self.duty.is_done(has_pulled)
+            || !self.copied_from_incomplete.is_empty()
+                && self.duty.awaited(has_pulled).iter().all(has_no_more)
     }
 
     /// Whether this node, as a new replica, has copied enough to count for quorums of this scope.

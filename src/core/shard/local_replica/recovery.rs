@@ -13,7 +13,7 @@
 //! - All other replicas, whatever their state, because there is no more to be had.
 //!
 //! While a replica set changes, this applies to each set since the last settled one. A former
-//! replica that lost data copies nothing, and counts for nothing until its copy is no longer
+//! replica that lost data copies nothing, and stays an incomplete source until its copy is no longer
 //! needed. If copies are counted by zone, the same applies to local quorums within the zone.
 //!
 //! In the second case a majority may have lost data, and the shard needs a new epoch before it

@@ -15,6 +15,9 @@
 //! after it had fenced. Then every write that an old quorum acknowledged is in the new replica, and
 //! no old quorum can form any more. Each of these rules has a name in `rules`.
 //!
+//! An old replica that has lost data is not among the `enough`. If too few others are left, the new
+//! replica copies from all that the ring has not given up, because there is no more to be had.
+//!
 //! Invariants:
 //!
 //! - The record of the members that were copied from is kept in memory, and belongs to one step of
@@ -104,11 +107,12 @@ impl<D: Disk> Core<D> {
                 // Progress carries over only within the same step. Data copied for an earlier one
                 // was read before this step's fence.
                 let known = before.remove(&slot).filter(|incoming| incoming.since == since);
-                let (copied_from, done) =
-                    known.map(|it| (it.copied_from, it.done)).unwrap_or_default();
-                let mut incoming = IncomingSlot { since, duty: duty.clone(), copied_from, done };
+                let mut incoming = match known {
+                    Some(known) => IncomingSlot { duty: duty.clone(), ..known },
+                    None => IncomingSlot::new(since, duty.clone()),
+                };
                 // The new ring may have declared a member lost, so that fewer sources suffice.
-                incoming.done |= incoming.suffices();
+                incoming.done |= incoming.suffices(&view.ring);
                 self.transitions.incoming.insert(slot, incoming);
             }
         }
@@ -124,11 +128,13 @@ impl<D: Disk> Core<D> {
     }
 
     /// Records that a slot was copied completely from a peer whose ring had this epoch.
+    /// `recovers` says whether that peer has lost data, and has not caught up.
     pub(in crate::shard) fn on_transition_pulled(
         &mut self,
         slot: Slot,
         from: MemberNumber,
         epoch: Epoch,
+        recovers: bool,
     ) {
         let Some(incoming) = self.transitions.incoming.get_mut(&slot) else { return };
         // A peer that did not know of the step could still accept writes under the old set after it
@@ -138,8 +144,14 @@ impl<D: Disk> Core<D> {
             return;
         }
         let Some(view) = &self.view else { return };
-        incoming.copied_from.insert(from);
-        if incoming.suffices() {
+        // A source that lost data may lack acknowledged writes. A current replica is copied from
+        // again when it has caught up, but waiting for a former one would stall the step for ever.
+        if !recovers {
+            incoming.copied_from.insert(from);
+        } else if !view.ring.partition(slot).is_sent(from) {
+            incoming.copied_from_incomplete.insert(from);
+        }
+        if incoming.suffices(&view.ring) {
             incoming.done = true;
             // Slots are copied in order, so an unfinished one is normally the very next. That saves
             // a scan of the partition for each slot.
