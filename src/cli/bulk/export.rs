@@ -20,13 +20,13 @@ use crate::cli::render;
 use crate::cli::typed::lines::key_lines;
 use crate::cli::typed::{read_collections, reading};
 use crate::cli::words::count;
-use crate::client::Snapshot;
+use crate::client::{GetResponse, Snapshot};
 use crate::key::Key;
 use crate::storage::TypedValue;
 use crate::types::{Content, DataType};
 use crate::wire::{Consistency, HistoryError, Level, Source};
 
-/// How often a key is read whose collection keeps vanishing.
+/// How often a key is read that keeps changing its type.
 const ATTEMPTS_MAX: u32 = 20;
 
 impl Worker {
@@ -78,8 +78,8 @@ impl Worker {
         }
     }
 
-    /// Returns `None` if the key's collection has vanished between two reads. A string may have
-    /// replaced it.
+    /// Returns `None` if the key may have changed its type between the read of its plain values and
+    /// that of its collections.
     async fn try_export(
         &self,
         key: &Key,
@@ -96,6 +96,9 @@ impl Worker {
         // Without a replica there is no node that could run a command.
         let has_replica = plain.as_ref().is_none_or(|got| got.source == Source::Owners);
         let has_collection = is_collection || listed.types.has_collection();
+        // The version of a counter changes with each increment, which replaces nothing.
+        let identity = |got: &GetResponse| got.version().filter(|_| !is_counter(got));
+        let first_read = plain.as_ref().filter(|got| !got.is_missing()).map(identity);
         let mut typed = Vec::from_iter(plain.take_if(|got| is_counter(got)).map(|mut got| {
             let (_, sum) = got.values.remove(0);
             let members = vec![(Default::default(), Content::Bytes(sum.bytes))];
@@ -106,6 +109,15 @@ impl Worker {
             match self.retried(key, done, read).await {
                 Ok((collections, _)) if is_collection && collections.is_empty() => return None,
                 Ok((collections, is_short)) => {
+                    // The key has had both at once only if its plain values are still the same.
+                    if let Some(first_read) = first_read.filter(|_| !collections.is_empty()) {
+                        match self.read_listed(key, chosen, listed.siblings, done).await {
+                            LineOutcome::Read(read)
+                                if !read.1.is_missing() && identity(&read.1) == first_read => {}
+                            LineOutcome::Read(_) | LineOutcome::Collection(_) => return None,
+                            failed => return Some(failed),
+                        }
+                    }
                     // A short plain read has been counted already.
                     self.shortfalls.add(is_short && !collections.is_empty());
                     typed.extend(collections);
