@@ -137,8 +137,12 @@ impl<D: Disk> Shard<D> {
         match (reply_to, request.options()) {
             (ReplyTo::Client(origin), options) if options.routed => {
                 let arrived = self.core.now.elapsed;
+                let forwards = match request.wait_ms() {
+                    Some(_) => &mut self.forwarded_watches,
+                    None => &mut self.forwards,
+                };
                 let routed = RoutedRequest { origin, token, scope, request, arrived };
-                return self.router.route(&mut self.core, &mut self.forwards, routed);
+                return self.router.route(&mut self.core, forwards, routed);
             }
             (ReplyTo::Member(member, _), options)
                 if options.routed

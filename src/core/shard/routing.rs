@@ -363,6 +363,8 @@ impl<D: Disk> Shard<D> {
             self.puts.on_unsettled(&mut self.core, id, put, from);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_declined(&mut self.core, id, forward, from);
+        } else if let Some(forward) = self.forwarded_watches.waiting.take(id) {
+            self.forwarded_watches.on_declined(&mut self.core, id, forward, from);
         } else {
             self.on_peer_lost(from, id);
         }

@@ -101,7 +101,9 @@ impl Router {
         let awaits_probe = first.is_some_and(|it| is_probed(it) && !is_skipped(it));
         let would_overtake = self.held_keys.contains(&client_key)
             || core.client_routes.replica_of(client_key).is_some_and(|it| Some(it) != first);
-        if awaits_probe || would_overtake && holds(Rule::RouteInOrder) {
+        // The wait of a blocked pop has no effect, so it has no outcome or order to protect.
+        let is_wait = routed.request.wait_ms().is_some();
+        if !is_wait && (awaits_probe || would_overtake && holds(Rule::RouteInOrder)) {
             return self.hold_back(routed, now);
         }
         // The earlier probe may have been lost, and then nothing might end the silence.
@@ -110,7 +112,7 @@ impl Router {
         }
         // A plain write is routed only for a Redis client, which sends one request for a key at a
         // time.
-        if let Some(first) = first.filter(|_| routed.request.kind() != Kind::Put) {
+        if let Some(first) = first.filter(|_| !is_wait && routed.request.kind() != Kind::Put) {
             core.client_routes.begin(origin, token, first);
         }
         let is_own = first.is_some_and(|it| core.is_me(it))
