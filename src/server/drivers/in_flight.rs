@@ -121,6 +121,11 @@ impl InFlightRequests {
         self.waits > MAX_CLIENT_WAITS || self.wait_bytes > MAX_CLIENT_BYTES
     }
 
+    /// Whether any request waits for a change.
+    pub(in crate::server) fn has_waits(&self) -> bool {
+        self.waits > 0
+    }
+
     /// The IDs of the requests that wait for a change.
     pub(in crate::server) fn waits(&self) -> impl Iterator<Item = u64> {
         self.requests.iter().filter(|(_, entry)| entry.is_wait()).map(|(request, _)| *request)

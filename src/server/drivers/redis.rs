@@ -141,8 +141,8 @@ impl<D: Disk> Driver<D> {
         self.sockets.account_memory(at);
     }
 
-    /// Ends the waits of a Redis client that has closed its side. Reading would not show that while
-    /// its next command waits for a blocked one, because the socket is not read then.
+    /// Ends the waits of a Redis client that has closed its side, even if some of its commands
+    /// are still unread.
     pub(in crate::server) fn on_redis_hangup(&mut self, at: usize) {
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, _)) = connection.as_redis() else { return };
@@ -179,6 +179,9 @@ impl<D: Disk> Driver<D> {
                 self.close(at, "the other end closed it");
             }
             return !ended;
+        }
+        if !ended && redis.in_flight.has_waits() {
+            return true;
         }
         if ended || !is_backed_up {
             redis.reset_read_ahead();
@@ -344,6 +347,10 @@ impl<D: Disk> Driver<D> {
         assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
         if redis.input.ended {
             message.limit_wait(0);
+        }
+        if message.wait_ms().is_some() {
+            // The node reads ahead from now on.
+            self.sockets.resume(at);
         }
         let origin = Origin { driver: self.context.number, connection, request };
         if self.stopping {

@@ -4,6 +4,9 @@
 //! up, its commands wait. If the node also stopped reading, the two would deadlock. So the node
 //! *reads ahead*: it buffers the rest of the pipeline, within the memory limit of `sockets.rs`.
 //!
+//! It also reads ahead while a command waits for a change. A client's close arrives only after all
+//! its bytes, so the node would otherwise pop an element for a client that has gone.
+//!
 //! Invariant: commands are parsed in the order of their bytes, and only bytes that have arrived
 //! take memory. Not here: the socket (`connection.rs`), and the requests of commands (`redis.rs`).
 

@@ -1,11 +1,12 @@
 //! What the differential test cannot show of lists: blocked clients, large lists, and expiry.
 
 use std::collections::BTreeSet;
+use std::net::Shutdown;
 
 use super::serial::{ok, race};
 use super::transactions::{in_database, texts};
 use super::{Redis, Reply};
-use crate::{Cluster, eventually};
+use crate::{Cluster, TIMEOUT, eventually};
 
 /// Waits until the node with the most requests that wait for a change has that many.
 fn wait_for_blocked(cluster: &Cluster, count: u64) {
@@ -62,6 +63,48 @@ fn a_client_that_has_gone_takes_no_element_and_the_next_in_line_gets_it() {
     wait_for_blocked(&cluster, 1);
     pusher.ask("ZADD due 1 early 2 late");
     assert_eq!(texts(&first.reply()), ["due", "late", "2"]);
+}
+
+#[test]
+fn the_wait_of_a_client_that_has_gone_ends_at_every_node() {
+    // One node is the bucket's preferred replica, two are other replicas, and one is none.
+    let cluster = Cluster::start(&[1, 2, 1, 1]);
+    for addr in &cluster.addrs {
+        let mut gone = in_database(*addr, 256);
+        block(&mut gone, "BLPOP jobs 0");
+        wait_for_blocked(&cluster, 1);
+        // A wait that nothing ends is answered after a minute, so the client must give up earlier.
+        gone.0.get_ref().set_read_timeout(Some(TIMEOUT / 2)).unwrap();
+        gone.0.get_ref().shutdown(Shutdown::Write).unwrap();
+        assert_eq!(gone.reply(), Reply::Null);
+        wait_for_blocked(&cluster, 0);
+    }
+}
+
+#[test]
+fn a_long_pipeline_behind_a_blocked_pop_runs_only_if_its_client_stays() {
+    let cluster = Cluster::start(&[1]);
+    let mut other = in_database(cluster.addrs[0], 256);
+    // Far more than the buffers of both sockets hold.
+    let writes = 4_000;
+    let value = vec![b'x'; 8_000];
+    let blocked = || {
+        let mut redis = in_database(cluster.addrs[0], 256);
+        block(&mut redis, "BLPOP jobs 0");
+        (0..writes).for_each(|_| redis.send(&[b"SET", b"behind", &value]));
+        wait_for_blocked(&cluster, 1);
+        redis
+    };
+    drop(blocked());
+    wait_for_blocked(&cluster, 0);
+    other.ask("RPUSH jobs a");
+    assert_eq!(other.ask("EXISTS behind"), Reply::Number(0));
+    assert_eq!(other.ask("LPOP jobs"), Reply::bulk("a"));
+
+    let mut stays = blocked();
+    other.ask("RPUSH jobs b");
+    assert_eq!(texts(&stays.reply()), ["jobs", "b"]);
+    (0..writes).for_each(|_| assert_eq!(stays.reply(), ok()));
 }
 
 #[test]
