@@ -90,6 +90,7 @@ fn a_long_pipeline_behind_a_blocked_pop_runs_only_if_its_client_stays() {
     let value = vec![b'x'; 8_000];
     let blocked = || {
         let mut redis = in_database(cluster.addrs[0], 256);
+        redis.0.get_ref().set_write_timeout(Some(TIMEOUT)).unwrap();
         block(&mut redis, "BLPOP jobs 0");
         (0..writes).for_each(|_| redis.send(&[b"SET", b"behind", &value]));
         wait_for_blocked(&cluster, 1);
