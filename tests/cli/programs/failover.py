@@ -25,11 +25,16 @@ ready = threading.Barrier(3)
 
 
 def set_key(kind, store, key):
-    """A Sentinel connection asks for the primary again only at the next command."""
+    """Repeats the write after the errors that the library leaves to the program."""
     while True:
         try:
             return store.set(key, key)
+        except redis.ResponseError as error:
+            # A healthy node may have forwarded the write to the failed one.
+            if not str(error).startswith("UNKNOWN"):
+                raise
         except (redis.ConnectionError, redis.TimeoutError):
+            # A Sentinel connection asks for the primary again only at the next command.
             if kind != "Sentinel":
                 raise
             time.sleep(0.05)
