@@ -310,8 +310,11 @@ def all_workloads(members: Members) -> list[Workload]:
         return b"%d " % serial + random.Random(serial).randbytes(serial * 7919 % 32_000)
 
     script = "return redis.call('INCR', KEYS[1])"
+    # These keys fill the feed's journals within minutes. With short ones that would take hours, and look like a leak.
+    long = "l" * 4000 + ":{}"
     return [
         registers("strings", CHECKED, Kind("GET s:{}", "SET s:{} ?", "DEL s:{}", 2000, large)),
+        registers("long keys", CHECKED, Kind(f"GET {long}", f"SET {long} ?", f"DEL {long}", 200)),
         registers("hashes", CHECKED, Kind("HGET h:{key} {}", "HSET h:{key} {} ?", "HDEL h:{key} {}", 4000)),
         registers("sets", CHECKED, Kind("SISMEMBER t {}", "SADD t {}", "SREM t {}", 4000, lambda _: b"1")),
         registers("sorted sets", CHECKED, Kind("ZSCORE z:{key} {}", "ZADD z:{key} ? {}", "ZREM z:{key} {}", 4000)),
