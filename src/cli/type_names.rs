@@ -5,12 +5,18 @@ pub(crate) use super::render::family;
 use super::render::key_command;
 use crate::client::RequestError;
 use crate::key::Key;
+use crate::storage::TypedValue;
 use crate::types::DataType;
 use crate::wire::{CommandError, FailureReason};
 
 /// What messages call a counter or a collection.
 pub(crate) fn noun(data_type: DataType) -> &'static str {
     if data_type == DataType::SortedSet { "sorted set" } else { family(data_type) }
+}
+
+/// Like [`noun`], but tells a list from a map, whose type it shares.
+pub(crate) fn value_noun(value: &TypedValue) -> &'static str {
+    if value.is_list { "list" } else { noun(value.data_type) }
 }
 
 /// The command that prints a key of this type.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::entry::{Entry, TypedLine};
-use crate::cli::type_names::noun;
+use crate::cli::type_names::value_noun;
 use crate::cli::words::count;
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::types::DataType;
@@ -22,9 +22,9 @@ pub(crate) struct Omissions {
     /// Each ignored column or field, with the first line that has it.
     ignored: BTreeMap<String, u64>,
     has_more_ignored: bool,
-    /// The lines of each large collection. A line is known by its first member, so that a repeated
-    /// line does not hide a missing one.
-    parts: BTreeMap<(Key, DataType), Pieces<Bytes>>,
+    /// The lines of each large collection, by its key and the name of its type. A line is known by
+    /// its first member, so that a repeated line does not hide a missing one.
+    parts: BTreeMap<(Key, &'static str), Pieces<Bytes>>,
     /// The types of each key that has several; `None` stands for plain values.
     types: BTreeMap<Key, Pieces<Option<DataType>>>,
 }
@@ -64,7 +64,7 @@ impl Omissions {
             && let Some((first, _)) = value.members.first()
             && let Ok(key) = key()
         {
-            self.parts.entry((key, value.data_type)).or_default().add(first.clone(), *parts);
+            self.parts.entry((key, value_noun(value))).or_default().add(first.clone(), *parts);
         }
         // A list of keys names their types, too, but has no contents.
         if entry.types.is_mixed()
@@ -86,8 +86,8 @@ impl Omissions {
 
     /// A note for each key of which the whole input has only a part.
     pub(crate) fn incomplete(&self) -> Vec<String> {
-        let parts = self.parts.iter().filter_map(|((key, data_type), pieces)| {
-            Some(format!("{} parts of the {} {key}", pieces.shortfall()?, noun(*data_type)))
+        let parts = self.parts.iter().filter_map(|((key, noun), pieces)| {
+            Some(format!("{} parts of the {noun} {key}", pieces.shortfall()?))
         });
         let types = self.types.iter();
         let types =

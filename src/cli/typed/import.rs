@@ -10,7 +10,7 @@ use super::{run, unfitting};
 use crate::causality::later;
 use crate::cli::connection::Client;
 use crate::cli::expiry::{self, is_same_deadline};
-use crate::cli::type_names::{actual_type, noun};
+use crate::cli::type_names::{actual_type, value_noun};
 use crate::cli::words::count;
 use crate::client::{RequestError, Terms};
 use crate::key::Key;
@@ -80,7 +80,7 @@ impl Import<'_> {
             Err(error) if !has_other_type(&error) => return Err(error),
             Err(_) if self.skip_existing => Outcome::Skipped,
             Err(_) => {
-                let ours = if self.value.is_list { "list" } else { noun(self.value.data_type) };
+                let ours = value_noun(self.value);
                 Outcome::Contradicted(format!("it is not a {ours} in the cluster"))
             }
         };
