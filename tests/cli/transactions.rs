@@ -1,5 +1,9 @@
 //! `transact`, and the commands that must know the lists of serial buckets.
 
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
 use serde_json::json;
 
 use super::history::{eventually, json_lines, mark};
@@ -75,4 +79,56 @@ fn an_import_leaves_a_popped_list_on_request_and_writes_no_part_of_siblings() {
     let siblings = r#"{"bucket":"serial:q","key":"k","values":[{"value":"a"},{"value":"b"}]}"#;
     assert!(import(siblings, "").with(1).err.contains("has siblings"));
     peer.typed("get k -b serial:q").with(3);
+}
+
+#[test]
+fn an_import_names_a_list_of_which_a_line_is_missing() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let first_of_two = JOBS.replace("]}", r#"],"parts":2}"#);
+    let notes = peer.fed(&["import", "-"], first_of_two.as_bytes()).with(0).err;
+    assert!(notes.contains("1 of the 2 parts of the list serial:q/jobs"), "{notes}");
+}
+
+#[test]
+fn an_export_of_a_list_of_several_pages_is_exact_or_fails() {
+    const ELEMENTS: usize = 100;
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let mut stream = BufReader::new(TcpStream::connect(&peer.addr).expect("it listens"));
+    let mut send = |command: &str| {
+        stream.get_mut().write_all(format!("{command}\r\n").as_bytes()).expect("sent");
+        let mut reply = String::new();
+        stream.read_line(&mut reply).expect("a reply");
+        assert!(!reply.starts_with('-'), "{reply}");
+        if reply.starts_with('$') {
+            stream.read_line(&mut reply).expect("an element");
+        }
+    };
+    send("SELECT 256");
+    (0..ELEMENTS).for_each(|number| send(&format!("RPUSH jobs {number:050000}")));
+    let assert_exact = |out: &str| {
+        let lines = json_lines(out);
+        let members = lines.iter().flat_map(|line| line["members"].as_array().expect("a list"));
+        let elements = Vec::from_iter(members.map(|it| it["value"].as_str()));
+        assert_eq!([elements.len(), BTreeSet::from_iter(&elements).len()], [ELEMENTS; 2]);
+    };
+    assert_exact(&peer.typed("export -b serial:db256").with(0).out);
+
+    for rotation in ["LMOVE jobs jobs LEFT RIGHT", "LMOVE jobs jobs RIGHT LEFT"] {
+        let ended = std::thread::scope(|scope| {
+            let export =
+                scope.spawn(|| run(&["export", "-b", "serial:db256", "--endpoint", &peer.addr]));
+            while !export.is_finished() {
+                send(rotation);
+            }
+            export.join().expect("it ends")
+        });
+        if ended.code == 0 {
+            assert_exact(&ended.out);
+        } else {
+            let problem = ended.with(1).err;
+            assert!(problem.contains("serial:db256/jobs: it kept changing"), "{problem}");
+        }
+    }
 }

@@ -18,7 +18,7 @@ use crate::cli::past::{contents, history_error};
 use crate::cli::reads::is_counter;
 use crate::cli::render;
 use crate::cli::typed::lines::key_lines;
-use crate::cli::typed::{read_collections, reading};
+use crate::cli::typed::{Collections, read_collections, reading};
 use crate::cli::words::count;
 use crate::client::{GetResponse, Snapshot};
 use crate::key::Key;
@@ -28,6 +28,8 @@ use crate::wire::{Consistency, HistoryError, Level, Source};
 
 /// How often a key is read that keeps changing its type.
 const ATTEMPTS_MAX: u32 = 20;
+/// How often a collection of a serial bucket is read that keeps changing between its pages.
+const PAGED_READS_MAX: u32 = 5;
 
 impl Worker {
     /// Reads everything that a key holds.
@@ -72,7 +74,8 @@ impl Worker {
         };
         match self.retried(key, done, read).await.map(|it| contents(key, it)) {
             Ok((plain, typed)) => {
-                LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed }))
+                let exported = Exported { key: key.clone(), plain, typed, is_torn: false };
+                LineOutcome::Exported(Box::new(exported))
             }
             Err(failed) => failed,
         }
@@ -104,11 +107,11 @@ impl Worker {
             let members = vec![(Default::default(), Content::Bytes(sum.bytes))];
             TypedValue::new(DataType::String, members, sum.meta.expires_at())
         }));
-        let read = |_| read_collections(&self.client, key, reading(chosen));
+        let mut is_torn = false;
         if has_replica && has_collection {
-            match self.retried(key, done, read).await {
-                Ok((collections, _)) if is_collection && collections.is_empty() => return None,
-                Ok((collections, is_short)) => {
+            match self.read_until_stable(key, chosen, done).await {
+                Ok(read) if is_collection && read.values.is_empty() => return None,
+                Ok(Collections { values: collections, is_short, is_paged, .. }) => {
                     // The key has had both at once only if its plain values are still the same.
                     if let Some(first_read) = first_read.filter(|_| !collections.is_empty()) {
                         match self.read_listed(key, chosen, listed.siblings, done).await {
@@ -120,13 +123,34 @@ impl Worker {
                     }
                     // A short plain read has been counted already.
                     self.shortfalls.add(is_short && !collections.is_empty());
+                    is_torn = is_paged && key.is_serial() && !collections.is_empty();
                     typed.extend(collections);
                 }
                 Err(failed) => return Some(failed),
             }
         }
         let plain = plain.filter(|got| !got.is_missing());
-        Some(LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed })))
+        Some(LineOutcome::Exported(Box::new(Exported { key: key.clone(), plain, typed, is_torn })))
+    }
+
+    /// Reads the collections of a key. Programs rely on the atomicity of a serial bucket, so there a
+    /// paged read is repeated, and counts as one page once two reads agree.
+    async fn read_until_stable(
+        &self,
+        key: &Key,
+        chosen: Consistency,
+        done: &Sender<WorkerEvent>,
+    ) -> Result<Collections, LineOutcome> {
+        let read = |_| read_collections(&self.client, key, reading(chosen));
+        let mut latest = self.retried(key, done, read).await?;
+        for _ in 1..PAGED_READS_MAX {
+            if !latest.is_paged || !key.is_serial() {
+                break;
+            }
+            let earlier = std::mem::replace(&mut latest, self.retried(key, done, read).await?);
+            latest.is_paged &= !latest.confirms(&earlier);
+        }
+        Ok(latest)
     }
 
     /// Reads a key until it has as many values as were listed, or all reachable replicas have
@@ -162,7 +186,25 @@ impl Summary {
         exported: &Exported,
         output: &mut Output,
     ) -> Option<(&'static str, String)> {
-        let Exported { key, plain, typed } = exported;
+        let problem = self.print_key(exported, output);
+        if problem.is_some() || !exported.is_torn {
+            return problem;
+        }
+        self.failed += 1;
+        let message = format!(
+            "{}: it kept changing while it was read in pages, so members may be missing or repeated; \
+             pause its writers, or use --at if the bucket keeps a history",
+            exported.key
+        );
+        Some(("incomplete", message))
+    }
+
+    fn print_key(
+        &mut self,
+        exported: &Exported,
+        output: &mut Output,
+    ) -> Option<(&'static str, String)> {
+        let Exported { key, plain, typed, .. } = exported;
         if plain.is_none() && typed.is_empty() {
             self.lines -= 1;
             return None;

@@ -10,6 +10,8 @@ pub(super) struct Exported {
     /// The plain values, unless there are none or they are part of a counter.
     pub plain: Option<GetResponse>,
     pub typed: Vec<TypedValue>,
+    /// Whether a collection of a serial bucket kept changing between the pages of its reads.
+    pub is_torn: bool,
 }
 
 impl Exported {

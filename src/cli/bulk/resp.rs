@@ -49,7 +49,7 @@ impl RespExport {
 
     /// Prints the commands for a key that has a value.
     pub(super) fn print(&mut self, exported: &Exported, output: &mut Output) -> Printed {
-        let Exported { key, plain, typed } = exported;
+        let Exported { key, plain, typed, .. } = exported;
         let values = plain.iter().flat_map(|got| &got.values);
         let newest = values.clone().max_by_key(|(dot, it)| (it.meta.stamp, *dot)).map(|it| &it.1);
         if newest.is_some_and(|it| is_lease(&it.bytes, it.meta.ttl_ms.is_some())) {

@@ -53,23 +53,44 @@ pub(crate) fn is_unsupported(error: &RequestError) -> bool {
     )
 }
 
-/// Reads every collection of a key, with the members in the order of their names. Concurrent writes
-/// of different types leave several, also beside a plain value. Also tells whether the read fell
-/// short of its level.
+/// The collections of a key. Concurrent writes of different types leave several, also beside a
+/// plain value.
+pub(crate) struct Collections {
+    /// Their members are in the order of their names.
+    pub(crate) values: Vec<TypedValue>,
+    /// Whether the read fell short of its level.
+    pub(crate) is_short: bool,
+    /// Whether the read took several pages, and so may mix several states of the key.
+    pub(crate) is_paged: bool,
+    /// The number of members that the key had at the first page.
+    size: u64,
+}
+
+impl Collections {
+    /// Whether this read and an earlier one show that the key has not changed between their pages.
+    pub(crate) fn confirms(&self, earlier: &Collections) -> bool {
+        // A program that repeats one change can disturb two reads in the same way.
+        let members: usize = self.values.iter().map(|value| value.members.len()).sum();
+        members as u64 == self.size && self.values == earlier.values
+    }
+}
+
+/// Reads every collection of a key.
 pub(crate) async fn read_collections(
     client: &Client,
     key: &Key,
     terms: Terms,
-) -> Result<(Vec<TypedValue>, bool), RequestError> {
+) -> Result<Collections, RequestError> {
     let lists = COLLECTIONS.map(|data_type| Command::all(data_type, true));
     let commands = std::iter::once(Command::Describe).chain(lists).collect();
-    let answer = client.run(key, commands, terms).await?;
-    let mut results = answer.results.into_iter();
+    let answer = client.run_paged(key, commands, terms).await?;
+    let mut results = answer.all.results.into_iter();
     let Some(CommandResult::Description(about)) = results.next() else { return Err(unfitting()) };
-    let (mut values, expires_at) = (Vec::new(), about.and_then(|about| about.expires_at));
     if about.is_some_and(|it| it.is_list) {
         return read_list(client, key, terms).await;
     }
+    let expires_at = about.and_then(|about| about.expires_at);
+    let mut values = Vec::new();
     for (data_type, result) in COLLECTIONS.into_iter().zip(results) {
         match result {
             CommandResult::Members { members, .. } if members.is_empty() => {}
@@ -81,25 +102,25 @@ pub(crate) async fn read_collections(
             _ => return Err(unfitting()),
         }
     }
-    Ok((values, answer.is_short))
+    let size = about.map_or(0, |about| about.members);
+    Ok(Collections { values, is_short: answer.all.is_short, is_paged: answer.pages > 1, size })
 }
 
 /// Like [`read_collections`], for a key that was a list a moment ago.
-async fn read_list(
-    client: &Client,
-    key: &Key,
-    terms: Terms,
-) -> Result<(Vec<TypedValue>, bool), RequestError> {
-    let answer =
-        client.run(key, vec![Command::Describe, Command::List(ListCommand::ALL)], terms).await?;
-    let list = match <[_; 2]>::try_from(answer.results) {
-        Ok([CommandResult::Description(Some(about)), CommandResult::Members { members, .. }]) => {
-            let elements = members.into_iter().map(|(_, it)| it.into_bytes());
-            Some(TypedValue::list(0, elements, about.expires_at))
-        }
-        _ => None,
-    };
-    Ok((Vec::from_iter(list), answer.is_short))
+async fn read_list(client: &Client, key: &Key, terms: Terms) -> Result<Collections, RequestError> {
+    let commands = vec![Command::Describe, Command::List(ListCommand::ALL)];
+    let answer = client.run_paged(key, commands, terms).await?;
+    let is_paged = answer.pages > 1;
+    let mut read =
+        Collections { values: Vec::new(), is_short: answer.all.is_short, is_paged, size: 0 };
+    if let Ok([CommandResult::Description(Some(about)), CommandResult::Members { members, .. }]) =
+        <[_; 2]>::try_from(answer.all.results)
+    {
+        let elements = members.into_iter().map(|(_, it)| it.into_bytes());
+        read.values.push(TypedValue::list(0, elements, about.expires_at));
+        read.size = about.members;
+    }
+    Ok(read)
 }
 
 /// Prints the sum of a counter, or a line for each member of a collection.

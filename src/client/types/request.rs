@@ -55,6 +55,13 @@ pub(crate) struct Terms {
     pub(crate) timeout: Option<Duration>,
 }
 
+/// The complete results of commands.
+pub(crate) struct PagedResults {
+    pub(crate) all: Results,
+    /// The number of requests that they took. Other clients may have written between two of them.
+    pub(crate) pages: usize,
+}
+
 impl<'a, T, E: From<RequestError>> CommandRequest<'a, T, E> {
     pub(super) fn new(
         client: &'a Client<E>,
@@ -147,6 +154,17 @@ impl<E: From<RequestError>> Client<E> {
         commands: Vec<Command>,
         terms: Terms,
     ) -> Result<Results, RequestError> {
+        Ok(self.run_paged(key, commands, terms).await?.all)
+    }
+
+    /// Like [`Client::run`], but also counts the requests.
+    pub(crate) async fn run_paged(
+        &self,
+        key: &Key,
+        commands: Vec<Command>,
+        terms: Terms,
+    ) -> Result<PagedResults, RequestError> {
+        let mut pages = 0;
         let mut all = Results::new(Vec::with_capacity(commands.len()), false);
         let mut to_do = VecDeque::from(commands);
         // The result that the first command of `to_do` continues.
@@ -157,6 +175,7 @@ impl<E: From<RequestError>> Client<E> {
             let answer =
                 self.exchange(key, to_do.iter().take(count).cloned().collect(), terms).await;
             let answer = answer.map_err(|error| after_write(all.wrote, error))?;
+            pages += 1;
             all.wrote |= answer.wrote;
             all.is_short |= answer.is_short;
             for result in answer.results {
@@ -176,7 +195,7 @@ impl<E: From<RequestError>> Client<E> {
                 }
             }
         }
-        Ok(all)
+        Ok(PagedResults { all, pages })
     }
 
     /// Sends one request. The answer has results for its first commands, and at least one.
