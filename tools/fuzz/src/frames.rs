@@ -1,6 +1,7 @@
 //! Frames with messages and greetings. The input is a frame; its length and checksum do not matter.
 
 use std::fmt::Debug;
+use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
 use ringdove::wire::control::ControlMessage;
@@ -17,6 +18,7 @@ const CHECKSUM_AT: usize = 4;
 const CHECKED_FROM: usize = 8;
 /// The option of a put that announces its TTL field.
 const HAS_TTL: u8 = 32;
+const FORMATS: &str = include_str!("../../../src/docs/formats.md");
 
 pub(crate) fn check(bytes: &[u8]) {
     let mut buffer = BytesMut::from(bytes);
@@ -164,28 +166,16 @@ pub(crate) fn comes_back<T: Debug + PartialEq>(
     Some(encoded)
 }
 
-/// Whether the body is MessagePack, which has several encodings of one message.
+/// Whether the body is MessagePack, which has several encodings of one message. The manual's table
+/// tells that, so that a new kind needs no entry here.
 fn is_packed(kind: Kind) -> bool {
-    matches!(
-        kind,
-        Kind::Hello
-            | Kind::Welcome
-            | Kind::Refused
-            | Kind::Failure
-            | Kind::Question
-            | Kind::Answer
-            | Kind::Operation
-            | Kind::Cluster
-            | Kind::Policies
-            | Kind::ClusterAnswer
-            | Kind::Results
-            | Kind::Watched
-            | Kind::ReadJournal
-            | Kind::JournalPage
-            | Kind::Summary
-            | Kind::SlotHashes
-            | Kind::Count
-            | Kind::List
-            | Kind::Control
-    )
+    static PACKED: LazyLock<Vec<Kind>> = LazyLock::new(|| {
+        let is_packed = |kind: &Kind| {
+            let start = format!("| {} | `{}` |", *kind as u8, kind.name());
+            let row = FORMATS.lines().find(|line| line.starts_with(&start));
+            row.expect("formats.md has a row for each kind").ends_with("| MessagePack |")
+        };
+        Kind::ALL.iter().copied().filter(is_packed).collect()
+    });
+    PACKED.contains(&kind)
 }
