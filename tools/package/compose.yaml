@@ -11,6 +11,10 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  networks:
+    default:
+      # All services share this alias, so it resolves to every running node.
+      aliases: [ringdove-peers]
   healthcheck:
     # Succeeds once this node has joined the cluster, also while other nodes are down.
     test: [CMD, ringdove, ring]
@@ -19,8 +23,14 @@ x-node: &node
     start_period: 5m
 
 x-environment: &environment
-  RINGDOVE_LISTEN: 0.0.0.0:7400
-  RINGDOVE_SEEDS: ann:7400,bob:7400,cyd:7400
+  # IPv4 and IPv6, whichever the network has.
+  RINGDOVE_LISTEN: "[::]:7400"
+  RINGDOVE_SEEDS: ringdove-peers:7400
+  # This many nodes found the cluster. It stays as it is when you add services: further nodes join.
+  # At the first start, run fewer than twice this many nodes, or they could found two clusters.
+  RINGDOVE_EXPECT: "3"
+  # Nodes found and join a cluster only with nodes that have the same cluster name.
+  RINGDOVE_CLUSTER: development
   # The root file system is read-only.
   RINGDOVE_PAGES: /dev/shm
 

@@ -1,13 +1,14 @@
 # Three nodes in Kubernetes. README.md beside this file says how to make the image and the secret.
 
-# Gives each pod a name by which the others find it.
+# The seed name: it resolves to the addresses of all pods.
 apiVersion: v1
 kind: Service
 metadata:
   name: ringdove-peers
 spec:
   clusterIP: None
-  # A node is ready only after it has found the others, so their names must resolve before that.
+  ipFamilyPolicy: PreferDualStack
+  # A node is ready only after it has found the others, so their addresses must be in DNS before that.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: ringdove
@@ -21,6 +22,7 @@ kind: Service
 metadata:
   name: ringdove
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector:
     app.kubernetes.io/name: ringdove
   ports:
@@ -44,7 +46,7 @@ metadata:
 spec:
   serviceName: ringdove-peers
   replicas: 3
-  # The cluster is founded when all seeds run. With pods started in order, the first would wait for ever.
+  # The cluster is founded when RINGDOVE_EXPECT nodes run. With pods started in order, the first would wait for ever.
   podManagementPolicy: Parallel
   # Gives a restarted node time to catch up before a rolling update stops the next one.
   minReadySeconds: 30
@@ -93,14 +95,22 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            # IPv4 and IPv6, whichever the pod has.
             - name: RINGDOVE_LISTEN
-              value: 0.0.0.0:7400
+              value: "[::]:7400"
             # Not the name of the pod: after a restart that may still resolve to the previous address.
+            # The port is the default, 7400. Do not append it: an IPv6 address would then need brackets.
             - name: RINGDOVE_ADVERTISE
-              value: $(POD_IP):7400
-            # Stays as it is when the set grows: further pods join through these three.
+              value: $(POD_IP)
             - name: RINGDOVE_SEEDS
-              value: ringdove-0.ringdove-peers:7400,ringdove-1.ringdove-peers:7400,ringdove-2.ringdove-peers:7400
+              value: ringdove-peers:7400
+            # This many nodes found the cluster. It stays as it is when the set grows: further pods join.
+            # At the first start, keep `replicas` below twice this number, or the pods could found two clusters.
+            - name: RINGDOVE_EXPECT
+              value: "3"
+            # Keeps a node out of the cluster of another namespace, whose pod may have taken over an address that is still in DNS.
+            - name: RINGDOVE_CLUSTER
+              value: $(NAMESPACE)
             # The names that HTTP clients may use, and that the certificate has.
             - name: RINGDOVE_HOSTS
               value: ringdove,ringdove.$(NAMESPACE),ringdove.$(NAMESPACE).svc,ringdove.$(NAMESPACE).svc.cluster.local,$(RINGDOVE_NAME).ringdove-peers
