@@ -44,6 +44,10 @@ mod runtime {
         drop(handle);
     }
 
+    pub(super) fn adopt<S, T: From<S>>(socket: S) -> std::io::Result<T> {
+        Ok(socket.into())
+    }
+
     pub(super) async fn sleep(duration: Duration) {
         async_std::task::sleep(duration).await;
     }
@@ -73,6 +77,10 @@ mod runtime {
 
     pub(super) fn detach<T>(handle: Handle<T>) {
         handle.detach();
+    }
+
+    pub(super) fn adopt<S, T: TryFrom<S, Error = std::io::Error>>(socket: S) -> std::io::Result<T> {
+        socket.try_into()
     }
 
     pub(super) async fn sleep(duration: Duration) {
@@ -246,6 +254,16 @@ pub fn end_when_unheard(stream: &TcpStream) -> io::Result<()> {
 /// long. Without them an idle connection would stay open for ever.
 pub fn end_when_gone(stream: &TcpStream) -> io::Result<()> {
     CLIENT.watch(stream)
+}
+
+/// Hands a listening socket to the runtime.
+pub(crate) fn adopt_listener(listener: std::net::TcpListener) -> io::Result<TcpListener> {
+    runtime::adopt(listener)
+}
+
+/// Hands a bound UDP socket to the runtime.
+pub(crate) fn adopt_udp(socket: std::net::UdpSocket) -> io::Result<UdpSocket> {
+    runtime::adopt(socket)
 }
 
 /// Takes a connection out of the runtime, for a driver with its own poll loop. The connection stays

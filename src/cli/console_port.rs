@@ -1,6 +1,6 @@
 //! Opens the port on which `console` and `demo --web` serve browsers, and prints its address.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::args::Format;
 use super::error::CliError;
@@ -26,7 +26,11 @@ pub(crate) fn announce(proxy: &ConsoleProxy, output: &mut Output) {
     let mut addr = proxy.addr();
     // Browsers refuse to open 0.0.0.0.
     if addr.ip().is_unspecified() {
-        addr.set_ip(Ipv4Addr::LOCALHOST.into());
+        addr.set_ip(if addr.is_ipv6() {
+            Ipv6Addr::LOCALHOST.into()
+        } else {
+            Ipv4Addr::LOCALHOST.into()
+        });
     }
     let url = format!("http://{addr}/console");
     output.print(match output.format {

@@ -10,7 +10,9 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 
-use super::args::{Common, DataArgs, FrontChoice, StartArgs, SyncChoice, copy_count, shard_count};
+use super::args::{
+    Common, DataArgs, FrontChoice, StartArgs, SyncChoice, copy_count, founder_count, shard_count,
+};
 use super::error::CliError;
 use super::exit::Exit;
 use super::input::{expand_tilde, text_file};
@@ -29,6 +31,8 @@ pub(crate) struct Settings {
     pub hosts: Vec<String>,
     pub data: PathBuf,
     pub seeds: Vec<String>,
+    pub expect: Option<u16>,
+    pub cluster: Option<String>,
     pub name: Option<String>,
     pub zone: String,
     pub copies: u8,
@@ -61,6 +65,9 @@ struct File {
     hosts: Option<Vec<String>>,
     data: Option<PathBuf>,
     seeds: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "expect")]
+    expect: Option<u16>,
+    cluster: Option<String>,
     name: Option<String>,
     zone: Option<String>,
     #[serde(default, deserialize_with = "copies")]
@@ -115,6 +122,8 @@ impl Settings {
             hosts: args.hosts.or(file.hosts).unwrap_or_default(),
             data,
             seeds: args.seeds.or(file.seeds).unwrap_or_default(),
+            expect: args.expect.or(file.expect),
+            cluster: args.cluster.or(file.cluster),
             name: args.name.or(file.name),
             zone: args.zone.or(file.zone).unwrap_or_default(),
             copies: args.copies.or(file.copies).unwrap_or(3),
@@ -217,6 +226,11 @@ fn copies<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u8>, D::E
     copy_count(&number.to_string()).map(Some).map_err(D::Error::custom)
 }
 
+fn expect<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u16>, D::Error> {
+    let number = i64::deserialize(deserializer)?;
+    founder_count(&number.to_string()).map(Some).map_err(D::Error::custom)
+}
+
 fn shards<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u16>, D::Error> {
     let number = i64::deserialize(deserializer)?;
     shard_count(&number.to_string()).map(Some).map_err(D::Error::custom)
@@ -254,6 +268,8 @@ mod tests {
             hosts = ["db.example"]
             data = "d"
             seeds = ["a:1", "b"]
+            expect = 3
+            cluster = "shop"
             name = "ann"
             zone = "cellar"
             copies = 5
@@ -278,6 +294,8 @@ mod tests {
             hosts: vec!["db.example".to_owned()],
             data: "d".into(),
             seeds: vec!["a:1".to_owned(), "b".to_owned()],
+            expect: Some(3),
+            cluster: Some("shop".to_owned()),
             name: Some("ann".to_owned()),
             zone: "cellar".to_owned(),
             copies: 5,
@@ -342,6 +360,7 @@ mod tests {
             ("[limits]\n\nbytes = 3", "line 3: unknown field `bytes`"),
             ("name = 7", "line 1: invalid type: integer `7`, expected a string"),
             ("\n\nseeds = \"a:1\"", "line 3: invalid type: string \"a:1\", expected a sequence"),
+            ("expect = 0", "line 1: a number from 1 to 256 is needed"),
             ("copies = 8", "line 1: a number from 1 to 7 is needed"),
             ("zone = \"z\"\nshards = 3", "line 2: a power of two from 1 to 64 is needed"),
             ("sync = \"often\"", "line 1: unknown variant `often`, expected one of"),

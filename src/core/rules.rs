@@ -389,6 +389,18 @@ pub enum Rule {
     Unanimous,
     /// A node ID votes for only one founding, ever.
     VoteOnce,
+    /// With `--expect N`, a founding needs N nodes, however few records a seed has.
+    ExpectedVotes,
+    /// With `--expect`, a node withdraws its vote only with proof that no founder has the cluster.
+    WithdrawUnfounded,
+    /// A node listens before it votes, and founds no cluster while the members of one call it.
+    CallersFirst,
+    /// A node founds and joins only with nodes of its cluster name.
+    ClusterNames,
+    /// An address enters the ring only after its node has answered there.
+    AddressWorks,
+    /// A member of a healthy cluster keeps calling its seeds, to notice a second cluster.
+    KeepCalling,
     /// A node that knows ring e+1 no longer votes on it, because it has discarded those votes. It
     /// answers with the ring instead.
     Closed,
@@ -467,7 +479,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 206] = [
+    pub const ALL: [Rule; 212] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -639,6 +651,12 @@ impl Rule {
         Rule::WipeIsNew,
         Rule::Unanimous,
         Rule::VoteOnce,
+        Rule::ExpectedVotes,
+        Rule::WithdrawUnfounded,
+        Rule::CallersFirst,
+        Rule::ClusterNames,
+        Rule::AddressWorks,
+        Rule::KeepCalling,
         Rule::Closed,
         Rule::LastOut,
         Rule::Ready,

@@ -70,6 +70,11 @@ fn through_printf(word: &[u8]) -> String {
     format!("\"$(printf '{escaped}'){}\"", "${IFS#??}".repeat(newlines))
 }
 
+/// An address as one word of a command. The brackets of an IPv6 address would be a pattern.
+pub fn addr(addr: std::net::SocketAddr) -> String {
+    quote(addr.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;

@@ -35,6 +35,7 @@
 //! # Operations
 //!
 //! - [Operating](crate::docs::operating)
+//! - [Seeds](crate::docs::seeds)
 //! - [Backup and restore](crate::docs::backup)
 //! - [Monitoring](crate::docs::monitoring)
 //! - [Members](crate::docs::members)
@@ -95,6 +96,7 @@ pages! {
     command_line: "command-line.md",
     // Operations
     operating: "operating.md",
+    seeds: "seeds.md",
     backup: "backup.md",
     monitoring: "monitoring.md",
     members: "members.md",

@@ -38,7 +38,7 @@ pub(crate) use envelope::{Envelope, Opened};
 #[cfg(feature = "cli")]
 pub(crate) use foreign::{BlockingStream, connect_to_foreign_server};
 pub(crate) use host_certificate::HostCertificate;
-pub(crate) use node::{NodeSecurity, has_secret};
+pub(crate) use node::NodeSecurity;
 #[cfg(feature = "cli")]
 pub(crate) use private_file::is_exposed;
 pub(crate) use private_file::{FileProblem, is_readable_by_all};

@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use super::host_certificate::HostCertificate;
-use super::secret::{ClusterSecret, SecretId};
+use super::secret::SecretId;
 use super::secret_file::Secrets;
 use super::stream::Stream;
 use super::tls::{self, Acceptor, Connector, MemberIdentity, TlsConnectError};
@@ -93,7 +93,8 @@ impl NodeSecurity {
         self.acceptor.accept(socket).await
     }
 
-    /// Dials another member.
+    /// Dials another member. An error of the kind `PermissionDenied` says that the two share no
+    /// secret.
     pub(crate) async fn connect(&self, addr: SocketAddr, limit: Duration) -> io::Result<Stream> {
         match tls::connect(&self.connectors, addr, limit).await {
             Ok(stream) => {
@@ -107,16 +108,7 @@ impl NodeSecurity {
                 Ok(rt::connect(addr, limit).await?.into())
             }
             Err(TlsConnectError::Io(error)) => Err(error),
-            Err(why) => Err(io::Error::other(why.to_string())),
-        }
-    }
-
-    /// Whether the node at `addr` accepts connections but shares no secret with this one.
-    pub(crate) async fn is_locked_out(&self, addr: SocketAddr, limit: Duration) -> bool {
-        match tls::connect(&self.connectors, addr, limit).await {
-            Err(TlsConnectError::Foreign) => true,
-            Err(TlsConnectError::Plain) => !self.secrets.plain,
-            Err(TlsConnectError::Io(_)) | Ok(_) => false,
+            Err(why) => Err(io::Error::new(io::ErrorKind::PermissionDenied, why.to_string())),
         }
     }
 
@@ -136,14 +128,4 @@ impl NodeSecurity {
         }
         Err(why)
     }
-}
-
-/// Whether the node at `addr` accepts connections and has a secret. A node without a secret uses
-/// this probe.
-pub(crate) async fn has_secret(addr: SocketAddr, limit: Duration) -> bool {
-    // No node has this random secret, so any node that speaks TLS rejects it.
-    let Ok(connector) = Connector::of_client(ClusterSecret::random().authority()) else {
-        return false;
-    };
-    matches!(tls::connect(&[connector], addr, limit).await, Err(TlsConnectError::Foreign))
 }

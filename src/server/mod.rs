@@ -56,6 +56,8 @@ pub use metrics::counters::Metrics;
 pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;
 pub use network::fronts::Fronts;
 pub use network::links::Links;
+#[cfg(feature = "cli")]
+pub(crate) use network::listen::is_local;
 #[cfg(feature = "fuzzing")]
 pub(crate) use network::socket_owner::owner_in as socket_owner_in;
 pub use node::Node;

@@ -57,6 +57,11 @@ impl Notices {
         }
     }
 
+    /// Whether there is a notice with this code.
+    pub(in crate::server) fn has(&self, code: &'static str) -> bool {
+        self.lock().notices.get(code).is_some_and(|of_code| !of_code.is_empty())
+    }
+
     /// Removes the notice with this code and [`Notice::about`], if there is one.
     pub(in crate::server) fn clear(&self, code: &'static str, about: &str) {
         let table = &mut *self.lock();

@@ -154,8 +154,8 @@ fn every_command_in_a_message_has_the_arguments_that_it_needs() {
         // number of a token.
         let is_placeholder =
             |word: &str| word.contains('{') || word.starts_with(char::is_uppercase);
-        let words =
-            command.split(' ').map(|word| if is_placeholder(word) { "10000000" } else { word });
+        let words = command.split(' ').take_while(|word| !word.starts_with('>'));
+        let words = words.map(|word| if is_placeholder(word) { "10000000" } else { word });
         let parsed = ringdove::cli::Cli::try_parse_from(["ringdove"].into_iter().chain(words));
         parsed.is_err_and(|error| error.use_stderr())
     };

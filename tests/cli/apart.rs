@@ -41,7 +41,7 @@ fn clusters_of_one_are_told_apart_and_joined_with_all_their_data() {
     assert!(said.out.contains("DEGRADED: "), "{}", said.out);
     let advice = second.run(&["doctor"]).with(0).out;
     let advice = advice.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(advice.contains("move its data directory away, start it again"), "{advice}");
+    assert!(advice.contains("move its directory away, start it with `--seeds "), "{advice}");
 
     // Follow the advice of `doctor`.
     let old = data("old");

@@ -32,6 +32,7 @@ mod process;
 mod redis_moves;
 mod resolve;
 mod secret;
+mod seeds;
 mod silent;
 mod stable;
 mod starting;
@@ -452,12 +453,13 @@ fn a_node_starts_from_a_file_and_flags_take_precedence() {
 fn a_waiting_node_names_the_nodes_that_it_waits_for() {
     let dir = directory();
     let addrs: Vec<String> = (0..2).map(|_| free_addr().to_string()).collect();
-    let (seeds, missing) = (addrs.join(","), format!("waiting for {} (no answer yet)", addrs[1]));
+    let (seeds, missing) =
+        (addrs.join(","), format!("waiting for {} (nothing listens there)", addrs[1]));
     let data = dir.path().to_str().expect("UTF-8");
     let start =
         ["start", "--listen", &addrs[0], "--data", data, "--seeds", &seeds, "--name", "ann"];
     let peer = Peer::listening(&start);
-    assert_eq!(peer.says("waiting for "), missing);
+    assert!(peer.says(&missing).ends_with("(this node); start the nodes that it waits for"));
     let status = peer.run(&["status", "--wait", "10ms"]).with(8).out;
     let said = status.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(said.starts_with("UNAVAILABLE: this node is in no cluster yet"), "{status}");

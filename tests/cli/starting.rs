@@ -36,7 +36,7 @@ fn a_command_that_meets_a_closed_native_front_advises_to_open_it() {
 #[test]
 fn a_node_that_advertises_another_address_names_the_port_that_it_got() {
     let dir = directory();
-    // The node dials its advertised address, so that must belong to this test.
+    // The advertised address must belong to this test.
     let forwarder = TcpListener::bind("127.0.0.1:0").expect("a port");
     let advertised = forwarder.local_addr().expect("an address").to_string();
     let data = dir.path().to_str().expect("UTF-8");

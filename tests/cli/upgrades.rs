@@ -3,12 +3,13 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ringdove::server::{Node, NodeConfig, NodeOptions};
 
 use super::process::{PATIENCE, Peer, directory, run};
-use super::tools::free_addr;
+use super::tools::{free_addr, output_of};
 
 pub fn metrics(peer: &Peer) -> String {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
@@ -21,7 +22,7 @@ pub fn metrics(peer: &Peer) -> String {
 }
 
 /// Waits until `read` returns a text that has `part` in it.
-fn until_shown(part: &str, read: impl Fn() -> String) {
+pub fn until_shown(part: &str, read: impl Fn() -> String) {
     let until = Instant::now() + PATIENCE;
     loop {
         let text = read();
@@ -87,16 +88,42 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
-    until_shown("\nringdove_ring_protocol 8\n", || metrics(&bob));
+    until_shown("\nringdove_ring_protocol 9\n", || metrics(&bob));
     bob.run(&["bucket", "set", "b", "--available"]).with(0);
     bob.run(&["set", "add", "tags", "tea"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
-    assert_eq!([format_of(&data[0]), format_of(&data[1])], [5, 5]);
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [6, 6]);
 
     let backup = dir.path().join("backup");
     let paths = [&backup, &data[0]].map(|path| path.to_str().expect("UTF-8"));
     run(&["backup", paths[0], "--data", paths[1]]).with(0);
-    assert_eq!(format_of(&backup), 5);
+    assert_eq!(format_of(&backup), 6);
+}
+
+/// The fixture is the directory of a stopped node of the release that has protocol 8.
+#[test]
+fn a_directory_of_format_5_opens_whole_and_is_upgraded() {
+    let dir = directory();
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-format-5.tar.gz");
+    output_of(Command::new("tar").args(["-xzf", fixture]).current_dir(dir.path()));
+    let data = dir.path().join("format-5");
+    assert_eq!(format_of(&data), 5);
+    let peer = Peer::start(&data);
+    until_shown("\nringdove_ring_protocol 9\n", || metrics(&peer));
+    for (command, expected) in [
+        ("get greeting", "hello"),
+        ("get cart --all", "tea, milk\ntea, bread\n"),
+        ("get session", "s"),
+        ("get k -b serial:jobs", "v"),
+        ("counter get hits", "5\n"),
+        ("keys", "cart\ngreeting\nhits\nsession\ntags\n"),
+    ] {
+        assert_eq!(peer.typed(command).with(0).out, expected, "{command}");
+    }
+    assert_eq!(peer.typed("keys -b many").with(0).out.lines().count(), 1500);
+    assert!(peer.typed("bucket list").with(0).out.contains("notes"));
+    assert_eq!(peer.stop(), 0);
+    assert_eq!(format_of(&data), 6);
 }
 
 #[test]

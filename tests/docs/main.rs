@@ -109,6 +109,7 @@ pages! {
     redis_runs: "src/docs/redis.md",
     command_line_runs: "src/docs/command-line.md",
     operating_runs: "src/docs/operating.md",
+    seeds_run: "src/docs/seeds.md",
     backup_runs: "src/docs/backup.md",
     monitoring_runs: "src/docs/monitoring.md",
     #[ignore = "needs curl and redis-cli"]

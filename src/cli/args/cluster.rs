@@ -20,9 +20,12 @@ Three peers on one machine, in three terminals:
   ringdove start --listen 127.0.0.1:7402 --data d2
   ringdove start --listen 127.0.0.1:7403 --data d3
 
-Nodes with the same seeds form a cluster together, once all of them answer. A node without seeds is
-a cluster of its own. SIGINT or SIGTERM stops a node gracefully. RINGDOVE_LOG=info (or debug) shows
-more.
+On machines that are all behind the DNS name `peers`:
+  ringdove start --listen '[::]:7400' --advertise THIS-MACHINE --seeds peers --expect 3 --cluster shop
+
+A node joins the cluster behind its seeds. If there is none, the nodes of a seed list found one once
+all of them answer; with --expect N, any N nodes do. A node without seeds is a cluster of its own.
+SIGINT or SIGTERM stops a node gracefully. RINGDOVE_LOG=info (or debug) shows more.
 
 Each setting has an environment variable, too: RINGDOVE_LISTEN, RINGDOVE_DATA and so on. --restored,
 --keep-id, --salvage and --rejoin have none, because they are meant for a single start.
@@ -46,7 +49,8 @@ environment variables take precedence over the file:
 #[derive(Debug, Clone, Args)]
 #[command(after_help = START_EXAMPLES)]
 pub(crate) struct StartArgs {
-    /// Address to listen on, TCP and UDP; port 0 takes any free port [default: 127.0.0.1:7400]
+    /// Address to listen on, TCP and UDP; `[::]` is all of IPv4 and IPv6, and port 0 is any free port
+    /// [default: 127.0.0.1:7400]
     #[arg(long, value_name = "H:P", env = "RINGDOVE_LISTEN", hide_env = true)]
     pub listen: Option<String>,
     /// Address that others use for this node, if it is not the one it listens on
@@ -65,7 +69,7 @@ pub(crate) struct StartArgs {
     /// Data directory; created if missing [default: ringdove-data]
     #[arg(long, value_name = "DIR", env = "RINGDOVE_DATA", hide_env = true)]
     pub data: Option<PathBuf>,
-    /// Addresses of the first nodes of the cluster, the same list for each
+    /// Addresses of the first nodes of the cluster, the same list for each; or of any members
     #[arg(
         long,
         value_name = "H:P,…",
@@ -74,6 +78,18 @@ pub(crate) struct StartArgs {
         value_delimiter = ','
     )]
     pub seeds: Option<Vec<String>>,
+    /// Number of nodes that found a new cluster; a seed may then be one name for all nodes
+    #[arg(
+        long,
+        value_name = "N",
+        env = "RINGDOVE_EXPECT",
+        hide_env = true,
+        value_parser = founder_count
+    )]
+    pub expect: Option<u16>,
+    /// Name of the cluster; the node stays out of a cluster with another name, or with none
+    #[arg(long, value_name = "NAME", env = "RINGDOVE_CLUSTER", hide_env = true)]
+    pub cluster: Option<String>,
     /// Name of the node; its address, if this is not given
     #[arg(long, value_name = "NAME", env = "RINGDOVE_NAME", hide_env = true)]
     pub name: Option<String>,
@@ -207,6 +223,14 @@ pub(crate) fn copy_count(text: &str) -> Result<u8, String> {
     match text.parse::<u8>() {
         Ok(count) if (1..=7).contains(&count) => Ok(count),
         _ => Err("a number from 1 to 7 is needed".to_owned()),
+    }
+}
+
+/// Parses the number of nodes that found a cluster.
+pub(crate) fn founder_count(text: &str) -> Result<u16, String> {
+    match text.parse::<u16>() {
+        Ok(count) if (1..=256).contains(&count) => Ok(count),
+        _ => Err("a number from 1 to 256 is needed".to_owned()),
     }
 }
 

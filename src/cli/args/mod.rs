@@ -40,7 +40,7 @@ pub(crate) use bucket::{BucketCommand, PolicyArgs, SetPolicyArgs};
 pub(crate) use cluster::ConsoleArgs;
 pub(crate) use cluster::{
     DemoArgs, FrontChoice, InspectArgs, MembersArgs, RingArgs, StartArgs, StatusArgs, SyncChoice,
-    copy_count, shard_count,
+    copy_count, founder_count, shard_count,
 };
 pub(crate) use data::{
     BucketArgs, DeleteArgs, GetArgs, KeyArgs, KeyEncoding, LinesArgs, LinesFormat, OptionArgs,

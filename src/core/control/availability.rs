@@ -92,8 +92,8 @@ impl Availability {
         availability
     }
 
-    /// `healthy`, `degraded` or `unavailable`. `apart` says that this node runs alone although it
-    /// should be in a cluster.
+    /// `healthy`, `degraded` or `unavailable`. `apart` says that there is a second cluster where
+    /// there should be one.
     pub fn health(&self, apart: bool) -> &'static str {
         match self {
             Availability { unavailable: 1.., .. } => "unavailable",
@@ -118,7 +118,7 @@ impl Availability {
                     .to_owned()
             }
             Availability { unavailable: 0, degraded: 0, short: 0, .. } if apart => {
-                "Degraded: this node serves its own data only; it should be in a cluster with others."
+                "Degraded: nodes that should be in one cluster are in several, and share no data."
                     .to_owned()
             }
             Availability { unavailable: 0, degraded: 0, short: 0, .. } => {
@@ -127,9 +127,11 @@ impl Availability {
             Availability { unavailable: 0, degraded: 0, short, wanted: None, .. } => format!(
                 "Degraded: {short} of {all} partitions have too few replicas in some zone. Every key can be read and written."
             ),
-            Availability { unavailable: 0, degraded: 0, short, wanted: Some(wanted), .. } => format!(
-                "Degraded: {short} of {all} partitions have fewer than {wanted} replicas. Every key can be read and written."
-            ),
+            Availability { unavailable: 0, degraded: 0, short, wanted: Some(wanted), .. } => {
+                format!(
+                    "Degraded: {short} of {all} partitions have fewer than {wanted} replicas. Every key can be read and written."
+                )
+            }
             Availability { unavailable: 0, degraded, unable: 1.., .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read; some replicas are read-only."
             ),

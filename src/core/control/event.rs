@@ -11,6 +11,7 @@ use crate::causality::Actor;
 use crate::ring::steps::{Report, SettingChange, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
+use crate::wire::datagram::{Datagram, Hello};
 use crate::wire::gossip::DiskState;
 use crate::wire::{ChangeOutcome, ChangeSet, FailureReason, ProposedChange};
 
@@ -29,6 +30,42 @@ impl Secrecy {
     /// Whether this node has a secret, but still accepts nodes and clients without one.
     pub(super) fn lets_others_in(self) -> bool {
         self.newest != 0 && self.plain
+    }
+}
+
+/// Why a TCP connection to an address that does not answer datagrams carries none either.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dialled {
+    /// The machine runs, but nothing listens on the port.
+    Refused,
+    /// This machine has no route to the address.
+    NoRoute,
+    /// Nothing came back.
+    TimedOut,
+    /// A node runs there with another secret, or only one of the two has a secret.
+    OtherSecret,
+    /// A node of an earlier release runs there, which takes datagrams only over UDP.
+    NeedsUdp,
+    /// The connection was accepted, but no node answered on it.
+    NoNode,
+}
+
+impl Dialled {
+    /// Whether the result proves that a node runs at the address.
+    pub(super) fn shows_node(self) -> bool {
+        matches!(self, Dialled::OtherSecret | Dialled::NeedsUdp)
+    }
+
+    /// The result as a clause.
+    pub(super) fn words(self) -> &'static str {
+        match self {
+            Dialled::Refused => "nothing listens there",
+            Dialled::NoRoute => "there is no route to it",
+            Dialled::TimedOut => "no answer over UDP or TCP",
+            Dialled::OtherSecret => "it does not have the same secret",
+            Dialled::NeedsUdp => "an older release runs there, and UDP does not pass",
+            Dialled::NoNode => "it accepts connections, but no node answers",
+        }
     }
 }
 
@@ -78,7 +115,7 @@ pub enum Event {
 /// Everything the control machine can ask for.
 #[derive(Debug, Clone)]
 pub enum Effect {
-    /// Send these bytes to this address over UDP. They may be lost.
+    /// Send this datagram to this address. It may be lost.
     Datagram(SocketAddr, Vec<u8>),
     /// Send a message on the control connection to a node, connecting first if necessary. It may be
     /// lost.
@@ -105,6 +142,13 @@ pub enum Effect {
     Answer(u64, Outcome),
     /// Log this sentence.
     Log(log::Level, String),
+}
+
+impl Effect {
+    /// Sends a hello.
+    pub(super) fn hello(to: SocketAddr, hello: Hello) -> Self {
+        Effect::Datagram(to, Datagram::Hello(hello).encode())
+    }
 }
 
 /// The outcome of a client's request.

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use super::availability::Availability;
 use super::foreign_nodes::loopback;
+use super::founding::Waiting;
 use super::leadership::NoLeader;
 use super::member_names::command_name;
 use super::membership::{Ignored, Membership};
 use super::problems::{Diagnosis, Found, Problem, Subject};
 use super::register::Fork;
 use super::ring_driver::left_message;
-use super::{Control, Phase, Severity, clocks, secrecy, unreadable, upgrade};
+use super::{Control, Dialled, Phase, Severity, clocks, secrecy, unreadable, upgrade};
 use crate::ring::{Member, MemberNumber};
 use crate::wire::datagram::FounderInfo;
 
@@ -34,13 +35,14 @@ impl Control {
             }
             Phase::Member(members) => self.problems_of_member(members),
             Phase::New | Phase::Booting | Phase::Founding(_) => {
-                let restored = self.succession.wait_reason(&self.core);
-                let restored = restored.map(|(waits, next)| Problem::Restored { waits, next });
-                let problem =
-                    restored.unwrap_or_else(|| match self.core.me.locked_out.is_empty() {
-                        true => Problem::NoCluster(self.waiting()),
-                        false => Problem::LockedOut(self.waiting()),
-                    });
+                let mut dialled = self.core.me.dialled.values();
+                let problem = match self.successor_wait() {
+                    Some((waits, next)) => Problem::Restored { waits, next },
+                    None if dialled.any(|it| *it == Dialled::OtherSecret) => {
+                        Problem::LockedOut(self.waiting())
+                    }
+                    None => Problem::NoCluster(self.waiting()),
+                };
                 vec![problem.of(Subject::Node)]
             }
         };
@@ -49,6 +51,8 @@ impl Control {
             _ => None,
         };
         found.extend(self.outdated.problems(&self.core));
+        let foreign = self.foreign_nodes.problems(&self.core);
+        found.extend(foreign.into_iter().map(|problem| problem.of(Subject::Node)));
         found.extend(secrecy::problems(&self.core, members));
         found.extend(loopback(&self.core).map(|problem| problem.of(Subject::Node)));
         let here = members.map_or(Subject::Node, |members| Subject::Members(vec![members.me]));
@@ -59,21 +63,28 @@ impl Control {
     }
 
     /// What this node waits for, while it is in no cluster.
-    pub(super) fn waiting(&self) -> String {
+    pub(super) fn waiting(&self) -> Waiting {
         match (self.core.persistence.refusal(), &self.core.phase) {
-            (_, Phase::Left(ring)) => left_message(&self.core, ring),
-            (Some((_, why)), _) => {
-                format!("waiting for the disk: the ring state cannot be written: {why}")
-            }
+            (_, Phase::Left(ring)) => Waiting::on(left_message(&self.core, ring)),
+            (Some((_, why)), _) => Waiting {
+                facts: format!("waiting for the disk: the ring state cannot be written: {why}"),
+                remedies: vec!["free space on the disk, or replace it".to_owned()],
+            },
             (None, Phase::New | Phase::Booting) => {
-                "waiting for the disk to save the boot counter".to_owned()
+                Waiting::on("waiting for the disk to save the boot counter")
             }
-            (None, Phase::Founding(founding)) => {
-                let restored = self.succession.wait_reason(&self.core).map(|(waits, _)| waits);
-                restored.unwrap_or_else(|| founding.waiting(&self.core.me))
-            }
-            (None, Phase::Member(_)) => String::new(),
+            (None, Phase::Founding(founding)) => match self.successor_wait() {
+                Some((waits, _)) => Waiting::on(waits),
+                None => founding.waiting(&self.core.me),
+            },
+            (None, Phase::Member(_)) => Waiting::default(),
         }
+    }
+
+    /// What a restored node waits for, unless the members refuse it as they would any new node.
+    fn successor_wait(&self) -> Option<(String, String)> {
+        let Phase::Founding(founding) = &self.core.phase else { return None };
+        self.succession.wait_reason(&self.core).filter(|_| !founding.is_refused(&self.core.me))
     }
 
     fn problems_of_member(&self, members: &Membership) -> Vec<Found> {
@@ -82,10 +93,9 @@ impl Control {
             self.leadership.leader(&self.core),
             Err(NoLeader::NoQuorum | NoLeader::Forked)
         );
-        let locked_out = &self.core.me.locked_out;
         let present = self.succession.recent.present(&self.core);
         let earlier = present.map(|(id, past, _)| (id, past.ids.as_slice())).collect();
-        let diagnosis = Diagnosis { members, ring: &ring, decides, locked_out, earlier };
+        let diagnosis = Diagnosis { members, ring: &ring, decides, me: &self.core.me, earlier };
         let mut found = self.forks(&diagnosis);
         if self.core.register.fork().is_some_and(Fork::is_forced) {
             // This node's ring has been replaced, so none of its other problems can be fixed.
@@ -240,7 +250,8 @@ impl Control {
                         || self.waiting_successor(diagnosis, member.number).is_some()
                 });
                 let left = left.map(|member| command_name(diagnosis.ring, member.number)).collect();
-                Some(Problem::NoQuorum { left }.of(Subject::Node))
+                let running = diagnosis.names(&diagnosis.running_but_down());
+                Some(Problem::NoQuorum { left, running }.of(Subject::Node))
             }
         }
     }
@@ -277,7 +288,7 @@ impl Control {
         known.map(|(number, _)| *number).chain(forgot).collect()
     }
 
-    /// Reports nodes that contact this one but are not members, or that use a member's ID.
+    /// Reports nodes that contact this one but are not members, or that use a member's ID or address.
     fn strangers(&self, members: &Membership) -> Vec<Found> {
         let last = |why| self.core.ignored.recent_sender(why, self.core.me.now);
         let doubled = members.others.iter().filter(|(_, known)| known.duplicated);
@@ -286,13 +297,16 @@ impl Control {
                 Problem::CopyOfMember { name: known.name.clone(), from }.of_member(*number)
             })
         });
-        let elsewhere = self.foreign_nodes.problem(members, self.core.me.now);
-        let foreign = last(Ignored::Foreign).filter(|_| elsewhere.is_none());
+        let is_told = !self.foreign_nodes.problems(&self.core).is_empty();
+        let foreign = last(Ignored::Foreign).filter(|_| !is_told);
         let foreign = foreign.map(|from| Problem::ForeignHeartbeats { from });
         let stranger = last(Ignored::Stranger).map(|from| Problem::NotAMember { from });
-        let others = elsewhere.into_iter().chain(foreign).chain(stranger);
+        let addr = members.local.addr;
+        let shared = members.others.values().find(|known| known.up && known.addr == addr);
+        let shared = shared.map(|known| Problem::SharedAddress { name: known.name.clone(), addr });
+        let others = foreign.into_iter().chain(stranger).chain(shared);
         let others = others.map(|it| it.of(Subject::Node));
-        copies.chain(others).collect()
+        copies.chain(others).chain(self.core.refused_joiners()).collect()
     }
 }
 

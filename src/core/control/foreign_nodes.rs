@@ -1,72 +1,122 @@
-//! Detects nodes that should be in this node's cluster but are not.
+//! Detects nodes that should be in this node's cluster but are not, and nodes with another cluster
+//! name.
 //!
-//! Nodes that ran alone before they got common seeds are separate clusters, and so are machines
-//! that were cloned from one image. Each of them would look healthy. Members send hellos to their
-//! seeds for a while after each start, which reveals both cases.
+//! Nodes that ran alone before they got common seeds are separate clusters. So are nodes that each
+//! saw only a part of their seed's records, and machines that were cloned from one image. Each of
+//! them would look healthy. Members keep sending hellos to their seeds (`seed_calls`), which reveals
+//! all these cases.
 //!
-//! Invariant: a node is reported for a minute after its last hello, and the table is bounded. This
-//! module only reports; it does not merge clusters.
+//! Invariant: a node is reported for [`REPORT_TIME`] after its last hello, and the table is bounded.
+//! This module only reports; it does not merge clusters.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::core::{Core, Phase};
-use super::event::{Effect, Now};
-use super::ignored::RECENT;
+use super::event::{Dialled, Effect, Now};
 use super::membership::Membership;
-use super::problems::{Problem, Subject};
+use super::problems::{ClusterSeen, Problem, Subject};
 use crate::wire::datagram::{FoundingStage, Hello};
 
 /// The most nodes that are remembered.
-const MAX_NODES: usize = 16;
+const MAX_NODES: usize = 64;
+/// How long a node is reported after its last hello. That is several rounds of calls.
+const REPORT_TIME: Duration = Duration::from_secs(30);
 
 /// Why another node is a problem.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Other {
-    /// A seed of this node, in another cluster.
-    Foreign,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    /// A member of another cluster, which misses a member of this node's name at this address.
+    FormerCluster,
+    /// A member of another cluster behind this node's seeds.
+    OtherCluster,
     /// A process with this node's ID, at another address.
     Copy,
+    /// A node outside the cluster that has another cluster name.
+    Stranger,
+    /// A member that has another cluster name.
+    Misnamed,
+}
+
+#[derive(Debug)]
+struct Seen {
+    kind: Kind,
+    hello: Hello,
+    at: Now,
 }
 
 /// The foreign nodes and copies of this node that were seen recently.
 #[derive(Debug, Default)]
 pub(super) struct ForeignNodes {
-    /// The nodes by their advertised address, each with the time of its last hello.
-    seen: BTreeMap<SocketAddr, (Other, Now)>,
+    /// The nodes by their advertised address.
+    seen: BTreeMap<SocketAddr, Seen>,
     /// Whether it was logged that this node's own address is a loopback address.
     loopback_logged: bool,
 }
 
 impl ForeignNodes {
-    /// Whether any such node was seen recently.
-    pub fn any_recent(&self, now: Now) -> bool {
-        self.recent(now).next().is_some()
+    fn recent(&self, now: Now) -> impl Iterator<Item = &Seen> {
+        self.seen.values().filter(move |seen| now <= seen.at + REPORT_TIME)
     }
 
-    fn recent(&self, now: Now) -> impl Iterator<Item = (SocketAddr, Other)> {
-        let lately = self.seen.iter().filter(move |(_, (_, at))| now <= *at + RECENT);
-        lately.map(|(addr, (other, _))| (*addr, *other))
+    /// Whether this node is a cluster of one in the place of a member that lost its disk.
+    pub(super) fn is_in_place_of_member(&self, members: &Membership, now: Now) -> bool {
+        members.others.is_empty() && self.recent(now).any(|seen| seen.kind == Kind::FormerCluster)
     }
 
-    /// The problem to report, if any such node was seen recently.
-    pub fn problem(&self, members: &Membership, now: Now) -> Option<Problem> {
-        let alone = members.ring.members.len() == 1;
-        let of = |kind| self.recent(now).filter(move |(_, it)| *it == kind).map(|(at, _)| at);
-        let foreign: Vec<SocketAddr> = of(Other::Foreign).collect();
-        if !foreign.is_empty() {
-            return Some(Problem::OtherCluster { at: foreign, alone });
+    /// The problems to report.
+    pub(super) fn problems(&self, core: &Core) -> Vec<Problem> {
+        let of = |kind| self.recent(core.me.now).filter(move |seen| seen.kind == kind);
+        let mut problems = self.other_clusters(core);
+        problems
+            .extend(of(Kind::Copy).take(1).map(|it| Problem::CopyOfMe { at: it.hello.card.addr }));
+        for (kind, is_member) in [(Kind::Stranger, false), (Kind::Misnamed, true)] {
+            problems.extend(of(kind).map(|Seen { hello, .. }| Problem::OtherClusterName {
+                name: hello.card.name.clone(),
+                addr: hello.card.addr,
+                theirs: hello.cluster_name.clone(),
+                ours: core.me.cluster_name().to_owned(),
+                is_member,
+            }));
         }
-        let copy = of(Other::Copy).next().filter(|_| alone);
-        copy.map(|at| Problem::CopyOfMe { at })
+        problems
     }
-}
 
-impl ForeignNodes {
-    /// Whether this node runs alone although it has seen nodes that should be in its cluster.
-    pub(super) fn is_isolated(&self, core: &Core) -> bool {
-        let Phase::Member(members) = &core.phase else { return false };
-        members.ring.members.len() == 1 && self.any_recent(core.me.now)
+    /// One problem for each other cluster.
+    fn other_clusters(&self, core: &Core) -> Vec<Problem> {
+        let Phase::Member(members) = &core.phase else { return Vec::new() };
+        let ours = ClusterSeen::of(&core.member_hello(members, core.me.config.advertise));
+        // A member that is up at the node's address shows that the node has gone.
+        let is_there = |seen: &&Seen| {
+            !members
+                .others
+                .values()
+                .any(|it| it.up && it.since > seen.at && it.addr == seen.hello.card.addr)
+        };
+        let foreign = self
+            .recent(core.me.now)
+            .filter(|seen| seen.kind <= Kind::OtherCluster)
+            .filter(is_there);
+        let clusters: BTreeMap<_, _> =
+            foreign.map(|seen| (seen.hello.cluster(), ClusterSeen::of(&seen.hello))).collect();
+        // All sides must give the same advice, also if there are more than two.
+        let related = clusters.values().filter(|theirs| theirs.may_be_merged_with(&ours));
+        let kept =
+            related.chain([&ours]).max_by_key(|it| it.weight()).map_or(ours.addr, |it| it.addr);
+        let problem = |theirs: &ClusterSeen| Problem::OtherCluster {
+            theirs: Box::new(theirs.clone()),
+            ours: Box::new(ours.clone()),
+            kept,
+        };
+        // Nothing more can be learnt from a node with another secret.
+        let is_locked_out = |addr: &SocketAddr| {
+            core.me.dialled.get(addr) == Some(&Dialled::OtherSecret)
+                && members.others.values().all(|known| known.addr != *addr)
+        };
+        let locked_out = core.me.seeds.addrs().into_iter().find(is_locked_out);
+        let locked_out = locked_out.map(|addr| Problem::SeedWithOtherSecret { addr });
+        clusters.values().map(problem).chain(locked_out).collect()
     }
 
     /// Warns, once, if this node advertises a loopback address but has remote seeds.
@@ -81,37 +131,72 @@ impl ForeignNodes {
         }
     }
 
-    /// Notes the sender of a hello if it should be in this node's cluster but is not. Only the
-    /// first such node is logged.
+    /// Notes the sender of a hello if it is a problem. Only the first node of each kind is logged.
     pub(super) fn on_hello(&mut self, core: &mut Core, hello: &Hello) {
-        let Phase::Member(members) = &core.phase else { return };
-        let FoundingStage::Founded { cluster, .. } = hello.stage else { return };
-        let (now, at) = (core.me.now, hello.card.addr);
-        let seeds = core.me.seeds.addrs();
-        let other = if cluster != members.ring.cluster {
-            // Another cluster is a problem only if the operator listed it as a seed. A seed may
-            // advertise another address than the one at which it was asked.
-            let called = hello.answer && seeds.contains(&hello.at);
-            if !called && !seeds.contains(&at) {
-                return;
+        // A node that only asks questions, without a name, says nothing about itself. And a node
+        // without a ring reports the answers of its own seeds itself.
+        if hello.card.name.is_empty() || hello.answer && !matches!(core.phase, Phase::Member(_)) {
+            return;
+        }
+        let (now, addr) = (core.me.now, hello.card.addr);
+        let Some(kind) = kind_of(core, hello) else {
+            // A foreign member's answer at an address that is not a seed does not clear it.
+            let is_same = |seen: &Seen| {
+                seen.kind <= Kind::OtherCluster && seen.hello.cluster() == hello.cluster()
+            };
+            if !self.seen.get(&addr).is_some_and(is_same) {
+                self.seen.remove(&addr);
             }
-            Other::Foreign
-        } else if hello.card.id == core.me.state.id && at != core.me.config.advertise {
-            Other::Copy
-        } else {
             return;
         };
-        let is_new = !self.any_recent(now);
-        let heard = &mut self.seen;
-        heard.retain(|_, (_, last)| now <= *last + RECENT);
-        if heard.len() < MAX_NODES || heard.contains_key(&at) {
-            heard.insert(at, (other, now));
+        self.seen.retain(|_, seen| now <= seen.at + REPORT_TIME);
+        // Only some of a member's hellos show that it misses this node.
+        let outranks = |seen: &Seen| seen.kind < kind && seen.hello.cluster() == hello.cluster();
+        let is_full = self.seen.len() >= MAX_NODES && !self.seen.contains_key(&addr);
+        if is_full || self.seen.get(&addr).is_some_and(outranks) {
+            return;
         }
-        let problem = self.problem(members, now).filter(|_| is_new);
-        core.effects
-            .extend(problem.map(|problem| {
-                Effect::Log(log::Level::Warn, problem.of(Subject::Node).sentence())
-            }));
+        let before = self.problems(core);
+        self.seen.insert(addr, Seen { kind, hello: hello.clone(), at: now });
+        let is_new = |problem: &Problem| before.iter().all(|known| known.code() != problem.code());
+        if let Some(problem) = self.problems(core).into_iter().find(is_new) {
+            let sentence = problem.of(Subject::Node).sentence();
+            core.effects.push(Effect::Log(log::Level::Warn, sentence));
+        }
+    }
+}
+
+/// Why the sender of a hello is a problem, if it is.
+fn kind_of(core: &Core, hello: &Hello) -> Option<Kind> {
+    let me = &core.me;
+    let is_misnamed = !me.has_cluster_name(hello);
+    let (Phase::Member(members), FoundingStage::Founded { cluster, .. }) =
+        (&core.phase, hello.stage)
+    else {
+        return is_misnamed.then_some(Kind::Stranger);
+    };
+    if cluster == members.ring.cluster {
+        let is_copy = hello.card.id == me.state.id && hello.card.addr != me.config.advertise;
+        // In a larger cluster the other members notice a copy.
+        let is_copy = is_copy && !me.is_me(hello) && members.others.is_empty();
+        return if is_copy { Some(Kind::Copy) } else { is_misnamed.then_some(Kind::Misnamed) };
+    }
+    // Any cluster may have a stale seed that leads here. That is a problem of this one only if its
+    // own seeds lead back, or if it may be what the other has lost. A seed may advertise another
+    // address than the one at which it was asked.
+    let is_seed = |addr| me.seeds.position(addr).is_some();
+    let are_both_named =
+        is_misnamed && !hello.cluster_name.is_empty() && !me.cluster_name().is_empty();
+    let sought = hello.seeks.as_ref().filter(|_| !are_both_named);
+    if sought.is_some_and(|sought| sought.name == me.config.name) {
+        Some(Kind::FormerCluster)
+    } else if hello.answer && is_seed(hello.at)
+        || is_seed(hello.card.addr)
+        || sought.is_some() && members.others.is_empty()
+    {
+        Some(Kind::OtherCluster)
+    } else {
+        is_misnamed.then_some(Kind::Stranger)
     }
 }
 

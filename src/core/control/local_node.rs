@@ -3,19 +3,22 @@
 //! Invariant: between its vote and its first ring, a node presents the identity that it voted with,
 //! whatever options it is restarted with.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::event::Now;
+use super::event::{Dialled, Now};
+use super::founding::founding_terms;
 use super::member_names::command_name;
-use super::proposal::seeds_hash;
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
 use super::zones::final_zone;
 use crate::ring::Ring;
+use crate::rules::{Rule, holds};
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory};
+use crate::wire::datagram::{
+    Expectation, FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory, Sighting,
+};
 use crate::wire::gossip::Protocols;
 
 /// The node, as its control machine knows it.
@@ -29,8 +32,12 @@ pub(super) struct LocalNode {
     pub now: Now,
     /// The earlier IDs and the remembered ring that this node's hellos carry.
     pub past: Option<NodeHistory>,
-    /// The addresses of silent nodes that accept connections but do not have the same secret.
-    pub locked_out: BTreeSet<SocketAddr>,
+    /// What came of TCP connections to addresses that do not answer.
+    pub dialled: BTreeMap<SocketAddr, Dialled>,
+    /// The address of this node's sockets, if the server has said it.
+    pub listen: Option<SocketAddr>,
+    /// How many keys this node's shards hold.
+    pub keys: u64,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
     /// Whether this node's Redis front is turned off.
@@ -53,7 +60,7 @@ impl LocalNode {
             addr: self.config.advertise,
             zone: self.config.zone.clone(),
             copies: self.config.copies,
-            seeds: seeds_hash(&self.config.seeds),
+            seeds: founding_terms(&self.config),
             share: self.state.share,
         })
     }
@@ -92,32 +99,63 @@ impl LocalNode {
         round: u64,
         at: SocketAddr,
         stage: FoundingStage,
-        leader: Option<SocketAddr>,
     ) -> Hello {
-        let mut seeds = self.config.seeds.join(", ");
-        let past = self.past.clone();
-        let most = if past.is_some() { SEEDS_BESIDE_PAST } else { MAX_SEEDS_SHOWN };
+        // Only founders compare their seed lists, and a member's hello needs the room.
+        let is_member = matches!(stage, FoundingStage::Founded { .. });
+        let mut seeds = if is_member { String::new() } else { self.config.seeds.join(", ") };
+        let most = if self.past.is_some() { SEEDS_BESIDE_PAST } else { MAX_SEEDS_SHOWN };
         if seeds.len() > most {
             seeds.truncate(most - 4); // seeds are ASCII
             seeds.push_str(" ...");
         }
-        let (boot, run_id, card) = (self.state.boot, self.run_id, self.card());
-        let protocols = self.protocols();
         Hello {
             answer,
             round,
-            at,
-            boot,
-            run_id,
-            card,
+            boot: self.state.boot,
+            run_id: self.run_id,
             stage,
             seeds,
-            leader,
-            history: past,
-            protocols,
-            seeks: None,
-            sighting: None,
+            history: self.past.clone(),
+            protocols: self.protocols(),
+            cluster_name: self.cluster_name().to_owned(),
+            expect: self.config.expect.map(|nodes| Expectation { nodes, seeds: self.seeds.hash }),
+            ..Hello::anonymous(self.card(), at)
         }
+    }
+
+    /// The name of this node's cluster; empty if it has none.
+    pub(super) fn cluster_name(&self) -> &str {
+        self.config.cluster.as_deref().unwrap_or(&self.state.cluster_name)
+    }
+
+    /// Whether the sender of a hello has this node's cluster name, or both have none.
+    pub(super) fn has_cluster_name(&self, hello: &Hello) -> bool {
+        hello.cluster_name == self.cluster_name() || !holds(Rule::ClusterNames)
+    }
+
+    /// Whether the sender of a hello was started with this node's seeds.
+    pub(super) fn has_same_seeds(&self, hello: &Hello) -> bool {
+        let theirs = hello.expect.map_or(hello.card.seeds, |expect| expect.seeds);
+        theirs == self.seeds.hash && !self.config.seeds.is_empty()
+    }
+
+    /// Whether an answer is from a member of a cluster that this node was meant to be in: the member
+    /// has the same seeds, or its cluster has lost a member of this node's name.
+    pub(super) fn is_missed(&self, answer: &Hello) -> bool {
+        let has_lost_namesake = match answer.sighting {
+            Some(Sighting::Down { .. }) => true,
+            // Members consider a killed process up for a while.
+            Some(Sighting::Up { addr, .. }) => addr == self.config.advertise,
+            Some(Sighting::Absent) | None => false,
+        };
+        matches!(answer.stage, FoundingStage::Founded { .. })
+            && (has_lost_namesake || self.has_same_seeds(answer))
+            && holds(Rule::CallersFirst)
+    }
+
+    /// Whether a TCP connection has shown that a node runs at this silent address.
+    pub(super) fn finds_node_at(&self, addr: SocketAddr) -> bool {
+        self.dialled.get(&addr).is_some_and(|dialled| dialled.shows_node())
     }
 
     /// Whether this very process sent the hello.

@@ -5,8 +5,8 @@
 //!
 //! - *Liveness* is what members learn of each other by heartbeats and gossip (`membership`). It may
 //!   change at any time.
-//! - The *ring* is decided once per epoch. The first ring needs the unanimous vote of all nodes in
-//!   the seed list (`founding`).
+//! - The *ring* is decided once per epoch. The first ring needs the unanimous vote of its founders
+//!   (`founding`).
 //! - Which replicas answer quickly at the moment is left to the shards.
 //!
 //! At each start the boot counter is saved first. Then a node without a ring is *founding*. A node
@@ -15,7 +15,7 @@
 //!
 //! Each later ring is decided by Paxos among the members of the previous ring (`register`). The
 //! leader is the oldest member that is up and can get a ring decided (`leadership`), and it makes
-//! the proposals (`ring_driver`). A node whose seeds are already in a cluster joins that cluster. A
+//! the proposals (`ring_driver`). A node whose seeds are already in a cluster joins it (`joiners`). A
 //! node that the ring no longer names has left.
 //!
 //! The leader also retires actor IDs once every member has fenced them (`actor_gc`), and switches
@@ -24,7 +24,7 @@
 //! ```text
 //! event ─▶ Control ─▶ RingDriver ─▶ ChangeRequests, ActorGc ─▶ Leadership ─▶ Core
 //!        (routing) ─▶ Succession ─▶ Leadership
-//!                  ─▶ ForeignNodes, Outdated
+//!                  ─▶ SeedCalls, ForeignNodes, Outdated
 //! ```
 //!
 //! Each part owns its state and calls only the parts to its right. All are handed the `Core`, which
@@ -49,13 +49,13 @@ mod find_problems;
 mod foreign_nodes;
 mod founding;
 mod ignored;
+mod joiners;
 mod last_copy;
 mod leadership;
 mod local_node;
 mod member_names;
 mod membership;
 mod notice;
-mod obstacles;
 mod outdated;
 mod pacing;
 mod placement;
@@ -63,7 +63,6 @@ mod plan_warnings;
 mod planning;
 mod predecessor;
 mod problems;
-mod proposal;
 mod rebalancing;
 mod recent_nodes;
 pub mod register;
@@ -72,6 +71,7 @@ mod roll_call;
 mod roster;
 mod routing;
 mod secrecy;
+mod seed_calls;
 mod seeds;
 mod shares;
 mod state;
@@ -88,7 +88,7 @@ use std::time::Duration;
 
 use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::wire::RecoveryState;
-use crate::wire::gossip::{Claim, MemberState};
+use crate::wire::gossip::Claim;
 
 use actor_gc::ActorGc;
 use change_requests::ChangeRequests;
@@ -97,22 +97,26 @@ use foreign_nodes::ForeignNodes;
 use leadership::Leadership;
 use outdated::Outdated;
 use ring_driver::RingDriver;
+use seed_calls::SeedCalls;
 use succession::Succession;
 
-pub use event::{Ask, Effect, Event, Now, Outcome, Route, Secrecy};
+pub use event::{Ask, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
+pub use founding::Proposal;
 pub use last_copy::OtherReplicas;
 pub use membership::{CLOCK_TOLERANCE_MS, Ignored};
 pub use notice::{Notice, Severity};
 pub use planning::Draft;
 pub use problems::SECURE;
-pub use proposal::Proposal;
 pub use roll_call::RollCall;
-pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor};
+pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
 
 /// An event that comes this much later than the next tick was due shows that this node was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
 /// The time until the next tick if nothing else is due.
 const IDLE_TICK: Duration = Duration::from_secs(1);
+
+/// The time until the next tick if a new ring has made something due after the timers ran.
+const MIN_TICK: Duration = Duration::from_millis(1);
 
 /// The control machine of one node.
 #[derive(Debug)]
@@ -123,6 +127,7 @@ pub struct Control {
     requests: ChangeRequests,
     actor_gc: ActorGc,
     succession: Succession,
+    seed_calls: SeedCalls,
     foreign_nodes: ForeignNodes,
     outdated: Outdated,
     next_tick: Now,
@@ -135,6 +140,7 @@ impl Control {
     /// before its first [`Effect::Persist`] is done. The seed should come from the operating
     /// system, or from the simulator.
     pub fn new(config: ControlConfig, state: ControlState, seed: u64) -> Result<Self, ConfigError> {
+        state.check_cluster_name(config.cluster.as_deref())?;
         Ok(Control {
             core: Core::new(config.checked()?, state, seed),
             leadership: Leadership::default(),
@@ -142,6 +148,7 @@ impl Control {
             requests: ChangeRequests::default(),
             actor_gc: ActorGc::default(),
             succession: Succession::default(),
+            seed_calls: SeedCalls::default(),
             foreign_nodes: ForeignNodes::default(),
             outdated: Outdated::default(),
             next_tick: Duration::ZERO,
@@ -177,11 +184,18 @@ impl Control {
             Event::Datagram(from, bytes) => self.on_datagram(from, &bytes),
             Event::Persisted(number) => self.core.persisted(number),
             Event::PersistFailed(number, why) => self.core.persist_failed(number, why),
-            Event::Resolved(seed, addrs) => self.core.me.seeds.resolved(&seed, addrs),
+            Event::Resolved(seed, addrs) => {
+                if self.core.me.seeds.resolved(&seed, addrs, &mut self.core.effects) {
+                    self.seed_calls.call_now();
+                }
+            }
             Event::Advertised(addr) => {
                 self.core.me.config.advertise = addr;
-                if let Phase::Member(members) = &mut self.core.phase {
-                    members.move_to(addr);
+                self.seed_calls.call_now();
+                match &mut self.core.phase {
+                    Phase::Founding(founding) => founding.moved(),
+                    Phase::Member(members) => members.move_to(addr),
+                    Phase::New | Phase::Booting | Phase::Left(_) => {}
                 }
             }
             Event::Lane(member, open) => {
@@ -312,25 +326,46 @@ impl Control {
         }
     }
 
-    /// The addresses of nodes that should answer heartbeats or hellos, but do not. They may have
-    /// another secret.
+    /// The addresses of nodes that should answer heartbeats or hellos, but are late or silent. The
+    /// caller should try to reach them over TCP.
     pub fn silent(&self) -> BTreeSet<SocketAddr> {
         match &self.core.phase {
             Phase::Founding(founding) => founding.silent(&self.core.me),
             Phase::Member(members) => {
-                let down = members.others.values().filter(|known| !known.up);
-                down.filter(|known| known.state() != Some(MemberState::Left))
-                    .map(|it| it.addr)
-                    .collect()
+                let mut silent = self.seed_calls.silent(members, self.core.me.now);
+                silent.extend(self.core.silent_joiners());
+                silent
             }
             Phase::New | Phase::Booting | Phase::Left(_) => BTreeSet::new(),
         }
     }
 
-    /// Sets the addresses of silent nodes that accept connections but do not have this node's
-    /// secret.
-    pub fn set_locked_out(&mut self, at: BTreeSet<SocketAddr>) {
-        self.core.me.locked_out = at;
+    /// Sets why TCP has not helped with some of the [silent](Control::silent) addresses.
+    pub fn set_dialled(&mut self, dialled: BTreeMap<SocketAddr, Dialled>) {
+        self.core.me.dialled = dialled;
+    }
+
+    /// Sets the address of this node's sockets. Used for status answers.
+    pub fn set_listen_addr(&mut self, addr: SocketAddr) {
+        self.core.me.listen = Some(addr);
+    }
+
+    /// Sets how many keys this node's shards hold. If there are two clusters, each tells the other.
+    pub fn set_key_count(&mut self, keys: u64) {
+        self.core.me.keys = keys;
+    }
+
+    /// Whether this node waits for a cluster, and the nodes that answer it do not reach it at its
+    /// advertised address. The caller may then advertise another.
+    pub fn is_unreached(&self) -> bool {
+        matches!(&self.core.phase, Phase::Founding(it) if it.is_unreached(&self.core.me))
+    }
+
+    /// Whether this node is a cluster of one, while another cluster misses a member of its name at
+    /// its address. It has then probably lost its disk, and clients should not be sent to it.
+    pub fn is_in_place_of_member(&self) -> bool {
+        let Phase::Member(members) = &self.core.phase else { return false };
+        self.foreign_nodes.is_in_place_of_member(members, self.core.me.now)
     }
 
     /// When [`Event::Tick`] is due at the latest.
@@ -403,12 +438,12 @@ impl Control {
         match &self.core.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => idle,
             Phase::Founding(founding) => {
-                let seeds = self.core.me.seeds.next_deadline().unwrap_or(idle);
-                idle.min(founding.next_deadline(&self.core.me).unwrap_or(idle)).min(seeds)
+                idle.min(founding.next_deadline(&self.core.me).unwrap_or(idle))
             }
             Phase::Member(members) => {
                 let ring = self.core.ring_timer.unwrap_or(idle);
-                idle.min(members.next_deadline().unwrap_or(idle)).min(ring)
+                let calls = self.seed_calls.next_deadline(members).max(self.core.me.now + MIN_TICK);
+                idle.min(members.next_deadline().unwrap_or(idle)).min(ring).min(calls)
             }
         }
     }

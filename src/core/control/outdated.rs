@@ -134,13 +134,12 @@ pub(super) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
     // If an old node heard of the cluster, it would wait for its admission for ever without saying
     // why. The only text of another node that it prints is a seed list that differs from its own,
     // and that also keeps it from founding.
-    let hello = core.me.hello(true, asked.round, asked.at, FoundingStage::Gathering, None);
+    let hello = core.me.hello(true, asked.round, asked.at, FoundingStage::Gathering);
     let seeds = format!(
         "none that this node can use. Its cluster has switched to protocol {}, and refuses the older release of this \
          node. Upgrade ringdove here, and start it again",
         core.protocol()
     );
     let card = FounderInfo { seeds: !asked.card.seeds, ..hello.card };
-    let refusal = Datagram::Hello(Hello { card, seeds, history: None, ..hello });
-    core.effects.push(Effect::Datagram(from, refusal.encode()));
+    core.effects.push(Effect::hello(from, Hello { card, seeds, history: None, ..hello }));
 }

@@ -213,7 +213,10 @@ fn judge(core: &Core, roll_call: &RollCall) -> Clearance {
         let is_known = had_time(roll_call.began + ANSWER_TIME);
         return if is_known { Clearance::FoundingOnly } else { Clearance::Held(Hold::Asking) };
     };
-    let is_itself = |seed: &[SocketAddr]| seed.contains(&core.me.config.advertise);
+    // With `--expect`, one seed stands for this node and for all others.
+    let is_itself = |seed: &[SocketAddr]| {
+        seed.contains(&core.me.config.advertise) && core.me.config.expect.is_none()
+    };
     if core.me.seeds.iter().all(|(_, seed)| is_itself(&seed.addrs)) {
         return Clearance::Held(Hold::NoSeeds);
     }

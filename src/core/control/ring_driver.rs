@@ -15,8 +15,9 @@ use rand::seq::IndexedRandom;
 
 use super::actor_gc::ActorGc;
 use super::change_requests::ChangeRequests;
-use super::core::{Core, JOINER_TIMEOUT, PULL_INTERVAL, Phase, describe_change};
+use super::core::{Core, PULL_INTERVAL, Phase, describe_change};
 use super::event::{Effect, Now};
+use super::joiners::JOINER_TIMEOUT;
 use super::leadership::Leadership;
 use super::pacing::Pacing;
 use super::register::{Output, quorum};
@@ -308,9 +309,8 @@ pub(super) fn left_message(core: &Core, ring: &Ring) -> String {
 
 /// Until when the leader waits for more nodes, if one has just become ready to join.
 fn join_batch_end(core: &Core, ring: &Ring) -> Option<Now> {
-    let joiners = core.joiners.iter();
-    let new = joiners.filter(|(id, _)| ring.member_by_id(**id).is_none());
-    let since: Vec<Now> = new.map(|(_, joiner)| joiner.since).collect();
+    let new = core.ready_joiners().filter(|card| ring.member_by_id(card.id).is_none());
+    let since: Vec<Now> = new.map(|card| core.joiners[&card.id].since).collect();
     let (first, last) = (*since.iter().min()?, *since.iter().max()?);
     let end = (last + JOIN_BATCH_DELAY).min(first + MAX_JOIN_BATCH_DELAY);
     (core.me.now < end).then_some(end)

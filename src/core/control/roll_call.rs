@@ -13,7 +13,6 @@ use rand::{Rng, RngExt};
 
 use super::event::Now;
 use super::state::{ControlState, Predecessor};
-use crate::causality::Secret;
 use crate::ring::{ClusterId, NodeId};
 use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello, Sighting, SoughtMember};
 
@@ -74,10 +73,8 @@ impl RollCall {
         let cluster = ring.map(|ring| ring.cluster).or(state.bound)?;
         let listed = ring.iter().flat_map(|ring| &ring.members).map(|member| member.addr);
         let moved = state.moved.iter().map(|moved| moved.addr);
-        let (name, zone) = Default::default();
-        let id = NodeId(random.random());
         Some(RollCall {
-            card: FounderInfo { id, name, addr, zone, copies: 1, seeds: 0, share: Secret([0; 16]) },
+            card: FounderInfo::anonymous(NodeId(random.random()), addr),
             cluster,
             known: listed.chain(moved).chain(state.contacts.iter().copied()).collect(),
             began: now,

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::core::{Phase, SEED_CALL_INTERVAL};
+use super::core::Phase;
 use super::event::{Ask, Effect, Outcome};
 use super::founding::{Decision, Pending};
 use super::membership::Ignored;
@@ -31,11 +31,16 @@ impl Control {
                 let is_foreign = self.is_foreign(&hello);
                 self.succession.on_hello(&self.core, &hello);
                 self.core.note_joiner(&hello);
+                self.seed_calls.on_hello(&self.core, &hello);
                 self.foreign_nodes.on_hello(&mut self.core, &hello);
                 self.core.on_hello(from, hello);
                 if is_foreign { Err(Ignored::Foreign) } else { Ok(()) }
             }
-            (Ok(_), Phase::Founding(_) | Phase::Left(_)) => Err(Ignored::Early),
+            (Ok(_), Phase::Founding(founding)) => {
+                founding.on_heartbeat(from, self.core.me.now);
+                Err(Ignored::Early)
+            }
+            (Ok(_), Phase::Left(_)) => Err(Ignored::Early),
             (Ok(datagram), Phase::Member(members)) => {
                 members.on_datagram(self.core.me.now, from, datagram, &mut self.core.effects)
             }
@@ -267,9 +272,7 @@ impl Control {
         let Phase::Founding(founding) = &mut self.core.phase else { return };
         founding.send_hellos(&self.core.me, &mut self.core.random, &mut self.core.effects);
         if asking {
-            let waiting = founding.waiting(&self.core.me);
-            let waiting =
-                self.succession.wait_reason(&self.core).map_or(waiting, |(waiting, _)| waiting);
+            let waiting = self.waiting().line();
             // Log what the node waits for only when that changes.
             if waiting != self.core.last_logged {
                 self.core
@@ -290,20 +293,7 @@ impl Control {
         if members.rolled_back {
             self.core.forget_votes();
         }
-        let Phase::Member(members) = &mut self.core.phase else { return };
-        if self.core.me.now >= self.core.next_call {
-            self.core.next_call = self.core.me.now + SEED_CALL_INTERVAL;
-            // Hellos find a member that has moved to a seed's address, and seeds that belong to
-            // another cluster. A healthy cluster sends none.
-            let anyone_down = members.others.values().any(|known| !known.up);
-            let checks = self.core.me.now <= self.core.check_until
-                || self.core.ignored.recent_sender(Ignored::Foreign, self.core.me.now).is_some()
-                || self.foreign_nodes.any_recent(self.core.me.now)
-                || self.core.left_out_seeds();
-            if anyone_down || checks {
-                self.core.call_seeds();
-            }
-        }
+        self.seed_calls.tick(&mut self.core);
         let Phase::Member(members) = &mut self.core.phase else { return };
         let moved = if changed { members.moved() } else { return };
         // The ring has only the addresses at which members joined. Save newer ones, to find those

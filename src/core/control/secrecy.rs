@@ -14,7 +14,9 @@ pub(super) fn problems(core: &Core, members: Option<&Membership>) -> Vec<Found> 
 }
 
 fn here(core: &Core, members: Option<&Membership>) -> Option<Found> {
-    let (secrecy, addr) = (core.secrecy?, core.me.config.advertise);
+    let (secrecy, advertised) = (core.secrecy?, core.me.config.advertise);
+    // Others may reach a node that advertises a loopback address.
+    let addr = core.me.listen.filter(|_| advertised.ip().is_loopback()).unwrap_or(advertised);
     if secrecy.newest == 0 {
         let open = !addr.ip().is_loopback();
         return open.then(|| Problem::Open { addr }.of(Subject::Node));

@@ -1,18 +1,20 @@
 //! The seed list and the addresses behind it.
 //!
-//! Invariant: an address stays until a later look-up finds others, so an outage of the name server
-//! changes nothing. The caller resolves the names ([`Effect::Resolve`]).
+//! Invariants: an address stays until a later look-up finds others, so an outage of the name server
+//! changes nothing. A name has at most one look-up in flight. The caller resolves the names
+//! ([`Effect::Resolve`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::event::{Effect, Now};
+use super::founding::seeds_hash;
 
-/// How often names are looked up again.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+/// The least time between two look-ups of a name.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// The most addresses of one name that are tried.
-const MAX_ADDRESSES: usize = 16;
+const MAX_ADDRESSES: usize = 256;
 
 /// What is known of one seed's addresses.
 #[derive(Debug, Clone, Default)]
@@ -21,9 +23,15 @@ pub(super) struct Lookup {
     pub addrs: Vec<SocketAddr>,
     /// Whether the last look-up found nothing.
     pub failed: bool,
+    is_in_flight: bool,
 }
 
 impl Lookup {
+    /// Whether a seed is a name, and not an IP address.
+    pub(super) fn is_name(seed: &str) -> bool {
+        seed.parse::<SocketAddr>().is_err()
+    }
+
     /// Whether there are probably several nodes behind this name. It is then unknown which of them
     /// the list means, and the first to answer must not be taken for all. One address of each IP
     /// family may still be one node.
@@ -39,6 +47,8 @@ impl Lookup {
 #[derive(Debug)]
 pub(super) struct Seeds {
     lookups: BTreeMap<String, Lookup>,
+    /// The hash of the list.
+    pub hash: u64,
     next: Now,
 }
 
@@ -46,9 +56,10 @@ impl Seeds {
     pub(super) fn new(list: &[String]) -> Self {
         let lookup = |seed: &String| {
             let addrs = seed.parse().map(|addr| vec![addr]).unwrap_or_default();
-            (seed.clone(), Lookup { addrs, failed: false })
+            (seed.clone(), Lookup { addrs, ..Lookup::default() })
         };
-        Seeds { lookups: list.iter().map(lookup).collect(), next: Duration::ZERO }
+        let lookups = list.iter().map(lookup).collect();
+        Seeds { lookups, hash: seeds_hash(list), next: Duration::ZERO }
     }
 
     /// The seeds and what is known of each.
@@ -61,31 +72,50 @@ impl Seeds {
         self.lookups.values().flat_map(|lookup| lookup.addrs.iter().copied()).collect()
     }
 
-    fn named(&self) -> impl Iterator<Item = &String> {
-        self.lookups.keys().filter(|seed| seed.parse::<SocketAddr>().is_err())
+    /// The position in the list of the first seed that has this address.
+    pub(super) fn position(&self, addr: SocketAddr) -> Option<u16> {
+        let has_it = |lookup: &Lookup| lookup.addrs.binary_search(&addr).is_ok();
+        self.lookups.values().position(has_it).map(|position| position as u16)
     }
 
-    /// Asks for the addresses of every name when that is due.
+    /// Whether the name server has yet to say anything about some name.
+    pub(super) fn is_first_lookup_pending(&self) -> bool {
+        self.lookups.values().any(|lookup| lookup.addrs.is_empty() && !lookup.failed)
+    }
+
+    /// Asks for the addresses of every name, unless that was done a moment ago.
     pub(super) fn look_up(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if now >= self.next {
-            effects.extend(self.named().map(|seed| Effect::Resolve(seed.clone())));
-            self.next = now + LOOKUP_INTERVAL;
+        if now < self.next {
+            return;
+        }
+        self.next = now + LOOKUP_INTERVAL;
+        for (seed, lookup) in self.lookups.iter_mut().filter(|(seed, _)| Lookup::is_name(seed)) {
+            if !std::mem::replace(&mut lookup.is_in_flight, true) {
+                effects.push(Effect::Resolve(seed.clone()));
+            }
         }
     }
 
-    /// When [`Seeds::look_up`] is due; never when there are no names.
-    pub(super) fn next_deadline(&self) -> Option<Now> {
-        self.named().next().map(|_| self.next)
-    }
-
-    pub(super) fn resolved(&mut self, seed: &str, mut addrs: Vec<SocketAddr>) {
-        let Some(lookup) = self.lookups.get_mut(seed) else { return };
-        lookup.failed = addrs.is_empty();
-        if !lookup.failed {
-            addrs.sort_unstable();
-            addrs.dedup();
-            addrs.truncate(MAX_ADDRESSES);
-            lookup.addrs = addrs;
+    /// Records the result of a look-up. Returns whether the seed has other addresses than before.
+    pub(super) fn resolved(
+        &mut self,
+        seed: &str,
+        mut addrs: Vec<SocketAddr>,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let Some(lookup) = self.lookups.get_mut(seed) else { return false };
+        lookup.is_in_flight = false;
+        if addrs.is_empty() {
+            if !std::mem::replace(&mut lookup.failed, true) {
+                let sentence = format!("seed {seed} cannot be resolved; the node keeps trying");
+                effects.push(Effect::Log(log::Level::Warn, sentence));
+            }
+            return false;
         }
+        addrs.sort_unstable();
+        addrs.dedup();
+        addrs.truncate(MAX_ADDRESSES);
+        lookup.failed = false;
+        std::mem::replace(&mut lookup.addrs, addrs) != lookup.addrs
     }
 }

@@ -11,7 +11,7 @@ use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::proposal::Proposal;
+use super::founding::Proposal;
 use super::register::{Founders, Kept, Votes, refound};
 use crate::causality::Secret;
 use crate::checksum::crc32c;
@@ -35,6 +35,10 @@ pub struct ControlConfig {
     pub zone: String,
     /// The seed list, each `host:port`. If it is empty, this node founds a cluster of one.
     pub seeds: Vec<String>,
+    /// How many nodes behind the seeds found a cluster. `None` means one node for each seed.
+    pub expect: Option<u16>,
+    /// The name of the cluster; empty for none. With `None` a member keeps the name that it had.
+    pub cluster: Option<String>,
     /// The replication factor. All founders must want the same number.
     pub copies: u8,
     /// How many shards this node has: a power of two up to 64.
@@ -73,14 +77,37 @@ impl ControlConfig {
                 self.seeds.len()
             ));
         }
-        let reachable = !self.advertise.ip().is_unspecified() && self.advertise.port() != 0;
-        if !self.seeds.is_empty() && !reachable {
+        if self.expect.is_some_and(|count| !(1..=MAX_SEEDS).contains(&count.into())) {
+            return refuse(format!("--expect is a number of founders from 1 to {MAX_SEEDS}"));
+        }
+        if self.expect.is_some() && self.seeds.is_empty() {
+            return refuse("--expect needs --seeds, behind which it finds the nodes".to_owned());
+        }
+        if self.cluster.as_deref().is_some_and(|name| !is_name(name) || name.trim() != name) {
             return refuse(format!(
-                "other nodes cannot reach {}; say where they can with --advertise HOST:PORT",
+                "a cluster's name has at most {MAX_NAME} bytes, without control characters or spaces at its ends"
+            ));
+        }
+        if let Some(why) = unusable(self.advertise).filter(|_| !self.seeds.is_empty()) {
+            return refuse(format!(
+                "other nodes cannot reach {}, which is {why}; say where they can with --advertise HOST:PORT",
                 self.advertise
             ));
         }
         Ok(self)
+    }
+}
+
+/// Why nodes cannot pass an address on to each other, if they cannot.
+pub fn unusable(addr: SocketAddr) -> Option<&'static str> {
+    match addr.ip() {
+        _ if addr.port() == 0 => Some("without a port"),
+        ip if ip.is_unspecified() => Some("a wildcard address"),
+        ip if ip.is_multicast() => Some("a multicast address"),
+        IpAddr::V4(ip) if ip.is_broadcast() => Some("the broadcast address"),
+        // Such an address needs the name of an interface, which differs from machine to machine.
+        IpAddr::V6(ip) if ip.is_unicast_link_local() => Some("a link-local address"),
+        IpAddr::V4(_) | IpAddr::V6(_) => None,
     }
 }
 
@@ -89,8 +116,10 @@ fn normalized(seed: &str) -> Result<String, ConfigError> {
     let text = seed.trim().to_ascii_lowercase();
     let wrong = || ConfigError(format!("seed {seed:?} is not HOST:PORT, such as 10.0.0.1:7400"));
     if let Ok(addr) = text.parse::<SocketAddr>() {
-        let fine = addr.port() != 0 && !addr.ip().is_unspecified();
-        return if fine { Ok(addr.to_string()) } else { Err(wrong()) };
+        return match unusable(addr) {
+            None => Ok(addr.to_string()),
+            Some(why) => Err(ConfigError(format!("{}: it is {why}", wrong()))),
+        };
     }
     let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
     let port: u16 = port.parse().map_err(|_| wrong())?;
@@ -137,6 +166,10 @@ pub struct ControlState {
     /// The protocol that this node has committed to before a switch. Not serialized while 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub protocol: u16,
+    /// The name that the cluster had when this node last started as a member. Not serialized while
+    /// empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cluster_name: String,
 }
 
 /// What a node remembers of earlier IDs.
@@ -232,6 +265,21 @@ impl ControlState {
             forgot: false,
             former: None,
             protocol: 0,
+            cluster_name: String::new(),
+        }
+    }
+
+    /// Refuses to start a member of a named cluster under another name.
+    pub fn check_cluster_name(&self, given: Option<&str>) -> Result<(), ConfigError> {
+        let known = &self.cluster_name;
+        match given {
+            Some(given) if !given.is_empty() && !known.is_empty() && given != known => {
+                Err(ConfigError(format!(
+                    "the data directory belongs to cluster {known:?}, not to {given:?}; use another \
+                     directory, or rename the cluster by starting once with --cluster '' first"
+                )))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -260,7 +308,8 @@ impl ControlState {
         let contacts = Vec::from_iter(contacts.collect::<BTreeSet<SocketAddr>>());
         // The restore-detection file may have counted starts that the backup has not.
         let boot = self.boot.max(file.map_or(0, |file| file.boot));
-        *self = ControlState { boot, bound, contacts, ..ControlState::new(random) };
+        let cluster_name = std::mem::take(&mut self.cluster_name);
+        *self = ControlState { boot, bound, contacts, cluster_name, ..ControlState::new(random) };
         self.former = Some(former);
     }
 

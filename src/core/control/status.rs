@@ -27,7 +27,7 @@ impl Control {
                 vec![joining(&self.core.me.card(), true)]
             }
             Phase::Founding(founding) => {
-                let mut cards = founding.present(self.core.me.now);
+                let mut cards = founding.present(&self.core.me);
                 let mine = self.core.me.card();
                 cards.insert(mine.id, &mine);
                 cards.values().map(|card| joining(card, card.id == mine.id)).collect()
@@ -95,7 +95,8 @@ impl Control {
         let ring = &members.ring;
         let availability = Availability::of(members, &self.core.recovering);
         let up = members.others.values().filter(|known| known.usable()).count() + 1;
-        let (problems, apart) = (self.problems(), self.foreign_nodes.is_isolated(&self.core));
+        let problems = self.problems();
+        let apart = problems.iter().any(|found| found.problem.is_split());
         let (alarms, others): (Vec<Found>, Vec<Found>) =
             problems.into_iter().partition(|found| found.problem.is_alarm());
         let is_stuck = others.iter().any(|found| found.problem.blocks_rebalancing());
@@ -127,7 +128,13 @@ impl Control {
         let mut problems = self.problems();
         // The first sentence says why the node is unavailable, even if a notice is more severe.
         problems.sort_by_key(|found| {
-            matches!(found.problem, Problem::Notice(_) | Problem::TooOld { .. })
+            !matches!(
+                found.problem,
+                Problem::NoCluster(_)
+                    | Problem::LockedOut(_)
+                    | Problem::Restored { .. }
+                    | Problem::HasLeft(_)
+            )
         });
         let (first, rest) = problems.split_at(1);
         let first =
@@ -137,7 +144,7 @@ impl Control {
             health: "unavailable".to_owned(),
             copies: self.core.me.config.copies,
             node: self.core.me.config.name.clone(),
-            waiting: self.waiting(),
+            waiting: self.waiting().line(),
             sentences: sentences.collect(),
             ..Status::default()
         }

@@ -40,6 +40,7 @@ use super::register::{Founders, Output, Register, quorum, refound};
 use super::{Phase, member_names};
 use crate::ring::{Epoch, Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
+use crate::shell;
 use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
 use crate::wire::{FailureReason, RingRequest};
@@ -50,6 +51,8 @@ const TICK_INTERVAL: Duration = Duration::from_millis(200);
 const VOTE_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that an operator's `force-epoch` waits.
 pub(super) const FORCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a member that has just started waits for a quorum before it gives up its ID.
+const QUORUM_WAIT_AFTER_START: Duration = Duration::from_secs(5);
 /// How long a member of another lineage is reported after its last hello. Members send one to the
 /// seeds every few seconds.
 const OTHER_LINEAGE_REPORT_TIME: Duration = Duration::from_secs(15);
@@ -403,6 +406,7 @@ impl Succession {
         let (Some(ring), Some(mine)) = (core.register.ring(), &core.me.past) else { return };
         // Keep the ID while the members that were not restored could still form a quorum.
         if mine.may_vote
+            || core.me.now < core.member_since + QUORUM_WAIT_AFTER_START
             || core.register.kept().forgot
             || quorum(ring, |id| !self.recent.is_superseded(core, id))
         {
@@ -431,7 +435,7 @@ impl Succession {
         core.register = Register::new(core.me.state.id, core.me.run_id, core.me.state.kept());
         let mut founding = Founding::new(&core.me.state, core.me.now);
         founding.pending = Pending::NewId;
-        core.phase = Phase::Founding(founding);
+        core.phase = Phase::Founding(Box::new(founding));
         (self.marks, self.complete) = (None, None);
         let sentence = format!(
             "node ID {old} is retired, because too few members of its ring are left to change it; continuing \
@@ -462,7 +466,10 @@ impl Succession {
                 |it| {
                     RingRequest::Force.refused(
                         format!("{} remembers a newer ring", it.card.name),
-                        format!("run the same command with --endpoint {}", it.card.addr),
+                        format!(
+                            "run the same command with --endpoint {}",
+                            shell::addr(it.card.addr)
+                        ),
                     )
                 },
             ));
@@ -490,7 +497,7 @@ impl Succession {
         if let Some(FounderInfo { name, addr, .. }) = self.member_to_force(core, base) {
             return Err(RingRequest::Force.refused(
                 format!("{name} is still a member"),
-                format!("run the same command with --endpoint {addr}"),
+                format!("run the same command with --endpoint {}", shell::addr(*addr)),
             ));
         }
         let epoch = Epoch(base.epoch.0 + 1);
@@ -529,7 +536,8 @@ impl Succession {
             };
             let FounderInfo { name, addr, .. } = &newest.card;
             let next = format!(
-                "Ask {name}, which remembers the newest ring: `ringdove doctor --endpoint {addr}`."
+                "Ask {name}, which remembers the newest ring: `ringdove doctor --endpoint {}`.",
+                shell::addr(*addr)
             );
             return Some((format!("{begins}; {name} remembers a newer ring"), next));
         };
@@ -542,7 +550,9 @@ impl Succession {
         let left = Vec::from_iter(founders.keys().map(called)).join(",");
         let command = format!(
             "`ringdove force-epoch --endpoint {} --left {left} --others-are-gone`",
-            self.member_to_force(core, base).map_or(core.me.config.advertise, |card| card.addr)
+            shell::addr(
+                self.member_to_force(core, base).map_or(core.me.config.advertise, |card| card.addr)
+            )
         );
         if missing.is_empty() {
             let unsure = founders.values().any(|id| {
@@ -562,6 +572,12 @@ impl Succession {
             return Some((what, next));
         }
         let names = Vec::from_iter(missing.iter().map(called)).join(", ");
+        let mut absent = missing.iter().filter_map(|id| base.member_by_id(*id));
+        if let Some(Member { name, addr, .. }) = absent.find(|it| core.me.finds_node_at(it.addr)) {
+            let found = core.me.dialled[addr].words();
+            let next = format!("{name} ({addr}) is running, but {found}. Mend that first.");
+            return Some((format!("{begins}; waiting for {names}"), next));
+        }
         if let Some(older) =
             missing.iter().find_map(|id| self.in_place_of(core, base.member_by_id(*id)?))
         {

@@ -38,6 +38,9 @@ pub enum Feature {
     Transactions,
     /// A node can ask the others for their hot keys, slow requests and subscriptions.
     Activity,
+    /// Every member checks the cluster name and the address of a joining node, and takes datagrams
+    /// over TCP. Members that can do so begin before the switch.
+    Discovery,
 }
 
 impl Feature {
@@ -54,6 +57,7 @@ impl Feature {
         Feature::History,
         Feature::Transactions,
         Feature::Activity,
+        Feature::Discovery,
     ];
 
     /// The protocol of the newest feature.
@@ -73,6 +77,7 @@ impl Feature {
             | Feature::History
             | Feature::Transactions
             | Feature::Activity => 8,
+            Feature::Discovery => 9,
         }
     }
 
@@ -98,6 +103,7 @@ impl Feature {
             Feature::History => "No bucket can keep history.",
             Feature::Transactions => "Serial buckets are refused, and so is PUBLISH in a script.",
             Feature::Activity => "`ringdove top` and PUBSUB are refused.",
+            Feature::Discovery => "Older members need UDP, and admit nodes of any cluster name.",
         }
     }
 }

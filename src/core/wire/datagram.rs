@@ -1,9 +1,10 @@
-//! The UDP messages of the control plane: founding, SWIM failure detection, and gossip.
+//! The datagrams of the control plane: founding, SWIM failure detection, and gossip. They travel over
+//! UDP, or in frames of the kind `Datagram` over TCP where UDP does not pass.
 //!
 //! | datagram | from → to | answered by | if it is lost |
 //! |---|---|---|---|
 //! | `Hello` | founder → every seed | `Hello` with `answer` | the next round |
-//! | `Hello` | member → seeds, while a member is down | `Hello` with `answer` | the next round |
+//! | `Hello` | member → seeds, down members and joining nodes | `Hello` with `answer` | the next round |
 //! | `Probe` | member → member | `Ack` | indirect probes |
 //! | `Ask` | prober → relay | `Told` | other relays answer |
 //! | `Rumours` | member → three members | nothing | others pass them on |
@@ -25,23 +26,23 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::PROTOCOL_MAX;
 use super::gossip::{
     self, BucketHashes, Digests, Gossip, GossipHeader, Heartbeat, IndirectProbe, Protocols, Pull,
 };
 pub use super::limits::{MAX_DATAGRAM, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS};
+use super::{Header, Kind, PROTOCOL_MAX, WireError, seal};
 use crate::causality::Secret;
 use crate::checksum::crc32c;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{pack, unpack};
-use crate::ring::{ClusterId, Epoch, NodeId};
+use crate::ring::{ClusterId, Epoch, NodeId, is_name};
 
 crate::released_names!(wire::datagram);
 
 const MAGIC: &[u8; 4] = b"RDOV";
 const VERSION: u8 = 2;
 
-/// A UDP message of the control plane. The module's documentation has an overview.
+/// A datagram of the control plane. The module's documentation has an overview.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "one is decoded at a time, and none is stored")]
 pub enum Datagram {
@@ -81,10 +82,18 @@ pub struct FounderInfo {
     pub zone: String,
     /// The replication factor that the founder wants.
     pub copies: u8,
-    /// The hash of the founder's seed list.
+    /// The hash of the founder's seed list, or of the number of founders that it expects.
     pub seeds: u64,
     /// The founder's share of the cluster's secret.
     pub share: Secret,
+}
+
+impl FounderInfo {
+    /// The identity under which a node only asks questions. `id` must be a made-up one.
+    pub fn anonymous(id: NodeId, addr: SocketAddr) -> Self {
+        let (name, zone) = Default::default();
+        FounderInfo { id, name, addr, zone, copies: 1, seeds: 0, share: Secret([0; 16]) }
+    }
 }
 
 /// A node's progress in founding its cluster.
@@ -137,7 +146,7 @@ pub struct Hello {
     pub card: FounderInfo,
     /// The sender's progress in founding.
     pub stage: FoundingStage,
-    /// The beginning of the sender's seed list, for messages to operators.
+    /// The beginning of a founder's seed list, for messages to operators.
     pub seeds: String,
     /// The address of the member that admits new nodes, if the sender is in a cluster and not that
     /// member itself.
@@ -151,12 +160,68 @@ pub struct Hello {
     /// compute the same hash of it.
     #[serde(default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
-    /// A member about which the sender asks, because it has a copy of that member's data.
+    /// A member about which the sender asks. A copy of a member asks about that member, a new node
+    /// about its own name, and a member about the one that it misses at this address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeks: Option<SoughtMember>,
     /// A member's answer to `seeks`. Earlier releases do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sighting: Option<Sighting>,
+    /// The name of the sender's cluster, or of the one that it wants to be in; empty if there is
+    /// none. This field and all after it exist since protocol 9.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cluster_name: String,
+    /// The sender's `--expect`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expect: Option<Expectation>,
+    /// The position in the sender's seed list of the seed that led to `at`. It tells a receiver with
+    /// the same list which seed stands for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seed: Option<u16>,
+    /// The address of some node that answers the sender, so that founders find each other although
+    /// their seeds have different records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer: Option<SocketAddr>,
+    /// What the sender's cluster holds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<ClusterSize>,
+    /// Why the sender does not admit the node that it answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<JoinRefusal>,
+}
+
+/// The settings of a node that was started with `--expect`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expectation {
+    /// The number of founders.
+    pub nodes: u16,
+    /// The hash of the node's seed list.
+    pub seeds: u64,
+}
+
+/// What a cluster holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterSize {
+    /// The number of members.
+    pub members: u32,
+    /// An estimate of the number of keys; `None` from a member that holds no data.
+    pub keys: Option<u64>,
+}
+
+/// Why a member does not admit a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JoinRefusal {
+    /// The node has another cluster name.
+    ClusterName,
+    /// The node does not answer at its advertised address.
+    Unreachable,
+    /// The node advertises a loopback address, and the members are on several machines.
+    Loopback,
+    /// A member that is up has the node's advertised address.
+    Taken,
+    /// A reason of a later release.
+    #[serde(other)]
+    Other,
 }
 
 impl Hello {
@@ -177,6 +242,24 @@ impl Hello {
             protocols: Protocols { speaks: PROTOCOL_MAX, ..Protocols::default() },
             seeks: None,
             sighting: None,
+            cluster_name: String::new(),
+            expect: None,
+            seed: None,
+            peer: None,
+            size: None,
+            refusal: None,
+        }
+    }
+
+    /// The cluster that the sender is in, is about to join, or was in before it was restored.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        match self.stage {
+            FoundingStage::Founded { cluster, .. } | FoundingStage::Ready { cluster } => {
+                Some(cluster)
+            }
+            FoundingStage::Gathering | FoundingStage::Voted { .. } | FoundingStage::Doubting => {
+                self.history.as_ref().map(|past| past.cluster)
+            }
         }
     }
 }
@@ -249,6 +332,11 @@ pub struct NodeHistory {
 /// The maximum number of earlier IDs that a node sends.
 pub const MAX_IDS: usize = 6;
 
+/// Appends an encoded datagram as a frame, in which it travels over TCP.
+pub fn frame(datagram: &[u8], out: &mut Vec<u8>) -> Result<(), WireError> {
+    seal(Header::new(Kind::Datagram), out, |out| out.extend_from_slice(datagram))
+}
+
 impl Datagram {
     /// Encodes the datagram.
     ///
@@ -295,6 +383,9 @@ impl Datagram {
                 }
                 if hello.seeks.as_ref().is_some_and(|sought| sought.name.len() > MAX_NAME) {
                     return Err(Malformed("a sought member's name is too long"));
+                }
+                if !is_name(&hello.cluster_name) {
+                    return Err(Malformed("a cluster's name is invalid"));
                 }
                 if hello.seeds.len() > MAX_SEEDS_SHOWN {
                     return Err(Malformed("a seed list is too long"));

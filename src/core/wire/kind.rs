@@ -206,6 +206,9 @@ kinds! {
 
     /// Decides and spreads the next ring: a [`super::control::ControlMessage`].
     Control = 80, Control, Brings, 0;
+    /// A [`super::datagram::Datagram`] that travels over TCP. As a connection's first frame, and as
+    /// the answer to that, it is empty. Since protocol 9.
+    Datagram = 81, Control, Brings, 0;
 }
 
 impl Kind {

@@ -533,7 +533,8 @@ impl HeaderSpec {
             | Kind::EndWait
             | Kind::Time
             | Kind::Activity
-            | Kind::Control => None,
+            | Kind::Control
+            | Kind::Datagram => None,
         }
     }
 }

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::security::{Grant, Role, SecretId, number_text};
+use crate::server::network::listen::canonical;
 use crate::wire::{
     ClusterRequest, Denial, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope,
 };
@@ -175,7 +176,7 @@ pub(in crate::server) fn audit(
         Some(number) => format!("token {}", number_text(number)),
         None => "a client without a token".to_owned(),
     };
-    let from = from().map_or("this machine".to_owned(), |from| from.to_string());
+    let from = from().map_or("this machine".to_owned(), |from| canonical(from).to_string());
     log::info!(target: AUDIT_TARGET, "{who} at {from} asks for a ring change: {what}");
 }
 

@@ -81,7 +81,10 @@ fn hosts_of(config: &NodeConfig) -> Vec<String> {
     let addresses = own_ips.chain(here);
     let addresses = addresses.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
     let mut hosts: Vec<String> = addresses.chain(["localhost".to_owned()]).collect();
-    hosts.extend(config.hosts.iter().cloned());
+    // An IPv6 address in brackets would become a DNS name.
+    let named = config.hosts.iter().map(|host| host.trim_matches(['[', ']']));
+    let is_wildcard = |host: &&str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+    hosts.extend(named.filter(|host| !is_wildcard(host)).map(str::to_owned));
     hosts.sort_unstable();
     hosts.dedup();
     hosts
@@ -207,6 +210,16 @@ impl NodeSecrets {
         }
     }
 
+    /// Fails once a connection between members that was opened under this secret, or without one, is
+    /// no longer allowed.
+    pub(in crate::server) async fn wait_until_removed(
+        &self,
+        secret: Option<SecretId>,
+    ) -> io::Result<()> {
+        let error = || Err(io::Error::other("the secret that it was opened with has been removed"));
+        self.wait_until(|secrets| (!secrets.accepts_member(secret)).then(error)).await
+    }
+
     /// Dials another node, over TLS if this node has a secret.
     pub(in crate::server) async fn connect(
         &self,
@@ -320,4 +333,16 @@ async fn read_until_stable(before: &CredentialFiles) -> CredentialFiles {
         last = next;
     }
     last
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_names_ipv6_addresses_without_brackets_and_no_wildcard() {
+        let hosts = ["[::]", "0.0.0.0", "[fd00::2]", "db"].map(str::to_owned).to_vec();
+        let config = NodeConfig { hosts, ..NodeConfig::new("data") };
+        assert_eq!(hosts_of(&config), ["127.0.0.1", "::1", "db", "fd00::2", "localhost"]);
+    }
 }

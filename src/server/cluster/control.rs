@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_lite::FutureExt;
 
 use super::control_links::ControlLinks;
-use super::datagrams::{Datagrams, Packet};
+use super::datagrams::{Datagrams, Packet, UDP_NOTICE};
 use super::dial::Dialler;
-use super::secret_probes::SecretProbes;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::resp::Topology;
 use crate::ring::{MemberNumber, Roster, View};
@@ -27,6 +27,7 @@ use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
+use crate::server::network::listen::canonical;
 use crate::server::queues::control_mailbox::{
     ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
 };
@@ -42,6 +43,9 @@ use crate::wire::{
 
 /// The most plans that are computed at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;
+
+/// The least time between two searches for addresses that do not answer.
+const REACH_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
 /// The next input of the loop.
 enum Input {
@@ -69,7 +73,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) lanes: BTreeMap<MemberNumber, MemberLanes>,
     /// The clients that wait for the outcome of a ring change.
     pub(in crate::server) waiting: WaitingClients,
-    pub(in crate::server) secret_probes: SecretProbes,
+    pub(in crate::server) next_reach_check: Duration,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
     /// The roster from which the drivers have their topology.
@@ -143,10 +147,8 @@ impl ControlLoop {
                     Input::Time => {}
                     Input::Datagram(Ok(packet)) => {
                         let from = packet.from;
-                        if self.context.links.open(from, self.context.advertise)
-                            && let auth_failures = &self.context.secrets.auth_failures
-                            && let Some(bytes) = self.datagrams.open(packet, auth_failures).await
-                        {
+                        let auth_failures = &self.context.secrets.auth_failures;
+                        if let Some(bytes) = self.datagrams.open(packet, auth_failures).await {
                             self.step(Event::Datagram(from, bytes)).await;
                         }
                     }
@@ -166,7 +168,6 @@ impl ControlLoop {
                 self.forecast_disk_space();
                 self.pass_on_shard_stats();
                 self.renew_secrets();
-                self.probe_silent_nodes();
                 // Heartbeats carry the durable log positions, so that peers can notice if this
                 // node's disk is rolled back.
                 let now: Vec<u64> =
@@ -180,6 +181,7 @@ impl ControlLoop {
                 if self.control.next_deadline() <= self.context.clock.now().elapsed {
                     self.step(Event::Tick).await;
                 }
+                self.check_reach().await;
                 self.publish_topology();
             }
         });
@@ -217,13 +219,20 @@ impl ControlLoop {
         }
     }
 
-    /// Periodically tells the machine which unresponsive nodes have another secret.
-    fn probe_silent_nodes(&mut self) {
+    /// Tries TCP where datagrams get no answer, and passes on what the machine and the rest of the
+    /// node must know about each other's reach.
+    async fn check_reach(&mut self) {
         let now = self.context.clock.now().elapsed;
-        if self.secret_probes.is_due(now) {
-            let silent = self.control.silent();
-            self.control.set_locked_out(self.secret_probes.attempt(&self.context, now, &silent));
+        if now < self.next_reach_check {
+            return;
         }
+        self.next_reach_check = now + REACH_CHECK_INTERVAL;
+        self.datagrams.seek(self.control.silent()).await;
+        self.control.set_dialled(self.datagrams.failures());
+        self.context.notices.replace(UDP_NOTICE, self.datagrams.notice());
+        self.context.is_unreached.store(self.control.is_unreached(), Ordering::Relaxed);
+        let is_in_place = self.control.is_in_place_of_member();
+        self.context.is_in_place_of_member.store(is_in_place, Ordering::Relaxed);
     }
 
     /// Periodically tells the machine how long the free space of the disk will last.
@@ -246,6 +255,7 @@ impl ControlLoop {
     fn pass_on_shard_stats(&mut self) {
         let stats = || self.context.drivers.iter().map(Mailbox::stats);
         self.control.set_request_frames(stats().map(|it| it.frames).sum());
+        self.control.set_key_count(stats().map(|it| it.keys).sum());
         self.control.set_keys_full(stats().any(|it| it.keys_full));
     }
 
@@ -302,7 +312,14 @@ impl ControlLoop {
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
                 self.control_links.opened(&self.context, from, protocol, stream);
             }
-            ControlEvent::AddressChanged(addr) => self.step(Event::Advertised(addr)).await,
+            ControlEvent::DatagramLinkOpened(stream) => self.datagrams.accept(stream),
+            ControlEvent::AddressChanged(addr) => {
+                // Connections from an address that is gone would take long to time out.
+                self.datagrams.close_links();
+                self.control_links.close();
+                self.dialler.redial(&self.context);
+                self.step(Event::Advertised(addr)).await;
+            }
             ControlEvent::SeedResolved(seed, addrs) => {
                 self.step(Event::Resolved(seed, addrs)).await
             }
@@ -339,11 +356,7 @@ impl ControlLoop {
 
     async fn apply_effect(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
         match effect {
-            Effect::Datagram(to, bytes) => {
-                if self.context.links.open(self.context.advertise, to) {
-                    self.datagrams.send(to, bytes).await;
-                }
-            }
+            Effect::Datagram(to, bytes) => self.datagrams.send(to, bytes).await,
             Effect::Tell { to, at, message } => {
                 self.control_links.send(&self.context, to, at, &message)
             }
@@ -366,10 +379,10 @@ impl ControlLoop {
                 let control = self.context.control.clone();
                 let resolve = async move {
                     let addrs = rt::resolve(&seed).await.unwrap_or_else(|error| {
-                        log::warn!("seed {seed} cannot be resolved: {error}");
+                        log::debug!("seed {seed} cannot be resolved: {error}");
                         Vec::new()
                     });
-                    control.seed_resolved(seed, addrs);
+                    control.seed_resolved(seed, addrs.into_iter().map(canonical).collect());
                 };
                 rt::spawn(resolve).detach();
             }

@@ -47,6 +47,8 @@ pub(in crate::server) struct ControlLinks {
 struct ControlLink {
     messages: async_channel::Sender<Outgoing>,
     since: Instant,
+    /// The other node's address when the link was first used.
+    at: Option<SocketAddr>,
 }
 
 /// An encoded message, and the oldest protocol that can read it.
@@ -80,7 +82,9 @@ impl ControlLinks {
         if let Err(error) = message.encode(&mut bytes) {
             return log::error!("a {} for {to} is too long to send: {error}", message.name());
         }
-        self.open.retain(|_, link| !link.messages.is_closed());
+        // A link to a node that has moved since would swallow messages until it times out.
+        let has_moved = |link: &ControlLink| link.at.zip(at).is_some_and(|(then, now)| then != now);
+        self.open.retain(|id, link| !(link.messages.is_closed() || *id == to && has_moved(link)));
         if !self.open.contains_key(&to) {
             let Some(at) = at else {
                 return log::debug!("a {} is lost: no address of {to} is known", message.name());
@@ -89,7 +93,8 @@ impl ControlLinks {
             let (context, received) = (Arc::clone(context), self.received.clone());
             rt::spawn(dial(context, to, at, messages, received)).detach();
         }
-        let link = self.open.get(&to).expect("just made");
+        let link = self.open.get_mut(&to).expect("just made");
+        link.at = link.at.or(at);
         if link.messages.try_send(Outgoing { bytes, protocol: message.protocol() }).is_err() {
             log::debug!("the control connection to {to} is full: a {} is lost", message.name());
         }
@@ -127,7 +132,7 @@ impl ControlLinks {
     /// messages.
     fn register(&mut self, to: NodeId) -> async_channel::Receiver<Outgoing> {
         let (messages, waiting) = async_channel::bounded(MAX_QUEUED_MESSAGES);
-        self.open.insert(to, ControlLink { messages, since: Instant::now() });
+        self.open.insert(to, ControlLink { messages, since: Instant::now(), at: None });
         waiting
     }
 }
@@ -182,13 +187,9 @@ async fn relay(
 ) -> io::Result<()> {
     stream.socket().set_nodelay(true)?;
     rt::end_when_unheard(stream.socket())?;
-    let secret = stream.secret();
     // The link must end with its secret, even if the other node keeps it open or opened it just
     // before the change.
-    let outdated = context.secrets.wait_until(|secrets| {
-        let error = || Err(io::Error::other("the secret that it was opened with has been removed"));
-        (!secrets.accepts_member(secret)).then(error)
-    });
+    let outdated = context.secrets.wait_until_removed(stream.secret());
     let (mut reading, mut writing) = stream.split();
     let receive = async {
         loop {

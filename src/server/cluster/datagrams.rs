@@ -1,40 +1,78 @@
-//! The UDP socket of the control machine. Its datagrams are encrypted if the node has a secret.
+//! The datagrams of the control machine. They travel over UDP, encrypted if the node has a secret, or
+//! on `datagram_links` where UDP does not pass.
 //!
 //! Not here: what the datagrams say (`control`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::control::Secrecy;
+use futures_lite::FutureExt;
+use rand::RngExt;
+
+use super::datagram_links::{Arrival, DatagramLinks};
+use crate::control::{Dialled, Notice, Secrecy, Severity};
+use crate::ring::NodeId;
 use crate::rt::UdpSocket;
-use crate::security::{Envelope, NodeSecurity, Opened};
+use crate::security::{Envelope, NodeSecurity, Opened, Stream};
 use crate::server::auth::auth_failures::AuthFailureLog;
 use crate::server::auth::secrets::NodeSecrets;
+use crate::server::network::links::Links;
+use crate::server::network::listen::canonical;
+use crate::wire::datagram::{Datagram, FounderInfo, Hello};
 
 /// The size of the receive buffer. It is larger than any valid datagram, so a truncated one is
 /// invalid.
 const DATAGRAM_BYTES: usize = 2048;
+/// The round number of the hellos that only try whether UDP passes. Their answers repeat it.
+const UDP_CHECK_ROUND: u64 = u64::MAX;
+/// The code of the notice that UDP does not pass.
+pub(super) const UDP_NOTICE: &str = "udp-blocked";
 
 /// Sends and receives datagrams under the active secrets.
 pub(in crate::server) struct Datagrams {
     socket: UdpSocket,
+    is_ipv6: bool,
     envelope: Envelope,
     /// The secrets that the envelope uses.
     security: Option<Arc<NodeSecurity>>,
+    links: DatagramLinks,
+    arrived: async_channel::Receiver<Arrival>,
+    /// The simulated cuts between the nodes of this process.
+    cuts: Links,
+    /// The address by which `cuts` know this node, and a made-up ID under which it tries UDP.
+    card: FounderInfo,
 }
 
-/// A packet as it was received, still in its envelope.
+/// A packet as it was received.
 pub(in crate::server) struct Packet {
     pub(in crate::server) from: SocketAddr,
     bytes: Vec<u8>,
+    /// Whether it came over UDP, and so is still in its envelope.
+    is_udp: bool,
 }
 
 impl Datagrams {
-    pub(in crate::server) fn new(socket: UdpSocket, secrets: &NodeSecrets) -> Self {
+    /// The datagrams of the node that advertises `addr`.
+    pub(in crate::server) fn new(
+        socket: UdpSocket,
+        addr: SocketAddr,
+        secrets: &Arc<NodeSecrets>,
+        cuts: Links,
+    ) -> Self {
         let security = secrets.current();
-        let envelope = Envelope::new(security.as_ref().map(|security| security.secrets()));
-        Datagrams { socket, envelope, security }
+        let (links, arrived) = DatagramLinks::new(Arc::clone(secrets));
+        Datagrams {
+            is_ipv6: socket.local_addr().is_ok_and(|addr| addr.is_ipv6()),
+            socket,
+            envelope: Envelope::new(security.as_ref().map(|security| security.secrets())),
+            security,
+            links,
+            arrived,
+            cuts,
+            card: FounderInfo::anonymous(NodeId(rand::rng().random()), addr),
+        }
     }
 
     /// Switches to the current secrets. Returns whether they have changed.
@@ -62,35 +100,115 @@ impl Datagrams {
 
     /// Waits for the next packet. Cancelling the call loses no packet.
     pub(in crate::server) async fn receive(&self) -> io::Result<Packet> {
-        let mut bytes = vec![0; DATAGRAM_BYTES];
-        let (len, from) = self.socket.recv_from(&mut bytes).await?;
-        bytes.truncate(len);
-        Ok(Packet { from, bytes })
+        let udp = async {
+            let mut bytes = vec![0; DATAGRAM_BYTES];
+            let (len, from) = self.socket.recv_from(&mut bytes).await?;
+            bytes.truncate(len);
+            Ok(Packet { from: canonical(from), bytes, is_udp: true })
+        };
+        let tcp = async {
+            let (from, bytes) = self.arrived.recv().await.map_err(io::Error::other)?;
+            Ok(Packet { from, bytes, is_udp: false })
+        };
+        udp.race(tcp).await
     }
 
-    /// Opens a packet, and returns its datagram if the envelope accepts it.
+    /// Opens a packet, and returns its datagram if that is for the control machine.
     pub(in crate::server) async fn open(
         &mut self,
         packet: Packet,
         auth_failures: &AuthFailureLog,
     ) -> Option<Vec<u8>> {
-        match self.envelope.open(packet.from, &packet.bytes) {
-            Opened::Datagram(bytes) => return Some(bytes),
-            Opened::Send(to, packets) => self.send_all(to, packets).await,
-            Opened::Foreign => auth_failures.record(packet.from),
+        let Packet { from, bytes, is_udp } = packet;
+        if !self.cuts.open(from, self.card.addr) {
+            return None;
+        }
+        let opened = match is_udp {
+            true => self.envelope.open(from, &bytes),
+            false => {
+                self.links.note_arrival(from);
+                Opened::Datagram(bytes)
+            }
+        };
+        match opened {
+            Opened::Datagram(bytes) => return self.unless_udp_check(bytes),
+            Opened::Send(to, packets) => self.send_packets(to, packets).await,
+            Opened::Foreign => auth_failures.record(from),
             Opened::Nothing => {}
         }
         None
     }
 
-    pub(in crate::server) async fn send(&mut self, to: SocketAddr, datagram: Vec<u8>) {
-        let packets = self.envelope.seal(to, datagram);
-        self.send_all(to, packets).await;
+    /// Passes a datagram on, unless it shows that UDP reaches an address again. That answer may come
+    /// over TCP, because the other node judges its own direction.
+    fn unless_udp_check(&mut self, bytes: Vec<u8>) -> Option<Vec<u8>> {
+        if self.links.is_dialling()
+            && let Ok(Datagram::Hello(Hello { answer: true, round: UDP_CHECK_ROUND, at, .. })) =
+                Datagram::decode(&bytes)
+        {
+            self.links.close_to(at);
+            return None;
+        }
+        Some(bytes)
     }
 
-    async fn send_all(&self, to: SocketAddr, packets: Vec<Vec<u8>>) {
+    /// Sends a datagram. It may be lost.
+    pub(in crate::server) async fn send(&mut self, to: SocketAddr, datagram: Vec<u8>) {
+        if self.cuts.open(self.card.addr, to) && !self.links.send(to, &datagram) {
+            let packets = self.envelope.seal(to, datagram);
+            self.send_packets(to, packets).await;
+        }
+    }
+
+    /// Tries TCP for these addresses, and UDP for those that have a link.
+    pub(in crate::server) async fn seek(&mut self, mut silent: BTreeSet<SocketAddr>) {
+        let me = self.card.addr;
+        silent.retain(|addr| self.cuts.open(me, *addr) && self.cuts.open(*addr, me));
+        self.links.set_silent(&silent);
+        for at in self.links.udp_checks() {
+            let hello = Hello { round: UDP_CHECK_ROUND, ..Hello::anonymous(self.card.clone(), at) };
+            let packets = self.envelope.seal(at, Datagram::Hello(hello).encode());
+            self.send_packets(at, packets).await;
+        }
+    }
+
+    /// Takes over a connection on which another node sends datagrams.
+    pub(super) fn accept(&mut self, stream: Stream) {
+        self.links.accept(stream);
+    }
+
+    /// Closes all connections, because their source address may be gone.
+    pub(super) fn close_links(&mut self) {
+        self.links.close();
+    }
+
+    /// Why TCP has not helped with some silent addresses.
+    pub(super) fn failures(&self) -> BTreeMap<SocketAddr, Dialled> {
+        self.links.failures()
+    }
+
+    /// The notice that UDP does not pass, if it does not.
+    pub(super) fn notice(&self) -> Option<Notice> {
+        let addrs = self.links.without_udp();
+        let shown = Vec::from_iter(addrs.iter().take(4).map(ToString::to_string)).join(", ");
+        let more = if addrs.len() > 4 { " and others" } else { "" };
+        let fact = format!("UDP does not pass from this node to {shown}{more}, or back.");
+        let notice = Notice::new(UDP_NOTICE, Severity::Note, fact)
+            .effect("Heartbeats and gossip go over TCP instead, which needs no action.");
+        (!addrs.is_empty()).then_some(notice)
+    }
+
+    async fn send_packets(&self, to: SocketAddr, packets: Vec<Vec<u8>>) {
+        if !self.cuts.open(self.card.addr, to) {
+            return;
+        }
+        // Not every system lets an IPv6 socket send to a plain IPv4 address.
+        let mapped = match to {
+            SocketAddr::V4(to) if self.is_ipv6 => (to.ip().to_ipv6_mapped(), to.port()).into(),
+            to => to,
+        };
         for packet in packets {
-            if let Err(error) = self.socket.send_to(&packet, to).await {
+            if let Err(error) = self.socket.send_to(&packet, mapped).await {
                 log::debug!("a datagram to {to} was not sent: {error}");
             }
         }

@@ -47,6 +47,12 @@ pub(in crate::server) struct Dialler {
 }
 
 impl Dialler {
+    /// Replaces all lanes that this node has dialled, because their source address may be gone.
+    pub(in crate::server) fn redial(&mut self, context: &Arc<NodeContext>) {
+        let routes = std::mem::take(&mut self.routes).into_values().map(|(route, _)| route);
+        self.keep(context, routes.collect());
+    }
+
     /// Keeps lanes open to exactly these members.
     pub(in crate::server) fn keep(&mut self, context: &Arc<NodeContext>, routes: Vec<Route>) {
         // Dropping a route's handle cancels its tasks, also when only the member's address has

@@ -26,7 +26,8 @@ pub const DEFAULT_PORT: u16 = 7400;
 /// ```
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// The address on which the node listens, for TCP and UDP. Port 0 takes any free port.
+    /// The address on which the node listens, for TCP and UDP. Port 0 takes any free port, and `[::]`
+    /// takes IPv4 and IPv6.
     pub listen: SocketAddr,
     /// The address at which other nodes reach this one, if that differs from `listen`.
     pub advertise: Option<SocketAddr>,
@@ -34,7 +35,8 @@ pub struct NodeConfig {
     pub data: PathBuf,
     /// The `host:port` of each node that founds the cluster. All founders use the same list. With
     /// an empty list the node founds a cluster of its own. A directory that already belongs to a
-    /// cluster stays in it, whatever this list says.
+    /// cluster stays in it, whatever this list says. With `NodeOptions::expect`, a seed may stand for
+    /// many nodes.
     pub seeds: Vec<String>,
     /// The node's display name. `None` means its address.
     pub name: Option<String>,
@@ -151,6 +153,10 @@ impl NodeConfig {
     }
 }
 
+fn listen_hint(why: &io::Error) -> &'static str {
+    if why.kind() == io::ErrorKind::AddrInUse { "; is another node running there?" } else { "" }
+}
+
 /// Why a node did not start. Unless the error says otherwise, nothing was changed.
 #[derive(Debug, Error)]
 pub enum StartError {
@@ -220,7 +226,7 @@ pub enum StartError {
         why: StoreError,
     },
     /// The node cannot listen on the address.
-    #[error("cannot listen on {addr}: {why}; is another node running there?")]
+    #[error("cannot listen on {addr}: {why}{}", listen_hint(.why))]
     Listen {
         /// The address.
         addr: SocketAddr,

@@ -14,9 +14,17 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct NodeOptions {
-    /// The `host:port` from which `NodeConfig::advertise` was resolved. The node resolves it again
-    /// every few seconds, and informs the other members when the address has changed.
+    /// The `host:port` from which `NodeConfig::advertise` was resolved. The node picks an address
+    /// of that name that works, resolves it again every few seconds, and informs the other members
+    /// when the address has changed.
     pub advertised_name: Option<String>,
+    /// How many of the nodes behind `NodeConfig::seeds` found a cluster, if there is none yet. A seed
+    /// may then be one name for all nodes. Fewer than twice as many nodes never found two clusters.
+    /// `None` means that each seed is one founder.
+    pub expect: Option<u16>,
+    /// The name of the cluster. The node founds and joins only with nodes of the same name. `None`
+    /// means the name that the data directory remembers, if any; an empty name makes it forget that.
+    pub cluster: Option<String>,
     /// Whether this node keeps its cluster from switching to a newer protocol, so that members can
     /// go back to the release that they ran before.
     pub hold_protocol: bool,

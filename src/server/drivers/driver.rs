@@ -209,6 +209,7 @@ impl<D: Disk> Driver<D> {
             copied,
             log,
             frames: self.shard.request_frames(),
+            keys: self.shard.store().key_count(),
             keys_full: self.shard.refuses_new_keys(),
             key_cache: self.shard.key_cache(),
             history_bytes: self.shard.store().version_bytes(),

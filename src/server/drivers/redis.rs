@@ -27,6 +27,7 @@ use crate::security::TokenError;
 use crate::server::auth::access::Access;
 use crate::server::metrics::counters::Counters;
 use crate::server::metrics::memory;
+use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::NewClient;
 use crate::server::requests::validation::validate;
 use crate::server::state::driver_context::DriverContext;
@@ -71,7 +72,8 @@ impl<D: Disk> Driver<D> {
         let broker = broker(&client.access, &self.context);
         let mut connection = Connection::redis(client, settings);
         let addresses = [connection.socket.peer_addr(), connection.socket.local_addr()];
-        let addresses = addresses.map(|it| it.map_or_else(|_| String::new(), |it| it.to_string()));
+        let addresses =
+            addresses.map(|it| it.map_or_else(|_| String::new(), |it| canonical(it).to_string()));
         let record = Arc::new(ClientRecord::new(id, addresses, self.now.wall_ms));
         if let Some((redis, _)) = connection.as_redis() {
             let counts = Arc::clone(&self.activity().commands);

@@ -9,6 +9,7 @@
 
 use super::driver::Driver;
 use crate::ring::{Feature, MemberNumber};
+use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::subscribers::{Match, Subscriber, Subscribers};
 use crate::storage::Disk;
@@ -141,7 +142,8 @@ impl<D: Disk> Driver<D> {
 
     fn close_slow_subscriber(&mut self, at: usize, unsent: usize) {
         let peer = self.sockets.connections.get_mut(at).and_then(|it| it.socket.peer_addr().ok());
-        let peer = peer.map_or_else(|| "an unknown address".to_owned(), |peer| peer.to_string());
+        let peer = peer
+            .map_or_else(|| "an unknown address".to_owned(), |peer| canonical(peer).to_string());
         log::warn!(
             "the subscriber at {peer} has {unsent} bytes of unread messages, and the limit is \
              {UNREAD_BYTES_MAX}; it is disconnected and loses them; it should read faster, or \

@@ -19,6 +19,7 @@ use super::in_flight::Pressure;
 use super::shared_messages::SharedMessages;
 use super::slab::Slab;
 use crate::server::metrics::counters::Counters;
+use crate::server::network::listen::canonical;
 
 /// How long the other end of a closing connection has to read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -151,7 +152,8 @@ impl Sockets {
         let holders = self.connections.iter().filter(|(_, it)| held(it) > 0);
         let (at, connection) = holders.max_by_key(|(_, it)| held(it))?;
         let peer = connection.socket.peer_addr();
-        let peer = peer.map_or_else(|_| "an unknown address".to_owned(), |peer| peer.to_string());
+        let peer = peer
+            .map_or_else(|_| "an unknown address".to_owned(), |peer| canonical(peer).to_string());
         log::warn!(
             "unfinished requests and unread answers of clients take {} bytes, and the limit is {}; \
              the client with the most, {} bytes, at {peer}, is disconnected; it should read its \

@@ -3,6 +3,7 @@
 //! Invariant: `live` and `ready` depend on this node alone. If they depended on others, one failure
 //! could get every node restarted, or taken out of service.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
@@ -124,8 +125,13 @@ async fn live(context: &NodeContext) -> Vec<Check> {
 }
 
 async fn ready(context: &NodeContext) -> Vec<Check> {
-    let ring = context.is_serving().then_some(());
-    let ring = ring.ok_or_else(|| "this node is in no cluster yet".to_owned());
+    let ring = if !context.is_serving() {
+        Err("this node is in no cluster yet".to_owned())
+    } else if context.is_in_place_of_member.load(Ordering::Relaxed) {
+        Err("this node is a cluster of its own, in the place of a member of another".to_owned())
+    } else {
+        Ok(())
+    };
     let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
     let worst = gauges.iter().map(|shard| shard.map(|shard| shard.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {

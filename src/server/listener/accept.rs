@@ -18,6 +18,7 @@ use crate::security::is_wrong_secret;
 use crate::server::auth::access::Access;
 use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::network::fronts::{self, Front};
+use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::Permit;
 use crate::server::state::context::NodeContext;
 
@@ -107,7 +108,7 @@ async fn recognise(stream: TcpStream, front: Front, context: &NodeContext) -> io
     let Some(security) = security.filter(|_| front == Front::Tls) else {
         return Ok(Caller { stream: stream.into(), front, access: Access::Unrestricted });
     };
-    let from = stream.peer_addr()?;
+    let from = canonical(stream.peer_addr()?);
     let auth_failures = &context.secrets.auth_failures;
     let accepted = security.accept(stream).await;
     let mut stream = accepted.inspect_err(|error| {

@@ -22,7 +22,7 @@ use crate::server::network::greet;
 use crate::server::network::lanes::lane_number;
 use crate::server::queues::inbox::{Completion, NewClient, NewLane, Permit};
 use crate::server::state::context::NodeContext;
-use crate::wire::{Denial, Greeting, Hello, Purpose, Refusal, Refused, Welcome};
+use crate::wire::{Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome};
 
 /// The error messages for protocols that are turned off.
 const HTTP_CLOSED: &str =
@@ -152,20 +152,30 @@ async fn greet(
     handshake_permit: HandshakePermit,
 ) -> io::Result<()> {
     let Caller { mut stream, access, .. } = caller;
-    let hello = match greet::read(&mut stream).await {
+    // Only the certificate proves membership, whatever the caller claims.
+    let may_be_member = !access.is_unauthenticated() || stream.is_member();
+    let greeting = match greet::read_frame(&mut stream).await {
+        Ok((header, _)) if header.kind == Kind::Datagram => {
+            if !may_be_member {
+                return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await;
+            }
+            context.control.datagram_link_opened(stream);
+            return Ok(());
+        }
+        Ok((header, body)) => Greeting::decode(header, &body).map_err(|error| error.to_string()),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error.to_string()),
+        Err(error) => return Err(error),
+    };
+    let hello = match greeting {
         Ok(Greeting::Hello(hello)) => hello,
         Ok(Greeting::Welcome(_) | Greeting::Refused(_)) => {
             let words = "a connection begins with a hello";
             return refuse(stream, Refused::new(Refusal::Malformed, words)).await;
         }
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            return refuse(stream, Refused::new(Refusal::Malformed, error.to_string())).await;
-        }
-        Err(error) => return Err(error),
+        Err(why) => return refuse(stream, Refused::new(Refusal::Malformed, why)).await,
     };
     if let Purpose::Lane { from, .. } | Purpose::Control { from } = &hello.purpose {
-        // Only the certificate proves membership, whatever the hello claims.
-        if access.is_unauthenticated() && !stream.is_member() {
+        if !may_be_member {
             return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await;
         }
         if !context.is_link_open(from.node) {

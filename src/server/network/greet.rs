@@ -6,11 +6,11 @@
 
 use std::io;
 
-use bytes::BytesMut;
-use futures_lite::{AsyncReadExt, AsyncWriteExt};
+use bytes::{Bytes, BytesMut};
+use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::security::Stream;
-use crate::wire::{self, Greeting, HEADER_BYTES};
+use crate::wire::{self, Greeting, HEADER_BYTES, Header};
 
 /// The maximum size of a greeting.
 const GREETING_BYTES_MAX: usize = 4096;
@@ -18,10 +18,17 @@ const GREETING_BYTES_MAX: usize = 4096;
 /// Reads a greeting. An invalid one is an error of the kind `InvalidData`, with a text for the
 /// other end.
 pub(in crate::server) async fn read(stream: &mut Stream) -> io::Result<Greeting> {
-    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+    let (header, body) = read_frame(stream).await?;
+    Greeting::decode(header, &body).map_err(invalid)
+}
+
+/// Reads a frame that is no longer than a greeting may be. Errors are those of [`read`].
+pub(in crate::server) async fn read_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<(Header, Bytes)> {
     let mut bytes = BytesMut::zeroed(HEADER_BYTES);
     stream.read_exact(&mut bytes).await?;
-    let header = wire::peek(&bytes).map_err(|error| invalid(error.to_string()))?;
+    let header = wire::peek(&bytes).map_err(invalid)?;
     let len = header.map_or(HEADER_BYTES, |header| header.frame_bytes());
     if len > GREETING_BYTES_MAX {
         return Err(invalid(format!(
@@ -30,12 +37,12 @@ pub(in crate::server) async fn read(stream: &mut Stream) -> io::Result<Greeting>
     }
     bytes.resize(len, 0);
     stream.read_exact(&mut bytes[HEADER_BYTES..]).await?;
-    let (header, body) = match wire::split_raw(&mut bytes) {
-        Ok(Some(raw)) => raw,
-        Ok(None) => return Err(invalid("a greeting shorter than its header says".to_owned())),
-        Err(error) => return Err(invalid(error.to_string())),
-    };
-    Greeting::decode(header, &body).map_err(|error| invalid(error.to_string()))
+    let frame = wire::split_raw(&mut bytes).map_err(invalid)?;
+    frame.ok_or_else(|| invalid("a greeting shorter than its header says"))
+}
+
+fn invalid(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }
 
 /// Writes a greeting.

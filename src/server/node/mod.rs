@@ -25,12 +25,11 @@ use rand::RngExt;
 
 use super::auth::access::AUDIT_TARGET;
 use super::auth::secrets::NodeSecrets;
-use super::cluster::advertised;
+use super::cluster::advertised::Listener;
 use super::cluster::control::{ControlLoop, WaitingClients};
 use super::cluster::control_links::ControlLinks;
 use super::cluster::datagrams::Datagrams;
 use super::cluster::dial::Dialler;
-use super::cluster::secret_probes::SecretProbes;
 use super::data::config::{NodeConfig, StartError};
 use super::data::data_directory::{DataDirectory, StartParameters};
 use super::data::growth::LogGrowth;
@@ -61,7 +60,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often a stopping node checks whether its in-process requests are done.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a starting member holds clients back while it tries to reach the other members.
+/// How long a starting node holds clients back while it tries to reach the other members, or founds
+/// a cluster with them.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A running node. Stops when it is dropped.
@@ -105,8 +105,8 @@ impl fmt::Debug for Node {
 
 impl Node {
     /// Starts a node. Blocks while it replays its logs, and returns once it listens. The node
-    /// serves requests once it has a ring: at once in a one-node cluster, and otherwise when it has
-    /// heard from all founders.
+    /// serves requests once it has a ring: at once without seeds, and otherwise when it has joined a
+    /// cluster, or founded one a few seconds after it has heard from all founders.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
         Node::start_with(config, NodeOptions::default())
     }
@@ -119,15 +119,24 @@ impl Node {
         let restore_file = directory.restore_file(config.pages.as_deref())?;
         // The sockets are bound before the logs are opened, because the startup may have to query
         // other members.
-        let (tcp, udp, addr) = rt::block_on(listen(config.listen))
-            .map_err(|why| StartError::Listen { addr: config.listen, why })?;
-        let advertise = config.advertise.unwrap_or(addr);
+        let (tcp, udp, addr) =
+            listen(config.listen).map_err(|why| StartError::Listen { addr: config.listen, why })?;
+        let advertised_name = options.advertised_name.as_deref();
+        let advertise =
+            Listener(addr).first_address(&config, advertised_name, directory.last_address())?;
+        if config.advertise.is_some_and(|given| given != advertise) {
+            secrets.add_address(advertise.ip());
+        }
+        // The startup may change the directory, so the wrong one must be refused before.
+        state.check_cluster_name(options.cluster.as_deref())?;
         let name = config.name.clone().unwrap_or_else(|| advertise.to_string());
         let control = ControlConfig {
             name: name.clone(),
             advertise,
             zone: config.zone.clone(),
             seeds: config.seeds.clone(),
+            expect: options.expect,
+            cluster: options.cluster.clone(),
             copies: config.copies,
             shards: directory.shards,
         };
@@ -137,14 +146,9 @@ impl Node {
         if let Some(ring) = state.ring.as_ref().filter(|_| is_restored) {
             secrets.follow_ring(ring);
         }
-        let mut datagrams = Datagrams::new(udp, &secrets);
-        let peers = Peers {
-            datagrams: &mut datagrams,
-            secrets: &secrets,
-            links: &config.links,
-            config: &control,
-            listens: addr,
-        };
+        let mut datagrams = Datagrams::new(udp, advertise, &secrets, config.links.clone());
+        let peers =
+            Peers { datagrams: &mut datagrams, secrets: &secrets, config: &control, listens: addr };
         let startup = Startup {
             config: &config,
             options: &options,
@@ -166,6 +170,7 @@ impl Node {
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
+        control.set_listen_addr(addr);
         control.set_redis_off(!config.fronts.redis);
         let ends = log_ends(&prepared);
         let parameters =
@@ -191,7 +196,9 @@ impl Node {
             control: control_mailbox,
             clients: Arc::new(AtomicUsize::new(0)),
             closed: AtomicBool::new(false),
-            startup_gate: StartupGate::new(if was_member {
+            is_unreached: AtomicBool::new(false),
+            is_in_place_of_member: AtomicBool::new(false),
+            startup_gate: StartupGate::new(if was_member || !config.seeds.is_empty() {
                 FIRST_CONTACT_TIMEOUT
             } else {
                 Duration::ZERO
@@ -216,7 +223,7 @@ impl Node {
             positions: positions.clone(),
             lanes: BTreeMap::new(),
             waiting: WaitingClients::default(),
-            secret_probes: SecretProbes::default(),
+            next_reach_check: Duration::ZERO,
             growth: LogGrowth::default(),
             roster: None,
             has_left: false,
@@ -227,7 +234,7 @@ impl Node {
             watch.disarm();
         })?;
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
-        let name = advertised::follow(Arc::clone(&context), options.advertised_name.clone(), addr);
+        let name = Listener(addr).follow(Arc::clone(&context), options.advertised_name.clone());
         let secrets = async move { watched.secrets.watch().await };
         // The background tasks share one handle, so that a stop cancels all of them at once.
         let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets));
@@ -283,16 +290,6 @@ impl Node {
     /// Stops as if the process were killed: nothing more is answered, written or made durable.
     pub fn kill(mut self) {
         self.end(false);
-    }
-
-    /// A function that returns the current credentials with which this process can query its own
-    /// node.
-    #[cfg(feature = "cli")]
-    pub(crate) fn own_credentials(
-        &self,
-    ) -> impl Fn() -> Option<crate::security::Credentials> + use<> {
-        let secrets = Arc::clone(&self.context.secrets);
-        move || secrets.current().map(|security| security.secrets().clone().into())
     }
 
     /// The address on which the node listens, with the port that it got if it asked for any.

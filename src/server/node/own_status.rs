@@ -1,5 +1,6 @@
 //! The status of a node for the process that runs it, whichever fronts are open.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::server::queues::local_client::LocalClient;
@@ -10,16 +11,25 @@ use crate::wire::{Answer, Question, Response, Status};
 pub(crate) struct OwnStatus(pub(super) Arc<NodeContext>);
 
 impl OwnStatus {
+    /// The address that the node advertises now.
+    pub(crate) fn addr(&self) -> SocketAddr {
+        self.0.addr()
+    }
+
     /// The status without the counts of keys, as soon as a client would be let in. `None` if the
     /// node cannot tell now.
     pub(crate) async fn get(&self) -> Option<Status> {
-        self.0.startup_gate.wait(None).await;
+        // A node that waits for its cluster says so at once.
+        let is_serving = self.0.is_serving();
+        if is_serving {
+            self.0.startup_gate.wait(None).await;
+        }
         let Ok(Response::Answer(Answer::Status(status))) =
             LocalClient::ask_control(&self.0, Question::Status).await
         else {
             return None;
         };
         // The control machine has its ring a little before the shards serve under it.
-        (self.0.is_serving() || !status.waiting.is_empty()).then_some(status)
+        (is_serving || !status.waiting.is_empty()).then_some(status)
     }
 }

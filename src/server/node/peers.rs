@@ -13,7 +13,7 @@ use crate::control::{ControlConfig, ControlState, Predecessor, RollCall};
 use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::cluster::datagrams::Datagrams;
-use crate::server::network::links::Links;
+use crate::server::network::listen::canonical;
 
 /// How often the names of the seeds are resolved.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
@@ -24,7 +24,6 @@ const LOOKUP_TIME: Duration = Duration::from_secs(2);
 pub(super) struct Peers<'a> {
     pub(super) datagrams: &'a mut Datagrams,
     pub(super) secrets: &'a NodeSecrets,
-    pub(super) links: &'a Links,
     pub(super) config: &'a ControlConfig,
     /// The address on which the node listens.
     pub(super) listens: SocketAddr,
@@ -56,16 +55,16 @@ impl Peers<'_> {
                 }
                 if now >= next_round {
                     next_round = now + RollCall::INTERVAL;
-                    for (to, question) in roll_call.questions(&seeds) {
-                        if self.links.open(me, to) {
-                            self.datagrams.send(to, question).await;
-                        }
+                    let questions = roll_call.questions(&seeds);
+                    // There is no time to find out first whether UDP passes.
+                    self.datagrams.seek(questions.iter().map(|(to, _)| *to).collect()).await;
+                    for (to, question) in questions {
+                        self.datagrams.send(to, question).await;
                     }
                 }
                 // A receive error only means that nothing listens where an earlier query went.
                 if let Ok(Ok(packet)) =
                     rt::timeout(next_round - now, self.datagrams.receive()).await
-                    && self.links.open(packet.from, me)
                     && let Some(bytes) =
                         self.datagrams.open(packet, &self.secrets.auth_failures).await
                 {
@@ -80,7 +79,8 @@ impl Peers<'_> {
         let mut addrs = BTreeSet::new();
         let look_up = async {
             for seed in &self.config.seeds {
-                addrs.extend(rt::resolve(seed).await.unwrap_or_default());
+                addrs
+                    .extend(rt::resolve(seed).await.unwrap_or_default().into_iter().map(canonical));
             }
         };
         if rt::timeout(LOOKUP_TIME, look_up).await.is_err() {

@@ -57,6 +57,7 @@ pub(in crate::server) enum ControlEvent {
     LaneOpened { member: MemberNumber, number: u16, shards: u16 },
     LaneLost { member: MemberNumber, number: u16 },
     ControlLinkOpened { from: NodeId, protocol: u16, stream: Stream },
+    DatagramLinkOpened(Stream),
     AddressChanged(SocketAddr),
     SeedResolved(String, Vec<SocketAddr>),
     TransitionReported(u16, Report),
@@ -126,6 +127,11 @@ impl ControlMailbox {
         stream: Stream,
     ) {
         self.send_event(ControlEvent::ControlLinkOpened { from, protocol, stream });
+    }
+
+    /// Hands over a connection on which another node sends datagrams.
+    pub(in crate::server) fn datagram_link_opened(&self, stream: Stream) {
+        self.send_event(ControlEvent::DatagramLinkOpened(stream));
     }
 
     /// Reports that this node's advertised name resolves to a new address.

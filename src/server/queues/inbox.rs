@@ -186,6 +186,8 @@ pub(in crate::server) struct ShardStats {
     pub(in crate::server) log: LogStats,
     /// The number of read and write frames that the shard has handled.
     pub(in crate::server) frames: u64,
+    /// The number of keys with a value.
+    pub(in crate::server) keys: u64,
     /// Whether the shard has no memory for new keys.
     pub(in crate::server) keys_full: bool,
     pub(in crate::server) key_cache: KeyCacheInfo,

@@ -57,6 +57,10 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) clients: Arc<AtomicUsize>,
     /// Whether the node is stopping, and accepts no more connections.
     pub(in crate::server) closed: AtomicBool,
+    /// Whether the node waits for a cluster, and others do not reach it at its advertised address.
+    pub(in crate::server) is_unreached: AtomicBool,
+    /// Whether the node is a cluster of one in the place of a member that has lost its disk.
+    pub(in crate::server) is_in_place_of_member: AtomicBool,
     /// The node's clock.
     pub(in crate::server) clock: Clock,
     /// Clients wait here right after a start.

@@ -16,8 +16,9 @@ use ringdove::causality::Secret;
 use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
 use ringdove::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 use ringdove::wire::datagram::{
-    Datagram, FounderInfo, FoundingStage, Hello, MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN,
-    MAX_SHARDS, NodeHistory,
+    ClusterSize, Datagram, Expectation, FounderInfo, FoundingStage, Hello, JoinRefusal,
+    MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS, NodeHistory, Sighting,
+    SoughtMember,
 };
 use ringdove::wire::gossip::{
     BUCKETS, BucketHashes, Claim, ContactInfo, Digest, Digests, DiskState, FactVersion, Gossip,
@@ -44,17 +45,12 @@ fn hello(stage: FoundingStage) -> Hello {
     Hello {
         answer: false,
         round: 7,
-        at: addr(1),
         boot: 3,
         run_id: 0xfeed,
-        card: card(),
         stage,
         seeds: "10.0.0.1:7400, 10.0.0.2:7400".to_owned(),
-        leader: None,
-        history: None,
-        seeks: None,
-        sighting: None,
         protocols: Protocols::default(),
+        ..Hello::anonymous(card(), addr(1))
     }
 }
 
@@ -152,6 +148,18 @@ fn samples() -> Vec<(&'static str, Datagram)> {
         ("hello-doubting", hello(FoundingStage::Doubting)),
         ("hello-founded", hello(FoundingStage::Founded { cluster, proposal, ring })),
         ("hello-ready", hello(FoundingStage::Ready { cluster })),
+        (
+            "hello-refusing",
+            Datagram::Hello(Hello {
+                cluster_name: "shop".to_owned(),
+                expect: Some(Expectation { nodes: 3, seeds: 0x99 }),
+                seed: Some(1),
+                peer: Some(addr(2)),
+                size: Some(ClusterSize { members: 3, keys: Some(120) }),
+                refusal: Some(JoinRefusal::Taken),
+                ..self::hello(FoundingStage::Founded { cluster, proposal, ring })
+            }),
+        ),
         ("probe", Datagram::Probe(beat())),
         (
             "ack-reporting",
@@ -272,19 +280,34 @@ fn the_largest_datagrams_fit() {
         original: true,
     });
     let protocols = Protocols::from([u16::MAX; 4]);
-    let hello = Datagram::Hello(Hello {
-        answer: true,
+    let any = Hello {
         round: big,
         at: far,
         boot: big,
         run_id: big,
         card,
-        seeds: "s".repeat(MAX_SEEDS_SHOWN),
-        leader: Some(far),
-        history,
+        seeds: String::new(),
         protocols,
+        cluster_name: long.clone(),
+        expect: Some(Expectation { nodes: u16::MAX, seeds: big }),
         ..hello(stage)
-    });
+    };
+    let seeks = Some(SoughtMember { id, name: long.clone() });
+    let size = Some(ClusterSize { members: u32::MAX, keys: Some(big) });
+    let member = Hello { history: history.clone(), size, ..any.clone() };
+    let stage = FoundingStage::Voted { proposal: big, ring: big };
+    let new = Hello { stage, seed: Some(u16::MAX), peer: Some(far), ..any };
+    let hellos = [
+        Hello { seeks: seeks.clone(), ..member.clone() },
+        Hello {
+            leader: Some(far),
+            sighting: Some(Sighting::Up { addr: far, heard_ms: Some(big) }),
+            refusal: Some(JoinRefusal::Unreachable),
+            ..member
+        },
+        Hello { seeds: "s".repeat(MAX_SEEDS_SHOWN), seeks, ..new.clone() },
+        Hello { seeds: "s".repeat(100), history, ..new },
+    ];
     let head = GossipHeader {
         cluster: ClusterId(big),
         from: id,
@@ -347,7 +370,7 @@ fn the_largest_datagrams_fit() {
     let digests = Datagram::Digests(Digests { head, digests });
     let root = Datagram::Root(BucketHashes { head, buckets: vec![u32::MAX; BUCKETS] });
     let rest = [gossip, digests, root, Datagram::Told(errand), Datagram::Pull(pull)];
-    for datagram in [hello, beat].into_iter().chain(rest) {
+    for datagram in hellos.map(Datagram::Hello).into_iter().chain([beat]).chain(rest) {
         let bytes = datagram.encode();
         assert!(bytes.len() <= MAX_DATAGRAM);
         assert_eq!(Datagram::decode(&bytes), Ok(datagram));
@@ -408,7 +431,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_byte_is_noticed(which in 0usize..13, at: prop::sample::Index, bit in 0u8..8) {
+    fn a_changed_byte_is_noticed(which in 0usize..14, at: prop::sample::Index, bit in 0u8..8) {
         let (_, datagram) = samples().swap_remove(which);
         let mut bytes = datagram.encode();
         let at = at.index(bytes.len());
@@ -433,7 +456,7 @@ fn malformed_datagrams_stop_no_node() {
         }
         let place = usize::from(random.random_bool(0.5));
         let bytes = if random.random_bool(0.5) {
-            let (_, datagram) = samples().swap_remove(random.random_range(0..13));
+            let (_, datagram) = samples().swap_remove(random.random_range(0..14));
             let mut body = datagram.encode().split_off(12);
             for _ in 0..random.random_range(0..3) {
                 let at = random.random_range(0..body.len());
@@ -446,7 +469,8 @@ fn malformed_datagrams_stop_no_node() {
         net.step(place, Event::Datagram(addr(60), bytes));
         net.run(0.05);
     }
-    assert!(net.run_until(seconds(5.0), Net::settled));
+    // What looks like a heartbeat holds the founding up for a while.
+    assert!(net.run_until(seconds(20.0), Net::settled));
     net.assert_one_cluster();
     let ignored = net.machine(0).ignored();
     assert!(ignored.get(&Ignored::Malformed).is_some_and(|count| *count > 20), "{ignored:?}");
@@ -459,6 +483,8 @@ fn what_cannot_work_is_refused_with_words() {
         advertise: addr(0),
         zone: String::new(),
         seeds: vec!["10.0.0.1:7400".to_owned(), " Node-2.test:7400 ".to_owned()],
+        expect: None,
+        cluster: None,
         copies: 3,
         shards: 2,
     };
@@ -501,6 +527,8 @@ fn nothing_is_sent_before_the_boot_counter_is_on_the_disk() {
         advertise: addr(0),
         zone: String::new(),
         seeds: vec![addr(0).to_string(), addr(1).to_string()],
+        expect: None,
+        cluster: None,
         copies: 3,
         shards: 1,
     };
@@ -544,6 +572,8 @@ fn a_joining_node_asks_the_last_leader_that_was_named() {
         advertise: addr(0),
         zone: String::new(),
         seeds: Vec::new(),
+        expect: None,
+        cluster: None,
         copies: 3,
         shards: 1,
     };
@@ -577,6 +607,8 @@ fn another_ring_of_the_same_founders_is_refused() {
             advertise: addr(0),
             zone: String::new(),
             seeds: vec![addr(0).to_string(), addr(1).to_string()],
+            expect: None,
+            cluster: None,
             copies: 3,
             shards: 1,
         };
@@ -603,6 +635,14 @@ fn another_ring_of_the_same_founders_is_refused() {
                     };
                     let hello =
                         Hello { answer: true, round, at, card, seeds, protocols, ..hello(stage) };
+                    // The other node tries this one's address, too.
+                    let call =
+                        Datagram::Hello(Hello { answer: false, at: addr(0), ..hello.clone() });
+                    machine.step(
+                        seconds(now),
+                        Event::Datagram(addr(1), call.encode()),
+                        &mut effects,
+                    );
                     Event::Datagram(addr(1), Datagram::Hello(hello).encode())
                 }
                 (None, _) => Event::Tick,
@@ -631,7 +671,7 @@ fn another_ring_of_the_same_founders_is_refused() {
 fn question(effect: &Effect) -> Option<Hello> {
     match effect {
         Effect::Datagram(_, bytes) => match Datagram::decode(bytes) {
-            Ok(Datagram::Hello(hello)) if !hello.answer => Some(hello),
+            Ok(Datagram::Hello(hello)) if !hello.answer && hello.at != addr(0) => Some(hello),
             _ => None,
         },
         _ => None,

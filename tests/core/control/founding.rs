@@ -62,7 +62,11 @@ fn missing_founders_are_named_and_time_alone_changes_nothing() {
     net.start(1);
     net.run(3600.0);
     assert!(net.nodes.iter().all(|node| node.view.is_none()), "no node promotes itself");
-    assert_eq!(net.waiting(0), "waiting for 10.0.0.3:7400 (no answer yet)");
+    assert_eq!(
+        net.waiting(0),
+        "waiting for 10.0.0.3:7400 (no answer yet); other seeds: 10.0.0.1:7400 (this node), 10.0.0.2:7400 \
+         (n2 answers); start the nodes that it waits for"
+    );
     let joining = net.machine(0).members();
     assert_eq!(joining.len(), 2);
     assert!(joining.iter().all(|member| member.state == "UJ"));
@@ -70,7 +74,7 @@ fn missing_founders_are_named_and_time_alone_changes_nothing() {
     net.kill(1);
     net.run(5.0);
     let both = "waiting for 10.0.0.2:7400 (no answer yet), 10.0.0.3:7400 (no answer yet)";
-    assert_eq!(net.waiting(0), both);
+    assert!(net.waiting(0).starts_with(both), "{}", net.waiting(0));
     net.start(1);
     net.start(2);
     assert!(net.run_until(seconds(10.0), Net::settled));
@@ -139,7 +143,12 @@ fn seeds_may_be_names() {
         vec!["[fd00::2]:7400".parse().expect("an address"), addr(1)],
     );
     net.run(30.0);
-    assert_eq!(net.waiting(0), "waiting for c.test:7400 (the name is not found)");
+    assert_eq!(
+        net.waiting(0),
+        "waiting for c.test:7400 (the name is not found); other seeds: a.test:7400 (10.0.0.1:7400: this \
+         node), b.test:7400 (10.0.0.2:7400: n2 answers, [fd00::2]:7400: no answer yet); correct the name, \
+         or publish its DNS record"
+    );
     net.names.insert("c.test:7400".to_owned(), vec![addr(2)]);
     assert!(net.run_until(seconds(15.0), Net::settled));
     net.assert_one_cluster();
@@ -170,7 +179,8 @@ fn no_node_takes_a_new_id_while_its_vote_may_still_count() {
         // The third node hears the first one late, so it is the last to know all votes.
         net.slow.insert((0, 2), seconds(2.0));
         (0..3).for_each(|node| net.start(node));
-        let moment = net.rng.0.random_range(1.8..3.0);
+        assert!(net.run_until(seconds(20.0), |net| net.observer.votes.len() == 3), "seed {seed}");
+        let moment = net.rng.0.random_range(0.0..0.8);
         net.run(moment);
         let before = net.ring_of(2);
         // The second loses its disk, and the third does not hear of it.

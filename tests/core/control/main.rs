@@ -32,7 +32,7 @@
 //!     `datagrams::malformed_datagrams_stop_no_node`. In the tests of the server: `startup_gate`,
 //!     `hostile` and `split::a_node_whose_interface_went_away…`.
 //! 14. A start during a network partition founds a second cluster. `traps::no_second_cluster`,
-//!     `founding::missing_founders_are_named_and_time_alone_changes_nothing`.
+//!     `founding::missing_founders_are_named_and_time_alone_changes_nothing`, the module `seeds`.
 //! 15. In small clusters, random probing leaves a member out.
 //!     `detector::small_clusters_probe_every_member`.
 //! 16. Frequently changing values are gossiped. `traps::hot_soft_state`.
@@ -65,6 +65,7 @@ mod random;
 mod reports;
 mod restored;
 mod salvaged;
+mod seeds;
 mod traps;
 mod upgrades;
 mod voting;

@@ -50,8 +50,6 @@ fn restored_seeds_join_the_members_that_went_on_without_them() {
     let backups = copies(&net, &[0, 1]);
     (2..4).for_each(|place| net.start(place));
     assert!(net.run_until(seconds(60.0), |net| are_one_cluster(net, &[0, 1, 2, 3])));
-    // Members call the seeds for a while after their start.
-    net.run(60.0);
     for (place, backup) in backups.iter().enumerate() {
         net.kill(place);
         restore(&mut net, place, backup);
@@ -142,6 +140,7 @@ fn originals_that_run_beside_their_restored_copies_are_told_and_can_join_them() 
         let findings = net.machine(place).doctor();
         let two = findings.iter().find(|finding| finding.code == "two-lineages");
         assert!(two.is_some_and(|two| two.next.contains("--restored")), "{place}: {findings:?}");
+        assert_eq!(net.machine(place).status_part().health, "degraded");
     }
 
     (0..3).for_each(|place| net.kill(place));
@@ -154,6 +153,25 @@ fn originals_that_run_beside_their_restored_copies_are_told_and_can_join_them() 
         "{:?}",
         [0, 1, 2, 3, 4, 5].map(|place| net.machine(place).doctor())
     );
+}
+
+/// As a pod whose volume was restored, and whose seed is the name of all pods.
+#[test]
+fn a_copy_at_another_address_joins_through_a_name_that_includes_itself() {
+    let mut net = Net::empty(98);
+    net.add_all(3, &[]);
+    net.names.insert("peers:7400".to_owned(), (0..4).map(addr).collect());
+    for place in 0..3 {
+        net.nodes[place].config.seeds = vec!["peers:7400".to_owned()];
+        net.nodes[place].config.expect = Some(3);
+        net.start(place);
+    }
+    assert!(net.run_until(seconds(20.0), |net| are_one_cluster(net, &[0, 1, 2])));
+    let backup = net.nodes[0].disk.clone();
+    net.kill(0);
+    (net.nodes[0].addr, net.nodes[0].config.advertise) = (addr(3), addr(3));
+    restore(&mut net, 0, &backup);
+    assert!(net.run_until(seconds(90.0), |net| net.nodes[0].view.is_some()), "{}", net.waiting(0));
 }
 
 /// The index of the node that runs on a backup of the first of three members.

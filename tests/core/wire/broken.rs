@@ -44,7 +44,8 @@ fn fixed(kind: Kind) -> bool {
         | Kind::SlotHashes
         | Kind::Count
         | Kind::List
-        | Kind::Control => false,
+        | Kind::Control
+        | Kind::Datagram => false,
         Kind::Put
         | Kind::PutReply
         | Kind::Get
@@ -314,7 +315,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
         let as_response = Frame::<Response>::decode(header, &body);
         assert_eq!(as_response.err(), unless(kind.way() == Way::Reply));
         assert_eq!(Greeting::decode(header, &body).err(), unless(greets));
-        assert_eq!(ControlMessage::decode(header, &body).err(), unless(controls));
+        assert_eq!(ControlMessage::decode(header, &body).err(), unless(kind == Kind::Control));
     }
 }
 

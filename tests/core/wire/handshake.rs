@@ -148,7 +148,10 @@ fn the_dialler_checks_who_answered() {
     assert_eq!(why(Welcome { node: NodeId(5), ..welcome.clone() }), Err(Refusal::OtherNode));
     let other = Some(ClusterId(0xc2));
     assert_eq!(why(Welcome { cluster: other, ..welcome.clone() }), Err(Refusal::OtherCluster));
-    assert_eq!(why(Welcome { protocol: 9, ..welcome.clone() }), Err(Refusal::Protocol));
+    assert_eq!(
+        why(Welcome { protocol: PROTOCOL_MAX + 1, ..welcome.clone() }),
+        Err(Refusal::Protocol)
+    );
     assert_eq!(why(welcome), Ok(()));
 }
 

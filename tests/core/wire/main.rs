@@ -30,6 +30,8 @@ pub enum Spoken {
     Greeting(Greeting),
     /// A message of the control plane.
     Control(ControlMessage),
+    /// A datagram over TCP. The tests of `control` cover its own format.
+    Datagram(Bytes),
 }
 
 impl Spoken {
@@ -43,6 +45,7 @@ impl Spoken {
             Spoken::Greeting(Greeting::Welcome(_)) => Kind::Welcome,
             Spoken::Greeting(Greeting::Refused(_)) => Kind::Refused,
             Spoken::Control(_) => Kind::Control,
+            Spoken::Datagram(_) => Kind::Datagram,
         }
     }
 
@@ -55,6 +58,7 @@ impl Spoken {
             Spoken::Payload(frame) => wire::encode(frame, &mut out),
             Spoken::Greeting(greeting) => greeting.encode(&mut out),
             Spoken::Control(message) => message.encode(&mut out),
+            Spoken::Datagram(bytes) => wire::datagram::frame(bytes, &mut out),
         }
         .expect("it fits into a frame");
         out
@@ -68,6 +72,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
             Greeting::decode(header, &body).map(Spoken::Greeting)
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
+        Kind::Datagram => Ok(Spoken::Datagram(body)),
         Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
         Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {
             Frame::decode(header, &body).map(Spoken::Response)

@@ -93,6 +93,8 @@ impl Contestant for Ringdove {
             advertise: addr(place),
             zone: String::new(),
             seeds: Vec::new(),
+            expect: None,
+            cluster: None,
             copies: 3,
             shards: 2,
         };

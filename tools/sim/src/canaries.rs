@@ -18,7 +18,7 @@ use std::thread;
 
 use ringdove::rules::Rule;
 
-use crate::{Options, Profile, Violation, register, run};
+use crate::{Options, Profile, Violation, discovery, register, run};
 
 /// Rules that random histories need too rarely. Each has a short script whose result differs
 /// without the rule (`shard::tests::every_rule_is_needed_by_its_script`), or for the index a test
@@ -400,6 +400,9 @@ pub fn catch(rule: Rule, seeds: Range<u64>) -> Option<Caught> {
 pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Violation> {
     if register::RULES.contains(&rule) {
         return register::run(seed, broken).1;
+    }
+    if discovery::RULES.contains(&rule) {
+        return discovery::run(seed, broken).1;
     }
     let profile = match seed % 2 {
         _ if ACTOR_GC.contains(&rule) => Profile::Closings,

@@ -77,6 +77,15 @@ enum Command {
         #[command(flatten)]
         switch: Switch,
     },
+    /// Run histories in which nodes find each other through one name, and check that they end in one
+    /// cluster or say why not.
+    Discovery {
+        /// The seeds, as FIRST..END.
+        #[arg(long, value_parser = seeds, default_value = "0..1000")]
+        seeds: Range<u64>,
+        #[command(flatten)]
+        switch: Switch,
+    },
     /// Run a thousand nodes without data, and check that all join and agree on the members.
     Members {
         /// The seeds, as FIRST..END.
@@ -173,6 +182,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) 
             replay(out, seed, options, export.as_deref())
         }
         Command::Register { seeds, switch } => run_register(out, seeds, &switch),
+        Command::Discovery { seeds, switch } => run_discovery(out, seeds, &switch),
         Command::Members { mut seeds, nodes } => {
             seeds.all(|seed| run_members(out, seed, nodes as usize))
         }
@@ -245,6 +255,15 @@ fn run_register(out: &mut dyn Write, seeds: Range<u64>, switch: &Switch) -> bool
     match &failed {
         Some((seed, violation)) => say!(out, "FAILED seed {seed}: {violation}"),
         None => say!(out, "one epoch was one ring, and nothing got stuck"),
+    }
+    failed.is_none()
+}
+
+fn run_discovery(out: &mut dyn Write, seeds: Range<u64>, switch: &Switch) -> bool {
+    let (seen, failed) = crate::discovery::run_seeds(seeds, switch.broken());
+    say!(out, "{seen}");
+    if let Some((seed, violation)) = &failed {
+        say!(out, "FAILED seed {seed}: {violation}");
     }
     failed.is_none()
 }

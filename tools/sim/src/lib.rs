@@ -21,6 +21,7 @@ pub mod cli;
 mod clients;
 mod cluster;
 mod counts;
+pub mod discovery;
 mod dot_origins;
 mod event_queue;
 mod faults;
@@ -79,18 +80,23 @@ pub struct Options {
 
 /// Runs one seed. A panic of a state machine is reported as a violation.
 pub fn run(seed: u64, options: Options) -> Report {
+    let report = guarded(options.broken, || world::phases::run(seed, options));
+    report.unwrap_or_else(|panic| Report { violations: vec![panic], ..Report::default() })
+}
+
+/// Runs a history with one rule switched off or none, and turns a panic into a violation.
+fn guarded<T>(broken: Option<Rule>, history: impl FnOnce() -> T) -> Result<T, Violation> {
     let run = AssertUnwindSafe(|| {
-        let run = || world::phases::run(seed, options);
         #[cfg(feature = "canaries")]
-        if let Some(rule) = options.broken {
-            return ringdove::rules::without(rule, run);
+        if let Some(rule) = broken {
+            return ringdove::rules::without(rule, history);
         }
-        run()
+        assert!(broken.is_none(), "this build breaks no rules");
+        history()
     });
-    catch_unwind(run).unwrap_or_else(|panic| {
+    catch_unwind(run).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        let what = text.unwrap_or_else(|| "with no message".to_owned());
-        Report { violations: vec![Violation::new("panic", what)], ..Report::default() }
+        Violation::new("panic", text.unwrap_or_else(|| "with no message".to_owned()))
     })
 }

@@ -9,7 +9,7 @@
 use ringdove::rules::Rule;
 
 use crate::canaries::{ALL_FEATURES, SCRIPTED, SERIAL, limit_of, violations};
-use crate::register;
+use crate::{discovery, register};
 
 /// How many seeds are tried if the pinned one no longer fails, before `limit_of` scales that.
 const SEEDS_MAX: u64 = 1_000;
@@ -21,10 +21,10 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::ExpiryNeedsMajority, 80),
     (Rule::EndedTtlStays, 0),
     (Rule::TtlAgain, 0),
-    (Rule::SerialWholeTurn, 15),
+    (Rule::SerialWholeTurn, 165),
     (Rule::OneCoordinator, 0),
     (Rule::KeyQueue, 0),
-    (Rule::SerialHigher, 12),
+    (Rule::SerialHigher, 71),
     (Rule::SerialOver, 21),
     (Rule::SerialOnce, 0),
     (Rule::SweepMarks, 0),
@@ -37,15 +37,21 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::CopyIsNew, 4),
     (Rule::WipeIsNew, 14),
     (Rule::Unanimous, 3),
-    (Rule::VoteOnce, 11),
+    (Rule::VoteOnce, 15),
+    (Rule::ExpectedVotes, 1),
+    (Rule::WithdrawUnfounded, 14),
+    (Rule::CallersFirst, 1),
+    (Rule::ClusterNames, 0),
+    (Rule::AddressWorks, 30),
+    (Rule::KeepCalling, 3),
     (Rule::Closed, 304_834),
     (Rule::LastOut, 474),
     (Rule::Ready, 2),
-    (Rule::NewestRing, 237),
-    (Rule::AllFound, 365),
-    (Rule::UnsureWaits, 669),
-    (Rule::FoundingKept, 333),
-    (Rule::FileRemembers, 365),
+    (Rule::NewestRing, 277),
+    (Rule::AllFound, 861),
+    (Rule::UnsureWaits, 805),
+    (Rule::FoundingKept, 813),
+    (Rule::FileRemembers, 477),
 ];
 
 #[test]
@@ -65,7 +71,7 @@ fn each_pinned_seed_fails_only_without_its_rule() {
 
 #[test]
 fn each_rule_of_consensus_has_a_script_or_a_seed() {
-    for rule in [SERIAL, register::RULES, ALL_FEATURES].concat() {
+    for rule in [SERIAL, register::RULES, discovery::RULES, ALL_FEATURES].concat() {
         let has_script = SCRIPTED.iter().any(|(other, _)| *other == rule);
         assert!(has_script || PINNED.iter().any(|(other, _)| *other == rule), "{rule:?}");
     }

@@ -1,15 +1,17 @@
 //! The addresses of `start`: resolving `--listen` and `--advertise`.
 //!
-//! Not here: following a name that changes while the node runs (`server`).
+//! Not here: picking among the addresses of an advertised name, and following it while the node runs
+//! (`server`).
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::cli::connection::with_port;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::rt;
+use crate::server::is_local;
 
 /// How many times an advertised name is looked up again before the start fails, and the pause
 /// before each attempt. Container platforms publish a name only after its container has started,
@@ -22,14 +24,16 @@ pub(super) fn name_in(setting: &str) -> Option<String> {
     Some(with_port(setting)).filter(|text| text.parse::<SocketAddr>().is_err())
 }
 
-/// Resolves `--listen` to its first address.
+/// Resolves `--listen`.
 pub(super) fn listen(text: &str) -> Result<SocketAddr, CliError> {
+    check_brackets(text)?;
     look_up(text).map_err(|why| unusable("listen on", text, &why))
 }
 
-/// Resolves `--advertise` to its first address. Blocks while the name is unknown, and reports that
+/// Resolves `--advertise`. Blocks while the name is unknown, and reports that
 /// once through `tell`.
 pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, CliError> {
+    check_brackets(text)?;
     let mut tell = Some(tell);
     let found = resolve_with_retries(text, look_up, |why| {
         if let Some(tell) = tell.take() {
@@ -43,22 +47,32 @@ pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAdd
     found.map_err(|why| unusable("advertise", text, &why))
 }
 
-/// Waits until the node accepts connections at `addr`, or at the address that its advertised name
-/// has by then. Returns the address that worked.
-pub(super) async fn wait_until_reachable(mut addr: SocketAddr, name: Option<String>) -> SocketAddr {
-    let Some(name) = name else { return addr };
-    // When the node started, the name may still have resolved to its previous address.
-    while rt::connect(addr, RETRY_INTERVAL).await.is_err() {
-        rt::sleep(RETRY_INTERVAL).await;
-        addr =
-            rt::resolve(&name).await.ok().and_then(|found| found.first().copied()).unwrap_or(addr);
+/// Refuses `ADDRESS:PORT` with an IPv6 address and no brackets, which reads as another address.
+fn check_brackets(text: &str) -> Result<(), CliError> {
+    let text = text.trim();
+    let is_own = |text: &str| text.parse::<Ipv6Addr>().ok().map(|ip| is_local(ip.into()));
+    match text.rsplit_once(':') {
+        Some((host, port))
+            if is_own(text) == Some(false)
+                && is_own(host) == Some(true)
+                && port.parse::<u16>().is_ok() =>
+        {
+            Err(CliError::new(
+                Exit::Usage,
+                format!("{text:?} is an IPv6 address that this machine does not have"),
+                "the node did not start",
+                format!("write '[{host}]:{port}': an IPv6 address needs brackets before a port"),
+            ))
+        }
+        _ => Ok(()),
     }
-    addr
 }
 
+/// The first address of a name, preferring those of this machine that other machines can reach.
 fn look_up(text: &str) -> io::Result<SocketAddr> {
     let found = rt::block_on(rt::resolve(&with_port(text)))?;
-    found.first().copied().ok_or_else(|| io::Error::other("the host is unknown"))
+    let order = |addr: &SocketAddr| (!is_local(addr.ip()), addr.ip().is_loopback());
+    found.into_iter().min_by_key(order).ok_or_else(|| io::Error::other("the host is unknown"))
 }
 
 /// Looks a name up until it resolves, with a call of `wait` before each further attempt.

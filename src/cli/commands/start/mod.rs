@@ -6,14 +6,13 @@ mod fronts;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use crate::cli::args::{Common, Format, StartArgs};
-use crate::cli::connection::{connect_with, with_port};
+use crate::cli::connection::with_port;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -22,13 +21,11 @@ use crate::cli::render::json_line;
 use crate::cli::settings::Settings;
 use crate::cli::words::{count, list};
 use crate::rt;
-use crate::security::Credentials;
 use crate::server::{
     Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
 };
 use crate::shell;
 use crate::storage::StoreError;
-use crate::wire::Status;
 
 /// The interval at which the node is polled until it serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -82,6 +79,8 @@ pub(crate) fn start(
             report_event(output, "front", addr, &line);
         }
     }
+    // Others may reach a node that advertises a loopback address.
+    let at = if at.ip().is_loopback() { listen } else { at };
     if settings.secret_file.is_none() && !at.ip().is_loopback() {
         let sentence = format!(
             "warning: anyone who reaches {at} can read and change everything; to end that: {}",
@@ -102,21 +101,7 @@ pub(crate) fn start(
     } else {
         report_event(output, "seeds", addr, &format!("seeds are {}", list(&settings.seeds)));
     }
-    let asking = Common { secret_file: settings.secret_file.clone(), ..common.clone() };
-    let (name, format) = (options_of(&settings).advertised_name, output.format);
-    let credentials = node.own_credentials();
-    let watch = match settings.fronts.native {
-        true => rt::spawn(async move {
-            let addr = addresses::wait_until_reachable(at, name).await;
-            report_startup(asking, credentials, addr, format).await
-        }),
-        false => {
-            let advice = "the native front is off, so the ringdove command needs another node";
-            let progress =
-                Progress { addr: at, format, advice: advice.into(), said: String::new() };
-            rt::spawn(report_startup_in_process(node.own_status(), progress))
-        }
-    };
+    let watch = rt::spawn(report_startup(node.own_status(), settings, output.format));
     let impatience = rt::spawn(exit_on_second_interrupt());
     let ended = node.run_until_signal();
     rt::block_on(impatience.cancel());
@@ -187,6 +172,8 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
 fn options_of(settings: &Settings) -> NodeOptions {
     NodeOptions {
         advertised_name: settings.advertise.as_deref().and_then(addresses::name_in),
+        expect: settings.expect,
+        cluster: settings.cluster.clone(),
         rejoin: settings.rejoin,
         replica_wait: Some(REPLICA_WAIT),
         hold_protocol: settings.hold_protocol,
@@ -232,6 +219,10 @@ fn start_error(error: &StartError, settings: &Settings) -> CliError {
             (Exit::Usage, "correct the setting and start again".to_owned())
         }
         StartError::Secret(_) => (Exit::Usage, "correct the setting and start again".to_owned()),
+        StartError::Listen { why, .. } if why.kind() != ErrorKind::AddrInUse => (
+            Exit::Error,
+            "choose an address of this machine with --listen; '[::]:7400' takes all of them".to_owned(),
+        ),
         StartError::Listen { .. } => (
             Exit::Error,
             "choose another address with --listen; 127.0.0.1:0 takes any free port".to_owned(),
@@ -285,74 +276,45 @@ fn is_disk_full(error: &StartError) -> bool {
     })
 }
 
-/// Polls the node, and reports which members it is waiting for, until it serves requests.
+/// Polls the node, and reports what it is waiting for, until it serves requests.
 ///
-/// `credentials` gives the secrets that the node has already read, because the secret file may be a
-/// pipe, which cannot be read twice.
-async fn report_startup(
-    mut common: Common,
-    credentials: impl Fn() -> Option<Credentials>,
-    addr: SocketAddr,
-    format: Format,
-) {
-    common.endpoint = vec![addr.to_string()];
-    let endpoint = shell::quote(addr.to_string());
-    // Another terminal may have another working directory, and none of the node's variables.
-    let secret = common.secret_file.as_ref().map_or_else(String::new, |file| {
-        format!(
-            " --secret-file {}",
-            shell::path(std::path::absolute(file).as_ref().unwrap_or(file))
-        )
-    });
-    let advice = format!("try: ringdove --endpoint {endpoint}{secret} status");
-    let mut progress = Progress { addr, format, advice, said: String::new() };
+/// The node is asked within the process, because its advertised address may lead to another node, or
+/// nowhere.
+async fn report_startup(node: OwnStatus, settings: Settings, format: Format) {
+    let mut said = String::new();
     loop {
-        if let Ok(client) = connect_with(&common, credentials()).await {
-            while let Ok(status) = client.status().await {
-                if progress.report(&status).is_break() {
-                    return;
-                }
-                rt::sleep(POLL_INTERVAL).await;
+        if let Some(status) = node.get().await {
+            let mut output = Output::standard(format);
+            let addr = node.addr();
+            if !status.cluster_id.is_empty() && status.waiting.is_empty() {
+                let members = count(status.members.into(), "member", "members");
+                let advice = first_command(&settings, addr);
+                let sentence =
+                    format!("serving cluster {}, {members}; {advice}", status.cluster_id);
+                return report_event(&mut output, "serving", Some(addr), &sentence);
+            }
+            if said != status.waiting {
+                said = status.waiting;
+                report_event(&mut output, "waiting", Some(addr), &said);
             }
         }
         rt::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// [`report_startup`] for a node that would refuse this command's connection.
-async fn report_startup_in_process(node: OwnStatus, mut progress: Progress) {
-    while node.get().await.is_none_or(|status| progress.report(&status).is_continue()) {
-        rt::sleep(POLL_INTERVAL).await;
+/// What the user is told once the node serves.
+fn first_command(settings: &Settings, addr: SocketAddr) -> String {
+    if !settings.fronts.native {
+        return "the native front is off, so the ringdove command needs another node".to_owned();
     }
-}
-
-/// The reports of a node that does not serve yet.
-struct Progress {
-    addr: SocketAddr,
-    format: Format,
-    /// What the user is told once the node serves.
-    advice: String,
-    /// What the node was last said to wait for.
-    said: String,
-}
-
-impl Progress {
-    /// Reports what is new in a status. Breaks once the node serves.
-    fn report(&mut self, status: &Status) -> ControlFlow<()> {
-        let mut output = Output::standard(self.format);
-        if !status.cluster_id.is_empty() && status.waiting.is_empty() {
-            let members = count(status.members.into(), "member", "members");
-            let sentence =
-                format!("serving cluster {}, {members}; {}", status.cluster_id, self.advice);
-            report_event(&mut output, "serving", Some(self.addr), &sentence);
-            return ControlFlow::Break(());
-        }
-        if self.said != status.waiting {
-            self.said.clone_from(&status.waiting);
-            report_event(&mut output, "waiting", Some(self.addr), &self.said);
-        }
-        ControlFlow::Continue(())
-    }
+    // Another terminal may have another working directory, and none of the node's variables.
+    let secret = settings.secret_file.as_ref().map_or_else(String::new, |file| {
+        format!(
+            " --secret-file {}",
+            shell::path(std::path::absolute(file).as_ref().unwrap_or(file))
+        )
+    });
+    format!("try: ringdove --endpoint {}{secret} status", shell::addr(addr))
 }
 
 /// A line of the node's output.

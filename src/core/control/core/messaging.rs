@@ -1,21 +1,15 @@
-//! Sends the register's messages, and exchanges hellos with seeds and joining nodes.
+//! Sends the register's messages, and answers hellos.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use rand::RngExt;
-
-use super::{Core, Joiner, Phase, RingEvent};
+use super::{Core, Phase, RingEvent};
 use crate::control::event::Effect;
+use crate::control::membership::Membership;
 use crate::control::register::Output;
-use crate::ring::{NodeId, is_name};
+use crate::ring::{NodeId, SLOTS};
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::{Datagram, FoundingStage, Hello};
-
-/// How many down members get a hello along with the seeds.
-const MAX_DOWN_MEMBERS_CALLED: usize = 8;
-/// The most nodes that may be ready to join at once. Further nodes wait for their turn.
-const MAX_JOINERS: usize = 256;
+use crate::wire::datagram::{ClusterSize, FoundingStage, Hello};
 
 impl Core {
     /// Carries out the outputs of the register, and has its new state saved.
@@ -64,35 +58,6 @@ impl Core {
         seen.or_else(joiner)
     }
 
-    /// Remembers a node whose hello says that it is ready to join.
-    pub(in crate::control) fn note_joiner(&mut self, hello: &Hello) {
-        let (Some(ring), FoundingStage::Ready { cluster }) = (self.register.ring(), hello.stage)
-        else {
-            return;
-        };
-        let card = &hello.card;
-        let named = is_name(&card.name) && is_name(&card.zone);
-        if ring.cluster != cluster || card.id == self.me.state.id || !named {
-            return;
-        }
-        let is_member = ring.member_by_id(card.id).is_some();
-        let before = self.joiners.get(&card.id).map(|joiner| joiner.since);
-        if before.is_some() || self.joiners.len() < MAX_JOINERS {
-            let said = self.me.now;
-            let (since, speaks) = (before.unwrap_or(said), hello.protocols.speaks);
-            let past = hello.history.as_ref().filter(|past| past.original);
-            let original = past.and_then(|past| past.ids.first().copied());
-            let joiner = Joiner { card: card.clone(), since, last_seen: said, speaks, original };
-            self.joiners.insert(card.id, joiner);
-        }
-        // The node has been admitted but is still waiting, so it has missed the ring.
-        if is_member {
-            let mut out = Vec::new();
-            self.register.show_ring(card.id, &mut out);
-            self.carry_out(out);
-        }
-    }
-
     /// Answers a new member's request for the state of all members.
     pub(in crate::control) fn on_greeting(&mut self, from: NodeId) {
         let Phase::Member(members) = &self.phase else { return };
@@ -103,60 +68,43 @@ impl Core {
         }
     }
 
+    /// Answers a hello, and records the address of a member that has moved.
     pub(in crate::control) fn on_hello(&mut self, from: SocketAddr, hello: Hello) {
+        // Answers are not answered, so that two nodes do not exchange hellos for ever.
+        if let Phase::Member(members) = &self.phase
+            && !hello.answer
+            && hello.card.id != self.me.state.id
+        {
+            let answer = Hello {
+                answer: true,
+                round: hello.round,
+                leader: members.others.get(&members.leader()).map(|known| known.addr),
+                sighting: hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now)),
+                refusal: self.join_refusal(hello.card.id),
+                ..self.member_hello(members, hello.at)
+            };
+            self.effects.push(Effect::hello(from, answer));
+        }
         match &mut self.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => {}
             Phase::Founding(founding) => {
                 founding.on_hello(&self.me, from, hello, &mut self.effects)
             }
             Phase::Member(members) => {
-                // Answers are not answered, so that two nodes do not exchange hellos for ever.
-                if !hello.answer && hello.card.id != self.me.state.id {
-                    let (proposal, ring) = self.founded;
-                    let stage =
-                        FoundingStage::Founded { cluster: members.ring.cluster, proposal, ring };
-                    let leader = members.others.get(&members.leader()).map(|known| known.addr);
-                    let answer = self.me.hello(true, hello.round, hello.at, stage, leader);
-                    let sighting = hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now));
-                    let answer = Hello { sighting, ..answer };
-                    self.effects.push(Effect::Datagram(from, Datagram::Hello(answer).encode()));
-                }
                 let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);
                 members.seen_at(self.me.now, id, boot, addr, &mut self.effects);
             }
         }
     }
 
-    /// Whether a seed is not a member after a forced or refounded ring. That seed may be waiting to
-    /// join without knowing any member.
-    pub(in crate::control) fn left_out_seeds(&self) -> bool {
-        let Phase::Member(members) = &self.phase else { return false };
-        let is_member = |addr: &SocketAddr| members.ring.members.iter().any(|it| it.addr == *addr);
-        members.ring.lineage > 0 && !self.me.seeds.addrs().iter().all(is_member)
-    }
-
-    /// Sends hellos to the seeds and to some down members. That finds:
-    ///
-    /// - a member that has moved to a seed's address, or that a seed's name now leads to;
-    /// - a restored member that waits at its old address and knows of no newer ring;
-    /// - a seed in another cluster, which the operator should know about.
-    pub(in crate::control) fn call_seeds(&mut self) {
-        self.me.seeds.look_up(self.me.now, &mut self.effects);
-        let Phase::Member(members) = &self.phase else { return };
+    /// This member's hello to the node at an address.
+    pub(in crate::control) fn member_hello(&self, members: &Membership, at: SocketAddr) -> Hello {
         let (proposal, ring) = self.founded;
         let stage = FoundingStage::Founded { cluster: members.ring.cluster, proposal, ring };
-        let down = members.others.values().filter(|known| !known.up).map(|known| known.addr);
-        let down: Vec<SocketAddr> = down.collect();
-        // Some of them each time, because in a large cluster many may be down.
-        let from = self.random.random_range(0..=down.len());
-        let some = down[from..].iter().chain(&down[..from]).take(MAX_DOWN_MEMBERS_CALLED);
-        let mut called = self.me.seeds.addrs();
-        called.extend(some.copied());
-        for addr in called {
-            if addr != self.me.config.advertise {
-                let call = self.me.hello(false, 0, addr, stage, None);
-                self.effects.push(Effect::Datagram(addr, Datagram::Hello(call).encode()));
-            }
-        }
+        // Keys are spread evenly over the slots, so this node's share gives an estimate of all.
+        let held = members.held_slots;
+        let keys = self.me.keys.saturating_mul(SLOTS.into()).checked_div(held.into());
+        let size = ClusterSize { members: members.ring.members.len() as u32, keys };
+        Hello { size: Some(size), ..self.me.hello(false, 0, at, stage) }
     }
 }

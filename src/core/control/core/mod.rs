@@ -18,6 +18,7 @@ use rand::{RngExt, SeedableRng};
 use super::event::{Effect, Now, Secrecy};
 use super::founding::Founding;
 use super::ignored::IgnoredDatagrams;
+use super::joiners::{JOINER_TIMEOUT, Joiner};
 use super::local_node::LocalNode;
 use super::membership::{Ignored, Membership, RemoteMember};
 use super::notice::Notice;
@@ -38,25 +39,11 @@ pub(super) use phases::describe_change;
 
 /// How often a member checks whether there is something to do about the ring.
 const RING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a member listens to the others before it votes. They may remember more of it than its
+/// disk does.
+const VOTE_DELAY_AFTER_START: Duration = Duration::from_secs(1);
 /// How often a member is asked for its ring, and progress reports are resent.
 pub(super) const PULL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a node counts as ready to join after it said so.
-pub(super) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often seeds are asked for addresses of down members.
-pub(super) const SEED_CALL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A node that is ready to join.
-#[derive(Debug)]
-pub(super) struct Joiner {
-    pub(super) card: FounderInfo,
-    /// When the node first said that it is ready.
-    pub(super) since: Now,
-    pub(super) last_seen: Now,
-    /// The newest protocol of the node's release.
-    pub(super) speaks: u16,
-    /// The member whose own directory the node runs on, under a new ID.
-    pub(super) original: Option<NodeId>,
-}
 
 /// The phase that the machine is in.
 #[derive(Debug)]
@@ -66,7 +53,7 @@ pub(super) enum Phase {
     /// The boot counter is being saved. Nothing is sent.
     Booting,
     /// There is no ring yet.
-    Founding(Founding),
+    Founding(Box<Founding>),
     /// This node is a member of the ring in force.
     Member(Box<Membership>),
     /// The ring in force does not name this node, which has left.
@@ -115,16 +102,14 @@ pub(super) struct Core {
     founded: (u64, u64),
     /// The node that sent this one its first ring, and will be asked for the state of all members.
     pub(super) first_ring_from: Option<NodeId>,
-    /// The time before which this process does not vote.
-    votes_from: Now,
+    /// When this process became a member, or found that it is one.
+    pub(super) member_since: Now,
     pub(super) next_ring_check: Now,
     /// When a check of the ring needs a tick of its own. The periodic checks wait for other events,
     /// so that an idle node wakes less often.
     pub(super) ring_timer: Option<Now>,
-    pub(super) next_call: Now,
-    /// Until when seeds are asked even if no member is down, because they may be in another
-    /// cluster.
-    pub(super) check_until: Now,
+    /// When a node that has left next asks the members for their rings.
+    next_pull: Now,
     /// The last log message that may recur, so that it is not repeated.
     pub(super) last_logged: String,
 }
@@ -147,7 +132,9 @@ impl Core {
                 past: None,
                 holds_protocol: false,
                 redis_off: false,
-                locked_out: BTreeSet::new(),
+                dialled: BTreeMap::new(),
+                listen: None,
+                keys: 0,
             },
             random,
             phase: Phase::New,
@@ -167,11 +154,10 @@ impl Core {
             rebalancing: Rebalancing::default(),
             founded,
             first_ring_from: None,
-            votes_from: Duration::ZERO,
+            member_since: Duration::ZERO,
             next_ring_check: Duration::ZERO,
             ring_timer: None,
-            next_call: Duration::ZERO,
-            check_until: Duration::ZERO,
+            next_pull: Duration::ZERO,
             last_logged: String::new(),
         }
     }
@@ -212,7 +198,7 @@ impl Core {
             ControlMessage::Prepare { .. } | ControlMessage::Accept { .. } => {
                 // Just after its start this node cannot know whether its disk was rolled back. It
                 // has only just probed the members that would remember.
-                self.me.now < self.votes_from
+                self.me.now < self.member_since + VOTE_DELAY_AFTER_START
             }
             ControlMessage::Refused { .. }
             | ControlMessage::Pull { .. }
@@ -227,15 +213,6 @@ impl Core {
             | ControlMessage::Greet
             | ControlMessage::Everybody(_) => false,
         }
-    }
-
-    /// The nodes that have recently said that they are ready to join.
-    pub(in crate::control) fn ready_joiners(&self) -> impl Iterator<Item = &FounderInfo> {
-        let lately =
-            |joiner: &&Joiner| self.me.now.saturating_sub(joiner.last_seen) <= JOINER_TIMEOUT;
-        // An old node may have become ready just before the switch.
-        let speaks = |joiner: &&Joiner| joiner.speaks >= self.protocol();
-        self.joiners.values().filter(lately).filter(speaks).map(|joiner| &joiner.card)
     }
 
     /// The member that a ready node replaces. That is the member whose directory the node runs on,

@@ -142,7 +142,8 @@ impl Core {
                 Pending::Bound => founding.bound(self.me.now),
                 Pending::Vote => founding.voted(&self.me.state, self.me.now),
                 Pending::NewId => {
-                    self.phase = Phase::Founding(Founding::new(&self.me.state, self.me.now))
+                    self.phase =
+                        Phase::Founding(Box::new(Founding::new(&self.me.state, self.me.now)))
                 }
                 // The register reports the ring itself.
                 Pending::Ring => {}

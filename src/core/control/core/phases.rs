@@ -2,25 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Core, PULL_INTERVAL, Phase, SEED_CALL_INTERVAL};
+use super::{Core, PULL_INTERVAL, Phase};
 use crate::control::event::Effect;
-use crate::control::founding::{Founding, Pending};
+use crate::control::founding::{Founding, Pending, Proposal};
 use crate::control::membership::{LocalMember, Membership};
 use crate::control::notice::codes;
-use crate::control::proposal::Proposal;
 use crate::ring::{Ring, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
-
-/// How long a member listens to the others before it votes. They may remember more of it than its
-/// disk does.
-const VOTE_DELAY_AFTER_START: Duration = Duration::from_secs(1);
-/// How long seeds are asked after a start even if no member is down.
-const SEED_CHECK_TIME: Duration = Duration::from_secs(20);
 
 impl Core {
     /// Puts a ring in force, and returns the one before it.
@@ -67,7 +59,7 @@ impl Core {
             let (ring, peers) = (Arc::clone(ring), BTreeMap::new());
             self.effects.push(Effect::Publish(View { ring, peers, ..members.view() }));
         }
-        self.next_call = self.me.now;
+        self.next_pull = self.me.now;
         self.phase = Phase::Left(Arc::clone(ring));
     }
 
@@ -75,10 +67,10 @@ impl Core {
     /// Until then they may need this node to learn that ring.
     pub(in crate::control) fn tick_left(&mut self) {
         let Phase::Left(ring) = &self.phase else { return };
-        if self.me.now < self.next_call || self.register.may_go() {
+        if self.me.now < self.next_pull || self.register.may_go() {
             return;
         }
-        self.next_call = self.me.now + PULL_INTERVAL;
+        self.next_pull = self.me.now + PULL_INTERVAL;
         let mut out = Vec::new();
         ring.members.iter().for_each(|member| self.register.pull(member.id, &mut out));
         self.carry_out(out);
@@ -101,7 +93,7 @@ impl Core {
                 Some(Proposal::new(vec![self.me.card()], self.me.protocols().offers));
             self.persist(true);
         }
-        self.phase = Phase::Founding(founding);
+        self.phase = Phase::Founding(Box::new(founding));
     }
 
     /// Starts membership with a ring that is on the disk and names this node.
@@ -140,13 +132,12 @@ impl Core {
             wall_ms: 0,
             addr_version: 1,
         };
-        // A single node may have seeds in other clusters, so it asks them at once.
-        let alone = ring.members.len() == 1;
-        self.next_call = self.me.now + if alone { Duration::ZERO } else { SEED_CALL_INTERVAL };
-        self.check_until = self.me.now + SEED_CHECK_TIME;
-        // The first acks show whether this node's disk was rolled back, in which case it must not
-        // vote.
-        self.votes_from = self.me.now + VOTE_DELAY_AFTER_START;
+        // A member remembers the name, so that a start without the setting does not open the cluster.
+        if self.me.state.cluster_name != self.me.cluster_name() {
+            self.me.state.cluster_name = self.me.cluster_name().to_owned();
+            self.persist(false);
+        }
+        self.member_since = self.me.now;
         let (moved, seed) = (&self.me.state.moved, self.random.random());
         self.step_times.on_ring_adopted(ring, self.me.now);
         self.rebalancing.on_ring_adopted(ring, self.me.now);

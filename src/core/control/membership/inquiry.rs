@@ -17,6 +17,7 @@
 //! Invariant: a member is not suspected if any node had a sign of it in the last round. `detector`
 //! schedules the probes and handles their acks.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -183,6 +184,12 @@ impl Membership {
             return;
         }
         self.start_retry_round(now, of, effects);
+    }
+
+    /// The addresses of the members that have not answered a direct probe in time.
+    pub fn late_addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        let late = self.detector.inquiries.iter().filter(|(_, it)| !it.is_first_probe_on_time());
+        late.filter_map(|(of, _)| self.others.get(of)).map(|known| known.addr)
     }
 
     /// Notes a sign that a member is alive, other than an ack to this node.

@@ -100,6 +100,8 @@ pub(super) struct Membership {
     pub ring: Arc<Ring>,
     pub ring_hash: u64,
     pub me: MemberNumber,
+    /// The number of slots of which this node is a replica.
+    pub held_slots: u32,
     /// All members except this node.
     pub others: BTreeMap<MemberNumber, RemoteMember>,
     /// All members, the oldest first.
@@ -155,6 +157,7 @@ impl Membership {
             ring_hash: ring.hash(),
             me: number_of(&ring, voice.id),
             ring: Arc::new(ring),
+            held_slots: 0,
             others: BTreeMap::new(),
             by_age: Vec::new(),
             ahead: None,
@@ -223,6 +226,8 @@ impl Membership {
 
     fn rebuild_members(&mut self, moved: &[Moved], now: Now) {
         let ring = Arc::clone(&self.ring);
+        let held = ring.partitions.iter().enumerate().filter(|(_, it)| it.row.contains(&self.me));
+        self.held_slots = held.map(|(index, _)| ring.slots_of(index).count() as u32).sum();
         let mut before = std::mem::take(&mut self.others);
         let others = ring.members.iter().filter(|member| member.number != self.me);
         self.numbers = others.clone().map(|member| (member.id, member.number)).collect();

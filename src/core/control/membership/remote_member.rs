@@ -157,6 +157,14 @@ impl RemoteMember {
         self.up && self.lane != Some(false)
     }
 
+    /// Whether heartbeats of the member still arrive, although it counts as down.
+    pub fn is_heard_while_down(&self, now: Now) -> bool {
+        let is_recent = |heard: Now| heard > self.since && now <= heard + MAX_DATAGRAM_DELAY;
+        !self.up
+            && self.state() != Some(MemberState::Left)
+            && self.last_heard.is_some_and(is_recent)
+    }
+
     /// Whether the member keeps answering although its data lanes are closed.
     pub fn answers_without_lanes(&self) -> bool {
         // Allow some time. A killed process closes its lanes at once, while its last heartbeats
@@ -288,10 +296,10 @@ impl RemoteMember {
     /// Adopts the address that the member named in a hello with this boot counter, and returns
     /// whether it is new.
     pub fn seen_at(&mut self, boot: u64, addr: SocketAddr) -> bool {
-        // Gossip outranks a hello, unless the known address is from an earlier boot or from before
-        // this node started, or the member is down there. Others may have spread the new boot
-        // counter without the new address.
-        let unconfirmed = matches!(self.state(), None | Some(MemberState::Down));
+        // Gossip outranks a hello, unless the known address is from an earlier boot or the member
+        // does not answer there. Others may have spread the new boot counter without the new
+        // address. And if all members have moved, no gossip arrives at all.
+        let unconfirmed = !self.answers();
         let later = self.boot <= boot && (self.addr_boot < boot || unconfirmed);
         let elsewhere = later && self.addr != addr;
         if elsewhere {

@@ -5,11 +5,12 @@
 //! `find_problems`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 
 use super::kinds::{Problem, Rejoin};
 use super::recovery_advice::RecoveryAdvice;
 use super::{Found, Subject};
+use crate::control::event::Dialled;
+use crate::control::local_node::LocalNode;
 use crate::control::member_names;
 use crate::control::membership::{Membership, RemoteMember};
 use crate::control::register::quorum;
@@ -26,8 +27,7 @@ pub(in crate::control) struct Diagnosis<'a> {
     pub ring: &'a Ring,
     /// Whether a ring change could be decided. Otherwise none is advised.
     pub decides: bool,
-    /// The addresses of silent nodes that accept connections but do not have this node's secret.
-    pub locked_out: &'a BTreeSet<SocketAddr>,
+    pub me: &'a LocalNode,
     /// Nodes that were heard lately, this one included, with the IDs that their data had before.
     pub earlier: Vec<(NodeId, &'a [NodeId])>,
 }
@@ -47,6 +47,19 @@ impl Diagnosis<'_> {
     /// All members that do not answer, by number.
     pub fn all_down(&self) -> Vec<MemberNumber> {
         self.down(&Vec::from_iter(self.ring.members.iter().map(|it| it.number)))
+    }
+
+    /// The members that count as down, although heartbeats or connections show that they run.
+    pub fn running_but_down(&self) -> Vec<MemberNumber> {
+        let runs = |known: &RemoteMember| {
+            known.is_heard_while_down(self.me.now) || !known.up && self.me.finds_node_at(known.addr)
+        };
+        self.members
+            .others
+            .iter()
+            .filter(|(_, known)| runs(known))
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     pub fn name(&self, number: MemberNumber) -> String {
@@ -129,9 +142,11 @@ impl Diagnosis<'_> {
         let is_reborn = member.is_some_and(|member| self.ring.is_reborn(member));
         let replacement = member.and_then(|member| self.replacement(member));
         let back = replacement.unwrap_or_else(|| self.recovery_advice(&[number], false));
+        let dialled = self.me.dialled.get(&addr).copied();
         let problem = match known.state() {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
-            _ if self.locked_out.contains(&addr) => Problem::OtherSecret { name, addr },
+            _ if dialled == Some(Dialled::OtherSecret) => Problem::OtherSecret { name, addr },
+            _ if dialled == Some(Dialled::NeedsUdp) => Problem::NeedsUdp { name, addr },
             _ if leaves => Problem::LeavingDown { name },
             Some(MemberState::Alive) if known.unreachable => {
                 // What a relay said is out of date once this node has lost the other members, too.
@@ -139,6 +154,9 @@ impl Diagnosis<'_> {
                 Problem::LinkDown { name, addr, is_relayed: known.reached_by_relay && has_relay }
             }
             Some(MemberState::Left) => Problem::Stopped { name, addr, back },
+            _ if known.is_heard_while_down(self.me.now) => {
+                Problem::LinkDown { name, addr, is_relayed: false }
+            }
             _ => Problem::Down { name, addr, back },
         };
         Some(problem.of_member(number).since(known.since))

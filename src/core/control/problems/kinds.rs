@@ -5,19 +5,22 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::network_messages::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
+use crate::control::founding::Waiting;
 use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
 use crate::ring::{Copies, Epoch, Feature};
+use crate::wire::datagram::JoinRefusal;
 use crate::wire::gossip::DiskState;
 
 /// Something that is wrong, or that takes time. Members are given by their display names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Problem {
-    /// The node is in no cluster yet. The text says what it waits for.
-    NoCluster(String),
+    /// The node is in no cluster yet.
+    NoCluster(Waiting),
     /// The node is in no cluster yet, and a node that it waits for does not have its secret.
-    LockedOut(String),
+    LockedOut(Waiting),
     /// The node was restored and has no ring yet. The texts say what it waits for and, if it needs
     /// help, what helps.
     Restored { waits: String, next: String },
@@ -34,8 +37,9 @@ pub(in crate::control) enum Problem {
     TwoRings { with: String, epoch: Epoch },
     /// The ring of another member and this node's do not follow each other.
     Forked { with: String, fork: Fork },
-    /// Too few members answer to change the ring. `left` lists those that do.
-    NoQuorum { left: Vec<String> },
+    /// Too few members answer to change the ring. `left` lists those that do, and `running` those
+    /// that count as down but are known to run.
+    NoQuorum { left: Vec<String>, running: Vec<String> },
     /// Too few members are left to admit those that came back with new node IDs.
     QuorumReplaced { gone: Vec<String>, left: Vec<String> },
     /// The next leader waits for an older member.
@@ -59,9 +63,23 @@ pub(in crate::control) enum Problem {
 
     /// This node advertises a loopback address, and has seeds on other machines.
     Loopback { addr: SocketAddr },
-    /// Nodes of another cluster run at these seed addresses. `alone` says that this node is a
-    /// cluster of one.
-    OtherCluster { at: Vec<SocketAddr>, alone: bool },
+    /// This node advertises an address at which another member answers.
+    SharedAddress { name: String, addr: SocketAddr },
+    /// A node is not admitted because of its address.
+    UnusableAddress { name: String, addr: SocketAddr, why: JoinRefusal },
+    /// There is a second cluster where there should be one. A merge would keep the cluster of the
+    /// member at `kept`.
+    OtherCluster { theirs: Box<ClusterSeen>, ours: Box<ClusterSeen>, kept: SocketAddr },
+    /// A seed leads to a node that is not a member, and does not have this node's secret.
+    SeedWithOtherSecret { addr: SocketAddr },
+    /// A member, or a node that calls this one, has another cluster name.
+    OtherClusterName {
+        name: String,
+        addr: SocketAddr,
+        theirs: String,
+        ours: String,
+        is_member: bool,
+    },
     /// A node of another cluster sends heartbeats to this one.
     ForeignHeartbeats { from: SocketAddr },
     /// Another process runs on a copy of this node's data directory.
@@ -93,6 +111,8 @@ pub(in crate::control) enum Problem {
 
     /// A member is silent because it does not have this node's secret.
     OtherSecret { name: String, addr: SocketAddr },
+    /// A member of an earlier release is silent because UDP does not pass.
+    NeedsUdp { name: String, addr: SocketAddr },
     /// A member does not answer.
     Down { name: String, addr: SocketAddr, back: RecoveryAdvice },
     /// A member was shut down cleanly.
@@ -214,7 +234,9 @@ impl Problem {
     pub(in crate::control) fn code(&self) -> &'static str {
         match self {
             Problem::NoCluster(_) => "no-cluster",
-            Problem::LockedOut(_) | Problem::OtherSecret { .. } => "other-secret",
+            Problem::LockedOut(_)
+            | Problem::OtherSecret { .. }
+            | Problem::SeedWithOtherSecret { .. } => "other-secret",
             Problem::Restored { .. } => "restored",
             Problem::TwoLineages { .. } => "two-lineages",
             Problem::HasLeft(_) => "has-left",
@@ -232,7 +254,12 @@ impl Problem {
             Problem::HalfOpen { .. } | Problem::HalfOpenElsewhere { .. } => "plain-accepted",
             Problem::TwoSecrets { .. } => "two-secrets",
             Problem::Loopback { .. } => "loopback-address",
+            Problem::SharedAddress { .. } => "shared-address",
+            Problem::UnusableAddress { .. } => "unusable-address",
             Problem::OtherCluster { .. } => "other-cluster",
+            Problem::OtherClusterName { is_member: false, .. } => "other-cluster-name",
+            Problem::OtherClusterName { is_member: true, .. } => "cluster-names-differ",
+            Problem::NeedsUdp { .. } => "needs-udp",
             Problem::ForeignHeartbeats { .. } => "foreign-heartbeats",
             Problem::CopyOfMe { .. } | Problem::CopyOfMember { .. } => "copied-directory",
             Problem::NotAMember { .. } => "not-a-member",
@@ -307,6 +334,8 @@ impl Problem {
                 Severity::Waits
             }
             Problem::NotAMember { .. }
+            | Problem::UnusableAddress { .. }
+            | Problem::OtherClusterName { .. }
             | Problem::PreparesHistory { .. }
             | Problem::HistoryNotPruned { .. }
             | Problem::SwitchWaits { .. }
@@ -333,6 +362,9 @@ impl Problem {
             | Problem::NoQuorum { .. }
             | Problem::QuorumReplaced { .. }
             | Problem::Loopback { .. }
+            | Problem::SharedAddress { .. }
+            | Problem::SeedWithOtherSecret { .. }
+            | Problem::NeedsUdp { .. }
             | Problem::OtherCluster { .. }
             | Problem::ForeignHeartbeats { .. }
             | Problem::CopyOfMe { .. }
@@ -362,6 +394,17 @@ impl Problem {
         matches!(self, Problem::TwoRings { .. } | Problem::Forked { .. })
     }
 
+    /// Whether the problem shows a second cluster where there should be one.
+    pub(in crate::control) fn is_split(&self) -> bool {
+        matches!(
+            self,
+            Problem::OtherCluster { .. }
+                | Problem::SeedWithOtherSecret { .. }
+                | Problem::TwoLineages { .. }
+                | Problem::CopyOfMe { .. }
+        )
+    }
+
     /// Whether `status` shows the problem only in its figures of the ring.
     pub(super) fn is_in_figures(&self) -> bool {
         match self {
@@ -385,6 +428,7 @@ impl Problem {
             Problem::NoDataConnection { .. }
                 | Problem::LinkDown { .. }
                 | Problem::OtherSecret { .. }
+                | Problem::NeedsUdp { .. }
                 | Problem::TooOld { .. }
                 | Problem::VotesLost { .. }
                 | Problem::ReadOnly { .. }

@@ -1,6 +1,6 @@
 //! The texts of problems about the releases, clocks, addresses and notices of members.
 //!
-//! The texts of all other problems are in `messages` and `zone_messages`.
+//! The texts of all other problems are in `messages`, `network_messages` and `zone_messages`.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
         Problem::NoticesOfMember { name, addr, codes, .. } => (
             format!("{name} reports: {}.", codes.join(", ")),
             "",
-            format!("For the details: `ringdove doctor --endpoint {}`.", shell::quote(addr.to_string())),
+            format!("For the details: `ringdove doctor --endpoint {}`.", shell::addr(*addr)),
         ),
         Problem::Moved { from, to, names } => (
             format!("This node has moved from {from} to {to}, and has not found {}.", listed(names)),

@@ -2,12 +2,12 @@
 //!
 //! Invariant: a command in backticks runs as printed. `find_problems` detects the problems.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
 use crate::control::member_names::listed;
 use crate::control::membership::two_rings;
+use crate::shell;
 use crate::wire::gossip::DiskState;
 
 const ALL_MEMBERS_NEEDED: &str = "Start the members that are down, or remove them from the ring.";
@@ -50,7 +50,7 @@ fn joined(parts: &[&str]) -> String {
 }
 
 /// `3 partitions`, with the right ending.
-fn counted(count: u64, one: &str, many: &str) -> String {
+pub(super) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
@@ -71,15 +71,12 @@ impl Problem {
     /// The problem in words.
     pub(super) fn words(&self) -> Words {
         match self {
-            Problem::NoCluster(waiting) => {
-                Words::fact(format!("This node is in no cluster yet: {waiting}."))
+            Problem::NoCluster(waiting) | Problem::LockedOut(waiting) => {
+                let remedies = waiting.remedies.iter().map(|remedy| format!("{}.", capital(remedy)));
+                let remedy = Vec::from_iter(remedies).join(" ");
+                Words::fact(format!("This node is in no cluster yet: {}.", waiting.facts))
                     .effect("It serves no requests.")
-                    .remedy("Start the nodes it waits for, and check that UDP and TCP pass between them.")
-            }
-            Problem::LockedOut(waiting) => {
-                Words::fact(format!("This node is in no cluster yet: {waiting}."))
-                    .effect("It serves no requests.")
-                    .remedy("Start all nodes with the same secret file: `--secret-file FILE`.")
+                    .remedy(if remedy.is_empty() { "Ask again in a few seconds.".to_owned() } else { remedy })
             }
             Problem::Restored { waits, next } => {
                 Words::fact(format!("This node is in no cluster yet: {waits}."))
@@ -110,14 +107,17 @@ impl Problem {
             ))
             .effect("Ring changes have stopped.")
             .remedy(WRONG_SIDE),
-            Problem::NoQuorum { left } => {
+            Problem::NoQuorum { left, running } => {
                 Words::fact("No leader: too few members answer to change the ring.")
                     .effect("Reads and writes need no leader.")
-                    .remedy(format!(
-                        "Start members until most answer. If most are gone for good: `ringdove force-epoch --left {} \
-                         --others-are-gone`.",
-                        left.join(",")
-                    ))
+                    .remedy(match running.as_slice() {
+                        [] => format!(
+                            "Start members until most answer. If most are gone for good: `ringdove force-epoch --left {} \
+                             --others-are-gone`.",
+                            left.join(",")
+                        ),
+                        _ => format!("{} {} running: mend the connection first.", listed(running), are(running)),
+                    })
             }
             Problem::QuorumReplaced { gone, left } => Words::fact(format!(
                 "No leader: {} rejoined with new node IDs, and too few other members remain to admit them.",
@@ -149,7 +149,10 @@ impl Problem {
                     .effect("It grows beyond its period on the other replicas.")
                     .remedy(ALL_MEMBERS_NEEDED)
             }
-            _ => match super::member_messages::words(self).or_else(|| super::zone_messages::words(self)) {
+            _ => match super::member_messages::words(self)
+                .or_else(|| super::network_messages::words(self))
+                .or_else(|| super::zone_messages::words(self))
+            {
                 Some([fact, effect, remedy]) => Words { fact, effect, remedy },
                 None => self.words_on_nodes(),
             },
@@ -190,16 +193,6 @@ impl Problem {
             Problem::Loopback { addr } => {
                 Words::fact(format!("Other machines cannot reach this node: its address {addr} is a loopback address."))
                     .remedy("Restart it with --listen or --advertise, and an IP address that the seeds can reach.")
-            }
-            Problem::OtherCluster { at, alone: true } => {
-                Words::fact(format!("This node is a cluster of its own, but its {}.", seeds(at)))
-                    .effect("The clusters share no data.")
-                    .remedy(JOIN)
-            }
-            Problem::OtherCluster { at, alone: false } => {
-                Words::fact(format!("Of this node's seeds, {}.", elsewhere(at)))
-                    .effect("The clusters share no data.")
-                    .remedy("Start every node with seeds of its own cluster only.")
             }
             Problem::ForeignHeartbeats { from } => {
                 Words::fact(format!("A node of another cluster, at {from}, contacts this one. It is ignored."))
@@ -270,7 +263,7 @@ impl Problem {
             Problem::CannotLead { name, addr } => {
                 Words::fact(format!("{name} reports that it cannot lead."))
                     .effect("It reaches too few members, or its disk fails. Another member leads.")
-                    .remedy(format!("For the reason: `ringdove doctor --endpoint {addr}`."))
+                    .remedy(format!("For the reason: `ringdove doctor --endpoint {}`.", shell::addr(*addr)))
             }
             Problem::ReadOnly { name, disks } => read_only(name, *disks),
             Problem::KeysFull { name, limit } => keys_full(name, *limit),
@@ -384,7 +377,7 @@ impl Problem {
                     true => "For replicas, restart this node with --advertise and an address that others \
                              can reach, and start two more nodes with that address in --seeds."
                         .to_owned(),
-                    false => format!("For replicas, start two more nodes with `--seeds {addr}`."),
+                    false => format!("For replicas, start two more nodes with `--seeds {}`.", shell::addr(*addr)),
                 }),
             Problem::OneZone { zone } => {
                 Words::fact(format!("All members are in zone {zone}, and so are all replicas."))
@@ -426,26 +419,6 @@ fn partitions(count: u32) -> String {
 
 fn slots(count: u64) -> String {
     counted(count, "slot", "slots")
-}
-
-/// Addresses, at most a few.
-fn addrs(at: &[SocketAddr]) -> String {
-    let shown = at.iter().take(3).map(ToString::to_string);
-    let more = at.len().saturating_sub(3);
-    let more = (more > 0).then(|| format!("{more} more"));
-    shown.chain(more).collect::<Vec<_>>().join(", ")
-}
-
-fn seeds(at: &[SocketAddr]) -> String {
-    match at {
-        [_] => format!("seed {} belongs to another", addrs(at)),
-        _ => format!("seeds {} belong to others", addrs(at)),
-    }
-}
-
-fn elsewhere(at: &[SocketAddr]) -> String {
-    let belong = if at.len() == 1 { "belongs" } else { "belong" };
-    format!("{} {belong} to another cluster", addrs(at))
 }
 
 fn votes_lost(name: &str, way: &Rejoin) -> Words {

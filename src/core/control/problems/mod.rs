@@ -2,8 +2,8 @@
 //!
 //! `status` shows the most severe problems, `doctor` shows all, and `members` shows those that a
 //! member's two-letter state leaves out. They are detected in `find_problems`, with `partitions`,
-//! `leaving` and `zones` for ring changes. Their texts are in `messages`, `member_messages` and
-//! `zone_messages`.
+//! `leaving` and `zones` for ring changes. Their texts are in `messages`, `member_messages`,
+//! `network_messages` and `zone_messages`.
 //!
 //! To add a kind of problem, add a variant with its code and severity to `kinds`, its text, and a
 //! line in `find_problems` that detects it.
@@ -15,6 +15,7 @@ mod kinds;
 mod leaving;
 mod member_messages;
 mod messages;
+mod network_messages;
 mod partitions;
 mod recovery_advice;
 #[cfg(test)]
@@ -25,6 +26,7 @@ mod zones;
 pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem, RetirementBlocker};
 pub use messages::SECURE;
+pub(super) use network_messages::ClusterSeen;
 
 use super::event::Now;
 use super::member_names::name;

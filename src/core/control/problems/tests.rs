@@ -5,18 +5,32 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
+use super::network_messages::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
+use crate::control::founding::Waiting;
 use crate::control::notice::Severity;
-use crate::ring::{Copies, Epoch, Feature, NodeId};
+use crate::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
+use crate::wire::datagram::{ClusterSize, JoinRefusal};
 use crate::wire::gossip::DiskState;
 
 /// The most words of a fact, an effect and a remedy.
 const WORDS: usize = 20;
 
 fn samples() -> Vec<Problem> {
-    let (name, addr): (String, SocketAddr) = ("n3".to_owned(), ([10, 0, 0, 3], 7400).into());
+    let (name, addr): (String, SocketAddr) = ("n3".to_owned(), "[fd00::3]:7400".parse().unwrap());
     let (some, none) = (vec![name.clone()], Vec::new());
     let back = |lost| RecoveryAdvice::sample("n3", lost);
+    let cluster = |name: &str, members| {
+        let size = Some(ClusterSize { members, keys: Some(120) });
+        Box::new(ClusterSeen { id: ClusterId(7), name: name.to_owned(), addr, size })
+    };
+    let other_name = |is_member| Problem::OtherClusterName {
+        name: name.clone(),
+        addr,
+        theirs: "shop".to_owned(),
+        ours: String::new(),
+        is_member,
+    };
     let stalls = [
         Stall::NewcomerDown { names: some.clone(), started: true, back: back(false) },
         Stall::NewcomerDown { names: some.clone(), started: false, back: back(false) },
@@ -64,10 +78,11 @@ fn samples() -> Vec<Problem> {
         },
         without_copies("west", Some(by_zone)),
         without_copies("", None),
-        Problem::NoCluster("waiting for 10.0.0.2:7400 (no answer yet)".to_owned()),
-        Problem::LockedOut(
-            "waiting for 10.0.0.2:7400 (it does not have the same secret)".to_owned(),
-        ),
+        Problem::NoCluster(Waiting::on("waiting for 10.0.0.2:7400 (no answer yet)")),
+        Problem::LockedOut(Waiting {
+            facts: "waiting for 10.0.0.2:7400 (it does not have the same secret)".to_owned(),
+            remedies: vec!["start all nodes with the same --secret-file".to_owned()],
+        }),
         Problem::OtherSecret { name: name.clone(), addr },
         Problem::Restored {
             waits: "this node was restored; waiting for b and c".to_owned(),
@@ -77,7 +92,8 @@ fn samples() -> Vec<Problem> {
         Problem::HasLeft("this node has left cluster 1".to_owned()),
         Problem::StateNotSaved("no space left on device".to_owned()),
         Problem::TwoRings { with: name.clone(), epoch: Epoch(3) },
-        Problem::NoQuorum { left: some.clone() },
+        Problem::NoQuorum { left: some.clone(), running: Vec::new() },
+        Problem::NoQuorum { left: some.clone(), running: some.clone() },
         Problem::QuorumReplaced { gone: some.clone(), left: some.clone() },
         Problem::AwaitsAdmission { name: name.clone(), addr },
         Problem::Down {
@@ -91,8 +107,15 @@ fn samples() -> Vec<Problem> {
         Problem::PreparesHistory { down: some.clone() },
         Problem::HistoryNotPruned { down: some.clone() },
         Problem::Loopback { addr },
-        Problem::OtherCluster { at: vec![addr], alone: true },
-        Problem::OtherCluster { at: vec![addr], alone: false },
+        Problem::OtherCluster { theirs: cluster("", 3), ours: cluster("", 1), kept: addr },
+        Problem::OtherCluster { theirs: cluster("shop", 3), ours: cluster("", 2), kept: addr },
+        Problem::OtherCluster { theirs: cluster("shop", 3), ours: cluster("test", 2), kept: addr },
+        Problem::SeedWithOtherSecret { addr },
+        other_name(true),
+        other_name(false),
+        Problem::SharedAddress { name: name.clone(), addr },
+        Problem::UnusableAddress { name: name.clone(), addr, why: JoinRefusal::Taken },
+        Problem::NeedsUdp { name: name.clone(), addr },
         Problem::ForeignHeartbeats { from: addr },
         Problem::CopyOfMe { at: addr },
         Problem::CopyOfMember { name: name.clone(), from: addr },
@@ -184,7 +207,11 @@ fn a_problem_is_told_in_a_few_words() {
         let words = problem.words();
         assert!(words.fact.len() > problem.code().len() + 1, "no words for {problem:?}");
         for part in [&words.fact, &words.effect, &words.remedy] {
-            assert!(part.split_whitespace().count() <= WORDS, "{part}");
+            // A command is copied, not read.
+            let prose = part.split('`').step_by(2).flat_map(str::split_whitespace);
+            assert!(prose.filter(|word| word.len() > 1).count() <= WORDS, "{part}");
+            let mut commands = part.split('`').skip(1).step_by(2);
+            assert!(commands.all(|it| !it.contains(" [")), "a shell reads a pattern in {part}");
             assert!(part.is_empty() || part.ends_with('.'), "{part}");
         }
         let acts = problem.severity() == Severity::Bad;

@@ -141,6 +141,10 @@ pub fn sample(kind: Kind) -> Sample {
             fields: vec![("bucket", 5), ("crosses buckets", 1), ("channel", 5), ("message", 3)],
         },
         Kind::Control => Sample { spoken: Spoken::Control(vote()), fields: Vec::new() },
+        // The frame with which a connection for datagrams begins.
+        Kind::Datagram => {
+            Sample { spoken: Spoken::Datagram(bytes::Bytes::new()), fields: Vec::new() }
+        }
         Kind::Put | Kind::PutReply | Kind::Get | Kind::GetReply => request_sample(kind),
         Kind::Relay | Kind::Relayed => relay_sample(kind),
         Kind::Store

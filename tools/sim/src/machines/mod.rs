@@ -81,6 +81,8 @@ pub(crate) struct Node {
     pub(crate) addr: SocketAddr,
     /// The source address that others see, if addresses are translated on the way.
     pub(crate) outside: Option<SocketAddr>,
+    /// The addresses of names, where the node's name server differs from the others.
+    pub(crate) names: BTreeMap<String, Vec<SocketAddr>>,
     pub(crate) disk: ControlState,
     /// The states that are being written and are not durable yet, with their write numbers.
     writing: Vec<(u64, ControlState)>,
@@ -165,6 +167,8 @@ impl<W: Observer> Machines<W> {
                 advertise: addr(index),
                 zone: String::new(),
                 seeds: seeds.iter().map(|seed| addr(*seed).to_string()).collect(),
+                expect: None,
+                cluster: None,
                 copies: 3,
                 shards: 2,
             };
@@ -172,6 +176,7 @@ impl<W: Observer> Machines<W> {
                 config,
                 addr: addr(index),
                 outside: None,
+                names: BTreeMap::new(),
                 disk: new_state(&mut self.rng),
                 writing: Vec::new(),
                 full: false,
@@ -271,7 +276,8 @@ impl<W: Observer> Machines<W> {
                 Event::Persisted(number)
             }
             Item::Resolved { seed, .. } => {
-                let addrs = self.names.get(&seed).cloned().unwrap_or_default();
+                let addrs =
+                    node.names.get(&seed).or(self.names.get(&seed)).cloned().unwrap_or_default();
                 Event::Resolved(seed, addrs)
             }
             // An earlier event has moved the deadline, and scheduled a tick of its own.

@@ -26,7 +26,7 @@ use crate::machines::{Ids, LEAST, Machines, Node, Observer, new_state};
 use crate::random::SimRng;
 
 /// Virtual time of a history.
-const LENGTH: Duration = Duration::from_secs(15);
+const LENGTH: Duration = Duration::from_secs(25);
 
 #[derive(Default)]
 struct Checks {

@@ -26,11 +26,10 @@ mod world;
 
 use std::fmt;
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ringdove::rules::Rule;
 
-use crate::Violation;
+use crate::{Violation, guarded};
 
 /// The rules that these histories are about.
 pub const RULES: &[Rule] = &[
@@ -136,27 +135,13 @@ impl fmt::Display for Seen {
 /// One history, with one rule switched off or none. A panic of a machine is a violation like any
 /// other.
 pub fn run(seed: u64, broken: Option<Rule>) -> (Seen, Vec<Violation>) {
-    let run = AssertUnwindSafe(|| {
-        // Foundings and restored clusters are histories of their own kinds.
-        let run = || match seed % 8 {
-            3 | 7 => founding::run(seed),
-            5 => restored::run(seed),
-            _ => world::World::new(seed).run(),
-        };
-        #[cfg(feature = "canaries")]
-        if let Some(rule) = broken {
-            return ringdove::rules::without(rule, run);
-        }
-        #[cfg(not(feature = "canaries"))]
-        assert!(broken.is_none(), "this build breaks no rules");
-        run()
-    });
-    catch_unwind(run).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        let what = text.unwrap_or_else(|| "with no message".to_owned());
-        (Seen::default(), vec![Violation::new("panic", what)])
-    })
+    // Foundings and restored clusters are histories of their own kinds.
+    let history = || match seed % 8 {
+        3 | 7 => founding::run(seed),
+        5 => restored::run(seed),
+        _ => world::World::new(seed).run(),
+    };
+    guarded(broken, history).unwrap_or_else(|panic| (Seen::default(), vec![panic]))
 }
 
 /// Histories of these seeds, up to the first that breaks a promise.

@@ -1,0 +1,146 @@
+//! The nodes that are ready to join this member's cluster, and whether they may.
+//!
+//! Invariant: a node counts as ready only after it has answered at the address that it advertises.
+//! So the ring gets no address that leads nowhere, or to another node. `ring_driver` admits them.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::core::{Core, Phase};
+use super::event::{Effect, Now};
+use super::problems::{Found, Problem, Subject};
+use crate::ring::{NodeId, is_name};
+use crate::rules::{Rule, holds};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
+
+/// How long a node counts as ready to join after it said so.
+pub(super) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most nodes that may be ready to join at once. Further nodes wait for their turn.
+const MAX_JOINERS: usize = 256;
+
+/// A node that has said that it is ready to join.
+#[derive(Debug)]
+pub(super) struct Joiner {
+    pub(super) card: FounderInfo,
+    /// When the node first said that it is ready.
+    pub(super) since: Now,
+    pub(super) last_seen: Now,
+    /// The member whose own directory the node runs on, under a new ID.
+    pub(super) original: Option<NodeId>,
+    /// The newest protocol of the node's release.
+    speaks: u16,
+    /// Whether the node's cluster name allows it to join.
+    has_name: bool,
+    /// Whether the node was the last to answer at its advertised address.
+    is_reached: bool,
+}
+
+impl Core {
+    /// Remembers a node whose hello says that it is ready to join, and tries its address.
+    pub(super) fn note_joiner(&mut self, hello: &Hello) {
+        let (Some(ring), FoundingStage::Ready { cluster }) = (self.register.ring(), hello.stage)
+        else {
+            return;
+        };
+        let card = &hello.card;
+        let named = is_name(&card.name) && is_name(&card.zone);
+        if ring.cluster != cluster || card.id == self.me.state.id || !named {
+            return;
+        }
+        let is_member = ring.member_by_id(card.id).is_some();
+        let is_proof = hello.answer && hello.at == card.addr;
+        if is_proof {
+            let rivals = self.joiners.values_mut().filter(|joiner| joiner.card.addr == card.addr);
+            rivals.for_each(|joiner| joiner.is_reached = false);
+        }
+        let before = self.joiners.get(&card.id).filter(|joiner| joiner.card.addr == card.addr);
+        let is_reached = is_proof || before.is_some_and(|joiner| joiner.is_reached);
+        if self.joiners.contains_key(&card.id) || self.joiners.len() < MAX_JOINERS {
+            let past = hello.history.as_ref().filter(|past| past.original);
+            let joiner = Joiner {
+                card: card.clone(),
+                since: before.map_or(self.me.now, |joiner| joiner.since),
+                last_seen: self.me.now,
+                original: past.and_then(|past| past.ids.first().copied()),
+                speaks: hello.protocols.speaks,
+                // While a cluster is being named, a node may have got its name from another member.
+                has_name: self.me.cluster_name().is_empty() || self.me.has_cluster_name(hello),
+                is_reached,
+            };
+            self.joiners.insert(card.id, joiner);
+        }
+        if let Phase::Member(members) = &self.phase
+            && !is_reached
+            && !hello.answer
+        {
+            let call = self.member_hello(members, card.addr);
+            self.effects.push(Effect::hello(card.addr, call));
+        }
+        // The node has been admitted but is still waiting, so it has missed the ring.
+        if is_member {
+            let mut out = Vec::new();
+            self.register.show_ring(card.id, &mut out);
+            self.carry_out(out);
+        }
+    }
+
+    /// Why a node may not join, if it may not.
+    fn objection(&self, joiner: &Joiner) -> Option<JoinRefusal> {
+        let Phase::Member(members) = &self.phase else { return None };
+        let FounderInfo { id, addr, .. } = joiner.card;
+        let others = || members.others.values().filter(|known| known.id != id);
+        // A member on the node's machine reaches its loopback address, but the others do not.
+        let spans_machines = || {
+            let all =
+                others().map(|known| known.addr).chain([members.local.addr]).map(|it| it.ip());
+            let mut far = all.filter(|ip: &IpAddr| !ip.is_loopback() && !ip.is_unspecified());
+            far.next().is_some_and(|first| far.any(|ip| ip != first))
+        };
+        if !joiner.has_name {
+            Some(JoinRefusal::ClusterName)
+        } else if !holds(Rule::AddressWorks) {
+            None
+        } else if addr.ip().is_loopback() && spans_machines() {
+            Some(JoinRefusal::Loopback)
+        } else if addr == members.local.addr || others().any(|it| it.up && it.addr == addr) {
+            Some(JoinRefusal::Taken)
+        } else {
+            (!joiner.is_reached).then_some(JoinRefusal::Unreachable)
+        }
+    }
+
+    /// Why a node may not join, once that has lasted. Its address takes a moment to try, and a
+    /// member that it replaces takes a moment to count as down.
+    pub(super) fn join_refusal(&self, id: NodeId) -> Option<JoinRefusal> {
+        let joiner = self.joiners.get(&id)?;
+        self.objection(joiner).filter(|_| self.me.now >= joiner.since + JOINER_TIMEOUT)
+    }
+
+    fn present_joiners(&self) -> impl Iterator<Item = &Joiner> {
+        let joiners = self.joiners.values();
+        joiners.filter(|joiner| self.me.now.saturating_sub(joiner.last_seen) <= JOINER_TIMEOUT)
+    }
+
+    /// The nodes that have recently said that they are ready to join, and that may.
+    pub(super) fn ready_joiners(&self) -> impl Iterator<Item = &FounderInfo> {
+        // An old node may have become ready just before the switch.
+        let may_join =
+            |joiner: &&Joiner| joiner.speaks >= self.protocol() && self.objection(joiner).is_none();
+        self.present_joiners().filter(may_join).map(|joiner| &joiner.card)
+    }
+
+    /// The advertised addresses at which joining nodes have not answered.
+    pub(super) fn silent_joiners(&self) -> impl Iterator<Item = SocketAddr> {
+        self.present_joiners().filter(|joiner| !joiner.is_reached).map(|joiner| joiner.card.addr)
+    }
+
+    /// A problem for each node that is refused because of its address. `foreign_nodes` reports other
+    /// cluster names.
+    pub(super) fn refused_joiners(&self) -> impl Iterator<Item = Found> {
+        self.present_joiners().filter_map(|joiner| {
+            let FounderInfo { id, name, addr, .. } = joiner.card.clone();
+            let why = self.join_refusal(id).filter(|why| *why != JoinRefusal::ClusterName)?;
+            Some(Problem::UnusableAddress { name, addr, why }.of(Subject::Node))
+        })
+    }
+}
