@@ -245,10 +245,10 @@ fn a_refused_handshake_is_reported_with_the_nodes_message() {
 #[test]
 fn a_handshake_without_a_common_protocol_fails() {
     let answers = [
-        Greeting::Welcome(Welcome { protocol: 9, ..welcome(true) }),
+        Greeting::Welcome(Welcome { protocol: 99, ..welcome(true) }),
         Greeting::Hello(Hello::new(Purpose::Client { name: "n7".to_owned() })),
     ];
-    for (answer, words) in answers.into_iter().zip(["protocol 9", "with a hello"]) {
+    for (answer, words) in answers.into_iter().zip(["protocol 99", "with a hello"]) {
         let (addr, script) = node(move |listener| {
             let mut node = Node::accept(&listener);
             node.hello();

@@ -20,8 +20,8 @@ Three peers on one machine, in three terminals:
   ringdove start --listen 127.0.0.1:7402 --data d2
   ringdove start --listen 127.0.0.1:7403 --data d3
 
-On machines that are all behind the DNS name `peers`:
-  ringdove start --listen '[::]:7400' --advertise THIS-MACHINE --seeds peers --expect 3 --cluster shop
+On each of several machines, which are all behind the DNS name `peers`:
+  ringdove start --listen '[::]:7400' --advertise HOST --seeds peers --expect 3
 
 A node joins the cluster behind its seeds. If there is none, the nodes of a seed list found one once
 all of them answer; with --expect N, any N nodes do. A node without seeds is a cluster of its own.

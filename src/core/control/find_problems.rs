@@ -304,9 +304,14 @@ impl Control {
         let addr = members.local.addr;
         let shared = members.others.values().find(|known| known.up && known.addr == addr);
         let shared = shared.map(|known| Problem::SharedAddress { name: known.name.clone(), addr });
-        let others = foreign.into_iter().chain(stranger).chain(shared);
+        let refused = self.core.refused_joiners().map(|(card, why)| Problem::UnusableAddress {
+            name: card.name.clone(),
+            addr: card.addr,
+            why,
+        });
+        let others = foreign.into_iter().chain(stranger).chain(shared).chain(refused);
         let others = others.map(|it| it.of(Subject::Node));
-        copies.chain(others).chain(self.core.refused_joiners()).collect()
+        copies.chain(others).collect()
     }
 }
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::event::{Dialled, Now};
-use super::founding::founding_terms;
 use super::member_names::command_name;
+use super::proposal::seeds_hash;
 use super::seeds::Seeds;
 use super::state::{ControlConfig, ControlState};
 use super::zones::final_zone;
@@ -60,9 +60,16 @@ impl LocalNode {
             addr: self.config.advertise,
             zone: self.config.zone.clone(),
             copies: self.config.copies,
-            seeds: founding_terms(&self.config),
+            seeds: self.founding_terms(),
             share: self.state.share,
         })
+    }
+
+    /// The hash of what founders must have in common: their seed list, or only their number if they
+    /// were started with `--expect`.
+    pub(super) fn founding_terms(&self) -> u64 {
+        // No seed has a space, so no seed list has such a hash.
+        self.config.expect.map_or(self.seeds.hash, |count| seeds_hash(&[format!("expect {count}")]))
     }
 
     /// The warning if the ring has this node in another zone than it was started with. The ring's

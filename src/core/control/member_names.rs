@@ -40,6 +40,11 @@ pub(super) fn listed(names: &[String]) -> String {
     }
 }
 
+/// `3 partitions`, with the right ending.
+pub(super) fn counted(count: u64, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
 fn is_plain_argument(name: &str) -> bool {
     // Commands split lists at commas, and pairs at `=`.
     shell::quote(name) == name && !name.starts_with('-') && !name.contains([',', '='])

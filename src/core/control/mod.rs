@@ -15,7 +15,7 @@
 //!
 //! Each later ring is decided by Paxos among the members of the previous ring (`register`). The
 //! leader is the oldest member that is up and can get a ring decided (`leadership`), and it makes
-//! the proposals (`ring_driver`). A node whose seeds are already in a cluster joins it (`joiners`). A
+//! the proposals (`ring_driver`). A node whose seeds are already in a cluster joins it (`core::joiners`). A
 //! node that the ring no longer names has left.
 //!
 //! The leader also retires actor IDs once every member has fenced them (`actor_gc`), and switches
@@ -49,7 +49,6 @@ mod find_problems;
 mod foreign_nodes;
 mod founding;
 mod ignored;
-mod joiners;
 mod last_copy;
 mod leadership;
 mod local_node;
@@ -63,6 +62,7 @@ mod plan_warnings;
 mod planning;
 mod predecessor;
 mod problems;
+mod proposal;
 mod rebalancing;
 mod recent_nodes;
 pub mod register;
@@ -101,12 +101,12 @@ use seed_calls::SeedCalls;
 use succession::Succession;
 
 pub use event::{Ask, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
-pub use founding::Proposal;
 pub use last_copy::OtherReplicas;
 pub use membership::{CLOCK_TOLERANCE_MS, Ignored};
 pub use notice::{Notice, Severity};
 pub use planning::Draft;
 pub use problems::SECURE;
+pub use proposal::Proposal;
 pub use roll_call::RollCall;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
 

@@ -15,9 +15,8 @@ use rand::seq::IndexedRandom;
 
 use super::actor_gc::ActorGc;
 use super::change_requests::ChangeRequests;
-use super::core::{Core, PULL_INTERVAL, Phase, describe_change};
+use super::core::{Core, JOINER_TIMEOUT, PULL_INTERVAL, Phase, describe_change};
 use super::event::{Effect, Now};
-use super::joiners::JOINER_TIMEOUT;
 use super::leadership::Leadership;
 use super::pacing::Pacing;
 use super::register::{Output, quorum};

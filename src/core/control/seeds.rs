@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::event::{Effect, Now};
-use super::founding::seeds_hash;
+use super::proposal::seeds_hash;
 
 /// The least time between two look-ups of a name.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::founding::Proposal;
+use super::proposal::Proposal;
 use super::register::{Founders, Kept, Votes, refound};
 use crate::causality::Secret;
 use crate::checksum::crc32c;

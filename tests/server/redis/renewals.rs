@@ -76,7 +76,10 @@ fn every_front_tells_the_renewed_deadline_also_after_a_split() {
     let deadline = Reply::Number(DEADLINE as i64);
     assert_eq!(Redis::to(cluster.addrs[2]).ask("PEXPIRETIME session"), deadline);
     for level in [Level::Quorum, Level::All] {
-        let got = get(&cluster.client(2), "session", level).unwrap();
+        // A suspicion from the time of the split may still arrive, and is refuted a moment later.
+        let got = eventually("enough replicas answer", || {
+            get(&cluster.client(2), "session", level).map_err(|error| error.to_string())
+        });
         assert_eq!(
             Vec::from_iter(got.values.iter().map(|(_, it)| it.meta.expires_at())),
             [Some(DEADLINE)]

@@ -4,6 +4,7 @@
 //! Invariant: nothing here calls a part. Events that the parts must act on are queued as
 //! [`RingEvent`]s, and `Control` hands them out.
 
+mod joiners;
 mod messaging;
 mod persist;
 mod phases;
@@ -18,7 +19,6 @@ use rand::{RngExt, SeedableRng};
 use super::event::{Effect, Now, Secrecy};
 use super::founding::Founding;
 use super::ignored::IgnoredDatagrams;
-use super::joiners::{JOINER_TIMEOUT, Joiner};
 use super::local_node::LocalNode;
 use super::membership::{Ignored, Membership, RemoteMember};
 use super::notice::Notice;
@@ -33,8 +33,10 @@ use crate::wire::control::ControlMessage;
 use crate::wire::datagram::FounderInfo;
 use crate::wire::gossip::DiskState;
 
+use joiners::Joiner;
 use persist::PersistState;
 
+pub(super) use joiners::JOINER_TIMEOUT;
 pub(super) use phases::describe_change;
 
 /// How often a member checks whether there is something to do about the ring.

@@ -7,9 +7,10 @@ use rand::RngExt;
 
 use super::{Core, PULL_INTERVAL, Phase};
 use crate::control::event::Effect;
-use crate::control::founding::{Founding, Pending, Proposal};
+use crate::control::founding::{Founding, Pending};
 use crate::control::membership::{LocalMember, Membership};
 use crate::control::notice::codes;
+use crate::control::proposal::Proposal;
 use crate::ring::{Ring, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;

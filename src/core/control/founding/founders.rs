@@ -10,16 +10,74 @@
 //! Invariant: the result depends only on the answers in `contacts`. `waiting` has the texts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use super::contacts::{Contacts, validity_cutoff};
-use super::proposal::{Proposal, founding_terms};
-use super::waiting::Obstacle;
 use crate::control::event::Now;
 use crate::control::local_node::LocalNode;
+use crate::control::proposal::Proposal;
 use crate::control::seeds::Lookup;
 use crate::ring::{ClusterId, NodeId};
 use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FoundingStage, Hello};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
+
+/// Something that keeps a node from founding or joining a cluster.
+#[derive(Debug)]
+pub(super) enum Obstacle<'a> {
+    /// No node answers at these seeds.
+    Silent(Vec<&'a str>),
+    /// Fewer nodes can take part than `--expect` says. `needs_more` says that they would be too few
+    /// even without the other obstacles.
+    TooFew { found: usize, expected: usize, needs_more: bool },
+    /// A seed of a list leads to more than one node.
+    SeveralNodes(&'a str),
+    /// Two seeds of a list lead to one node ID.
+    OneNode(&'a str, &'a str),
+    /// No seed of the list leads to this node.
+    NotListed,
+    /// Enough nodes with lower IDs answer.
+    NotPicked,
+    /// This node has voted, and was then started with other seeds or another `--expect`.
+    VotedOnOtherTerms,
+    /// The node has another cluster name.
+    OtherName(&'a Hello),
+    /// The node is in this cluster, or about to join it.
+    InCluster(&'a Hello, ClusterId),
+    /// These two nodes are members of different clusters.
+    TwoClusters(&'a Hello, &'a Hello),
+    /// The node has this node's ID.
+    SameId(&'a Hello),
+    /// The node has another seed list, or another `--expect`.
+    OtherTerms(&'a Hello),
+    /// The node wants another replication factor.
+    OtherCopies(&'a Hello),
+    /// The node's release makes a different ring of the same founders.
+    OtherRing(&'a FounderInfo),
+    /// The node has voted for other founders.
+    VotedOtherwise(&'a Hello),
+    /// The node is withdrawing its vote.
+    Doubting(&'a Hello),
+    /// A node of this name, and the sender of the hello, advertise one address.
+    SharedAddress(String, &'a Hello),
+    /// The nodes are still trying each other's advertised addresses.
+    Trying,
+    /// The node does not answer at the address that it advertises.
+    NotAtAddress(&'a Hello),
+    /// The node has not reached this one at its advertised address.
+    NotReachedBy(&'a Hello),
+    /// The node answers at this node's advertised address.
+    AddressTaken(&'a Hello),
+    /// A member of some cluster sends heartbeats from this address.
+    Called(SocketAddr),
+    /// The member will not admit this node.
+    Refused(&'a Hello, JoinRefusal),
+    /// These founders have not confirmed this node's vote.
+    VotesMissing(Vec<&'a FounderInfo>),
+    /// This node waits to be admitted to this cluster.
+    NotAdmitted(ClusterId),
+    /// A step that needs no help.
+    Step(&'static str),
+}
 
 /// The founders as a proposal, and the hellos of those that are not this node.
 pub(super) struct Founders<'a> {
@@ -85,7 +143,7 @@ impl<'a> Survey<'a> {
         let mine = self.me.card();
         // The vote names the old terms and cannot be changed, so this node must not gather another
         // set of founders.
-        if mine.seeds != founding_terms(&self.me.config) {
+        if mine.seeds != self.me.founding_terms() {
             obstacles.push(Obstacle::VotedOnOtherTerms);
         }
         let founders = match self.me.config.expect {

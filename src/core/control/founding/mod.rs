@@ -5,7 +5,6 @@
 //! |---|---|
 //! | `contacts` | the rounds of hellos, and which node answers at which address |
 //! | `founders` | the cluster to join, or else the founders |
-//! | `proposal` | what founders vote on, and the ring that follows from it |
 //! | `waiting` | what the node tells its operator meanwhile |
 //!
 //! Once the founders have been the same for [`LISTEN_TIME`], and they and this node have reached each
@@ -23,11 +22,10 @@
 //! vote any more. If the answers then still prove that no node has founded the cluster, the voter
 //! takes a new ID, which has not voted. Its old ID is never used again, so no ring ever contains it.
 //!
-//! `Control` saves the state.
+//! `Control` saves the state, and [`Proposal`] builds the ring.
 
 mod contacts;
 mod founders;
-mod proposal;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,15 +36,13 @@ use rand::rngs::ChaCha8Rng;
 
 use super::event::{Effect, Now};
 use super::local_node::LocalNode;
+use super::proposal::Proposal;
 use super::state::ControlState;
 use crate::ring::{ClusterId, NodeId, Ring};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello};
 use contacts::{Contacts, validity_cutoff};
-use founders::Survey;
-pub use proposal::Proposal;
-pub(super) use proposal::{founding_terms, seeds_hash};
-use waiting::Obstacle;
+use founders::{Obstacle, Survey};
 pub(super) use waiting::{Waiting, cluster_name};
 
 /// How long a node listens before it votes. If it has lost its disk, the members of its cluster call

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::network_messages::ClusterSeen;
+use super::cluster_seen::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
 use crate::control::notice::{Notice, Severity};

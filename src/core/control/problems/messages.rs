@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
-use crate::control::member_names::listed;
+use crate::control::member_names::{counted, listed};
 use crate::control::membership::two_rings;
 use crate::shell;
 use crate::wire::gossip::DiskState;
@@ -47,11 +47,6 @@ impl Words {
 
 fn joined(parts: &[&str]) -> String {
     parts.iter().copied().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
-}
-
-/// `3 partitions`, with the right ending.
-pub(super) fn counted(count: u64, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
 }
 
 /// `is` or `are`, for a list of names.

@@ -10,6 +10,7 @@
 //!
 //! Invariant: finding problems changes nothing and asks no other node.
 
+mod cluster_seen;
 mod diagnosis;
 mod kinds;
 mod leaving;
@@ -23,10 +24,10 @@ mod tests;
 mod zone_messages;
 mod zones;
 
+pub(super) use cluster_seen::ClusterSeen;
 pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem, RetirementBlocker};
 pub use messages::SECURE;
-pub(super) use network_messages::ClusterSeen;
 
 use super::event::Now;
 use super::member_names::name;

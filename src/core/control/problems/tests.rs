@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::cluster_seen::ClusterSeen;
 use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
-use super::network_messages::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
 use crate::control::notice::Severity;

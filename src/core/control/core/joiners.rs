@@ -6,27 +6,26 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::core::{Core, Phase};
-use super::event::{Effect, Now};
-use super::problems::{Found, Problem, Subject};
+use super::{Core, Phase};
+use crate::control::event::{Effect, Now};
 use crate::ring::{NodeId, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
 /// How long a node counts as ready to join after it said so.
-pub(super) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(in crate::control) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most nodes that may be ready to join at once. Further nodes wait for their turn.
 const MAX_JOINERS: usize = 256;
 
 /// A node that has said that it is ready to join.
 #[derive(Debug)]
-pub(super) struct Joiner {
-    pub(super) card: FounderInfo,
+pub(in crate::control) struct Joiner {
+    pub(in crate::control) card: FounderInfo,
     /// When the node first said that it is ready.
-    pub(super) since: Now,
-    pub(super) last_seen: Now,
+    pub(in crate::control) since: Now,
+    pub(in crate::control) last_seen: Now,
     /// The member whose own directory the node runs on, under a new ID.
-    pub(super) original: Option<NodeId>,
+    pub(in crate::control) original: Option<NodeId>,
     /// The newest protocol of the node's release.
     speaks: u16,
     /// Whether the node's cluster name allows it to join.
@@ -37,7 +36,7 @@ pub(super) struct Joiner {
 
 impl Core {
     /// Remembers a node whose hello says that it is ready to join, and tries its address.
-    pub(super) fn note_joiner(&mut self, hello: &Hello) {
+    pub(in crate::control) fn note_joiner(&mut self, hello: &Hello) {
         let (Some(ring), FoundingStage::Ready { cluster }) = (self.register.ring(), hello.stage)
         else {
             return;
@@ -111,7 +110,7 @@ impl Core {
 
     /// Why a node may not join, once that has lasted. Its address takes a moment to try, and a
     /// member that it replaces takes a moment to count as down.
-    pub(super) fn join_refusal(&self, id: NodeId) -> Option<JoinRefusal> {
+    pub(in crate::control) fn join_refusal(&self, id: NodeId) -> Option<JoinRefusal> {
         let joiner = self.joiners.get(&id)?;
         self.objection(joiner).filter(|_| self.me.now >= joiner.since + JOINER_TIMEOUT)
     }
@@ -122,7 +121,7 @@ impl Core {
     }
 
     /// The nodes that have recently said that they are ready to join, and that may.
-    pub(super) fn ready_joiners(&self) -> impl Iterator<Item = &FounderInfo> {
+    pub(in crate::control) fn ready_joiners(&self) -> impl Iterator<Item = &FounderInfo> {
         // An old node may have become ready just before the switch.
         let may_join =
             |joiner: &&Joiner| joiner.speaks >= self.protocol() && self.objection(joiner).is_none();
@@ -130,17 +129,16 @@ impl Core {
     }
 
     /// The advertised addresses at which joining nodes have not answered.
-    pub(super) fn silent_joiners(&self) -> impl Iterator<Item = SocketAddr> {
+    pub(in crate::control) fn silent_joiners(&self) -> impl Iterator<Item = SocketAddr> {
         self.present_joiners().filter(|joiner| !joiner.is_reached).map(|joiner| joiner.card.addr)
     }
 
-    /// A problem for each node that is refused because of its address. `foreign_nodes` reports other
-    /// cluster names.
-    pub(super) fn refused_joiners(&self) -> impl Iterator<Item = Found> {
-        self.present_joiners().filter_map(|joiner| {
-            let FounderInfo { id, name, addr, .. } = joiner.card.clone();
-            let why = self.join_refusal(id).filter(|why| *why != JoinRefusal::ClusterName)?;
-            Some(Problem::UnusableAddress { name, addr, why }.of(Subject::Node))
-        })
+    /// The nodes that are refused because of their addresses.
+    pub(in crate::control) fn refused_joiners(
+        &self,
+    ) -> impl Iterator<Item = (&FounderInfo, JoinRefusal)> {
+        let refusal = |id| self.join_refusal(id).filter(|why| *why != JoinRefusal::ClusterName);
+        self.present_joiners()
+            .filter_map(move |joiner| Some((&joiner.card, refusal(joiner.card.id)?)))
     }
 }

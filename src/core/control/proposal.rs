@@ -10,7 +10,6 @@ use siphasher::sip::SipHasher24;
 use siphasher::sip128::{Hasher128, SipHasher24 as SipHasher128};
 
 use crate::causality::Secret;
-use crate::control::state::ControlConfig;
 use crate::fields::Malformed;
 use crate::pack::{is_zero, pack};
 use crate::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
@@ -32,7 +31,7 @@ impl Proposal {
     /// # Panics
     /// If there are none, two share an ID, or they differ in their seed list or copies. The caller
     /// checks that.
-    pub(in crate::control) fn new(mut cards: Vec<FounderInfo>, protocol: u16) -> Self {
+    pub(super) fn new(mut cards: Vec<FounderInfo>, protocol: u16) -> Self {
         cards.sort_unstable_by_key(|card| card.id);
         let proposal = Proposal { cards, protocol };
         proposal.check().expect("the caller has checked the founders");
@@ -40,7 +39,7 @@ impl Proposal {
     }
 
     /// Validates a proposal, such as one read from a file.
-    pub(in crate::control) fn check(&self) -> Result<(), Malformed> {
+    pub(super) fn check(&self) -> Result<(), Malformed> {
         let Some(first) = self.cards.first() else { return Err(Malformed("no founders")) };
         if !self.cards.is_sorted_by(|a, b| a.id < b.id) {
             return Err(Malformed("founders are not in the order of distinct ids"));
@@ -58,12 +57,12 @@ impl Proposal {
     }
 
     /// The protocol of the founding ring.
-    pub(in crate::control) fn protocol(&self) -> u16 {
+    pub(super) fn protocol(&self) -> u16 {
         self.protocol
     }
 
     /// The identity and settings of the founder with this ID.
-    pub(in crate::control) fn card(&self, id: NodeId) -> Option<&FounderInfo> {
+    pub(super) fn card(&self, id: NodeId) -> Option<&FounderInfo> {
         self.cards.iter().find(|card| card.id == id)
     }
 
@@ -113,18 +112,8 @@ impl Proposal {
     }
 }
 
-/// The hash of what founders must have in common: their seed list, or only their number if they were
-/// started with `--expect`.
-pub(in crate::control) fn founding_terms(config: &ControlConfig) -> u64 {
-    match config.expect {
-        // No seed has a space, so no seed list has this hash.
-        Some(count) => seeds_hash(&[format!("expect {count}")]),
-        None => seeds_hash(&config.seeds),
-    }
-}
-
 /// The hash of a seed list in its canonical order and spelling.
-pub(in crate::control) fn seeds_hash(seeds: &[String]) -> u64 {
+pub(super) fn seeds_hash(seeds: &[String]) -> u64 {
     let mut hasher = SipHasher24::new();
     hasher.write(b"seeds");
     for seed in seeds {

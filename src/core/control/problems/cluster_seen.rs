@@ -1,0 +1,77 @@
+//! One of two clusters that should be one: what it holds, and how to merge it into the other.
+//!
+//! Invariant: members of both clusters that know the same sizes give the same advice.
+
+use std::net::SocketAddr;
+
+use crate::control::member_names::counted;
+use crate::ring::ClusterId;
+use crate::shell;
+use crate::wire::datagram::{ClusterSize, Hello};
+
+/// A cluster, as one of its members describes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::control) struct ClusterSeen {
+    pub id: ClusterId,
+    /// The cluster's name; empty if it has none.
+    pub name: String,
+    /// The member's address.
+    pub addr: SocketAddr,
+    /// What the cluster holds. Earlier releases do not tell.
+    pub size: Option<ClusterSize>,
+}
+
+impl ClusterSeen {
+    /// The cluster of the member that sent this hello.
+    pub fn of(hello: &Hello) -> Self {
+        let id = hello.cluster().unwrap_or(ClusterId(0));
+        ClusterSeen {
+            id,
+            name: hello.cluster_name.clone(),
+            addr: hello.card.addr,
+            size: hello.size,
+        }
+    }
+
+    /// Whether the two may have been meant as one cluster.
+    pub fn may_be_merged_with(&self, other: &ClusterSeen) -> bool {
+        self.name == other.name || self.name.is_empty() || other.name.is_empty()
+    }
+
+    /// The order in which clusters are kept in a merge. One of unknown size is the older one.
+    pub fn weight(&self) -> (u32, Option<u64>, ClusterId) {
+        let (members, keys) = self.size.map_or((u32::MAX, None), |size| (size.members, size.keys));
+        (members, keys, self.id)
+    }
+
+    /// `3 members and about 120 keys`.
+    pub(super) fn contents(&self) -> String {
+        let Some(ClusterSize { members, keys }) = self.size else {
+            return "an older release".to_owned();
+        };
+        let members = counted(members.into(), "member", "members");
+        match keys {
+            None => members,
+            Some(0) => format!("{members} and no keys"),
+            Some(keys) => format!("{members} and about {}", counted(keys, "key", "keys")),
+        }
+    }
+
+    /// How to move this cluster's keys and nodes into the cluster at `kept`.
+    pub(super) fn merge_into(&self, kept: SocketAddr) -> String {
+        let addr = self.addr;
+        let (from, to) = (shell::addr(addr), shell::addr(kept));
+        if self.size.is_some_and(|size| size.members == 1) {
+            format!(
+                "Unless a seed is wrong: stop {addr}, move its directory away, start it with `--seeds {to}`, \
+                 then `ringdove import OLD-DIRECTORY --endpoint {to}`."
+            )
+        } else {
+            format!(
+                "Unless a seed is wrong: stop writes to {addr}'s cluster, `ringdove export --endpoint {from} \
+                 >keys.jsonl`, `ringdove import keys.jsonl --endpoint {to}`, stop its nodes, start them empty with \
+                 `--seeds {to}`."
+            )
+        }
+    }
+}
