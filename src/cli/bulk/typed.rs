@@ -43,7 +43,7 @@ impl Worker {
             Outcome::Skipped => return LineOutcome::Skipped,
             Outcome::Expired => (&self.values.expired, LineOutcome::Expired),
             Outcome::Contradicted(why) => {
-                (&self.values.failed, LineOutcome::Failed(format!("{why}; {CONTRADICTED}")))
+                (&self.values.failed, LineOutcome::Failed(format!("{key}: {why}; {CONTRADICTED}")))
             }
             Outcome::Unchanged => {
                 progress.found += value.members.len() as u64;

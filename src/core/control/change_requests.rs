@@ -357,7 +357,7 @@ impl ChangeRequests {
         let find = |called: &String| super::planning::find(&ring, called);
         let left = left.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         // Two running sides would each go on with a ring of their own.
-        check_others_are_down(members, &left)?;
+        check_others_are_down(members, &left, core.me.now)?;
         let left = ring.members.iter().filter(|member| left.contains(&member.number));
         let left = left.map(|member| member.id).collect();
         let mut out = Vec::new();
@@ -376,10 +376,15 @@ impl ChangeRequests {
 }
 
 /// Fails if a member that is not among those `left` still answers.
-fn check_others_are_down(members: &Membership, left: &[MemberNumber]) -> Result<(), FailureReason> {
+fn check_others_are_down(
+    members: &Membership,
+    left: &[MemberNumber],
+    now: Now,
+) -> Result<(), FailureReason> {
     let answer = |member: &&Member| {
         let number = member.number;
-        number != members.me && members.is_up(number) && !left.contains(&number)
+        let known = members.others.get(&number);
+        known.is_some_and(|it| it.up || it.is_heard_while_down(now)) && !left.contains(&number)
     };
     let answer = members.ring.members.iter().filter(answer).map(|member| member.name.as_str());
     match Vec::from_iter(answer).join(", ") {

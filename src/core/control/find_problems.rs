@@ -12,7 +12,7 @@ use super::foreign_nodes::loopback;
 use super::founding::Waiting;
 use super::leadership::NoLeader;
 use super::member_names::command_name;
-use super::membership::{Ignored, Membership};
+use super::membership::{Ignored, Membership, RemoteMember};
 use super::problems::{Diagnosis, Found, Problem, Subject};
 use super::register::Fork;
 use super::ring_driver::left_message;
@@ -22,7 +22,7 @@ use crate::wire::datagram::FounderInfo;
 
 /// A disk that will be full within this time is a problem.
 const DISK_FULL_WARNING: Duration = Duration::from_secs(24 * 3600);
-/// The time that members have to answer after this node's start, before their addresses are
+/// The time that members have to answer after this node's start or move, before their addresses are
 /// doubted.
 const FIRST_ANSWER_TIME: Duration = Duration::from_secs(2);
 
@@ -215,14 +215,15 @@ impl Control {
     }
 
     /// Reports that this node has another address than the ring has for it, and lacks a quorum
-    /// because it has not heard from some members since its start. Those may have moved, too.
+    /// because it has not heard from some members since it has had that address. Those may have moved, too.
     fn moved(&self, diagnosis: &Diagnosis<'_>) -> Option<Found> {
         let members = diagnosis.members;
         let (from, to) = (diagnosis.ring.member(members.me)?.addr, members.local.addr);
+        let moved_at = self.core.me.moved_at;
         let unheard = members.others.iter().filter(|(_, known)| {
             !known.up
-                && known.last_heard.is_none()
-                && self.core.me.now >= known.since + FIRST_ANSWER_TIME
+                && known.last_heard.is_none_or(|heard| heard < moved_at)
+                && self.core.me.now >= known.since.max(moved_at) + FIRST_ANSWER_TIME
         });
         let unheard = Vec::from_iter(unheard.map(|(number, _)| *number));
         let is_lost = from != to && !unheard.is_empty() && !self.core.has_quorum();
@@ -302,12 +303,14 @@ impl Control {
         let foreign = foreign.map(|from| Problem::ForeignHeartbeats { from });
         let stranger = last(Ignored::Stranger).map(|from| Problem::NotAMember { from });
         let addr = members.local.addr;
-        let shared = members.others.values().find(|known| known.up && known.addr == addr);
+        let runs = |known: &RemoteMember| known.up || known.is_heard_while_down(self.core.me.now);
+        let shared = members.others.values().find(|known| runs(known) && known.addr == addr);
         let shared = shared.map(|known| Problem::SharedAddress { name: known.name.clone(), addr });
         let refused = self.core.refused_joiners().map(|(card, why)| Problem::UnusableAddress {
             name: card.name.clone(),
             addr: card.addr,
             why,
+            is_member: false,
         });
         let others = foreign.into_iter().chain(stranger).chain(shared).chain(refused);
         let others = others.map(|it| it.of(Subject::Node));

@@ -36,6 +36,8 @@ pub(super) struct LocalNode {
     pub dialled: BTreeMap<SocketAddr, Dialled>,
     /// The address of this node's sockets, if the server has said it.
     pub listen: Option<SocketAddr>,
+    /// When the advertised address last changed in this run; zero if it has not.
+    pub moved_at: Now,
     /// How many keys this node's shards hold.
     pub keys: u64,
     /// Whether an operator has this node delay the switch to a newer protocol.
@@ -158,6 +160,22 @@ impl LocalNode {
         matches!(answer.stage, FoundingStage::Founded { .. })
             && (has_lost_namesake || self.has_same_seeds(answer))
             && holds(Rule::CallersFirst)
+    }
+
+    /// The addresses of a seed's name. Debian maps a machine's own name to a loopback address, on
+    /// which its nodes may not listen, so such a name also stands for this node's IP address.
+    pub(super) fn with_own_machine(
+        &self,
+        seed: &str,
+        mut addrs: Vec<SocketAddr>,
+    ) -> Vec<SocketAddr> {
+        let own = self.config.advertise.ip();
+        let is_machine_name = !seed.starts_with("localhost")
+            && !own.is_loopback()
+            && addrs.iter().all(|addr| addr.ip().is_loopback());
+        let port = addrs.first().filter(|_| is_machine_name).map(SocketAddr::port);
+        addrs.extend(port.map(|port| SocketAddr::new(own, port)));
+        addrs
     }
 
     /// Whether a TCP connection has shown that a node runs at this silent address.

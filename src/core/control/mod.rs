@@ -185,12 +185,14 @@ impl Control {
             Event::Persisted(number) => self.core.persisted(number),
             Event::PersistFailed(number, why) => self.core.persist_failed(number, why),
             Event::Resolved(seed, addrs) => {
+                let addrs = self.core.me.with_own_machine(&seed, addrs);
                 if self.core.me.seeds.resolved(&seed, addrs, &mut self.core.effects) {
                     self.seed_calls.call_now();
                 }
             }
             Event::Advertised(addr) => {
                 self.core.me.config.advertise = addr;
+                self.core.me.moved_at = self.core.me.now;
                 self.seed_calls.call_now();
                 match &mut self.core.phase {
                     Phase::Founding(founding) => founding.moved(),

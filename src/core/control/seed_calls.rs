@@ -29,10 +29,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_SEARCHING_MEMBERS: usize = 64;
 /// How many down members get a hello in one round.
 const MAX_DOWN_MEMBERS_CALLED: usize = 8;
-/// How long an address has to answer its first call.
+/// How long an address has to answer a call.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
-/// How long an address counts as answering after its last answer. That spans two rounds.
-const ANSWER_VALIDITY: Duration = Duration::from_secs(7);
 
 /// The rounds of one member.
 #[derive(Debug, Default)]
@@ -46,15 +44,17 @@ pub(super) struct SeedCalls {
 }
 
 /// The calls to one address.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Call {
-    first: Now,
-    answered: Option<Now>,
+    /// When the first call since the last answer was sent.
+    unanswered_since: Option<Now>,
+    has_answered: bool,
 }
 
 impl Call {
-    fn is_answered(&self, now: Now) -> bool {
-        self.answered.is_some_and(|at| now <= at + ANSWER_VALIDITY)
+    /// One missed answer is enough. A wiped node may have started there, which listens only briefly.
+    fn is_late(&self, now: Now) -> bool {
+        self.unanswered_since.is_some_and(|since| now >= since + ANSWER_TIME)
     }
 }
 
@@ -108,9 +108,12 @@ impl SeedCalls {
             called
                 .insert(known.addr, Some(SoughtMember { id: known.id, name: known.name.clone() }));
         }
-        let first = Call { first: now, answered: None };
+        let again = |addr: &SocketAddr| {
+            let before = self.calls.get(addr).copied().unwrap_or_default();
+            Call { unanswered_since: before.unanswered_since.or(Some(now)), ..before }
+        };
         let watched = called.keys().filter(|addr| !live.contains(addr));
-        self.calls = watched.map(|addr| (*addr, *self.calls.get(addr).unwrap_or(&first))).collect();
+        self.calls = watched.map(|addr| (*addr, again(addr))).collect();
         for (at, seeks) in called {
             let call = Hello { seeks, ..core.member_hello(members, at) };
             core.effects.push(Effect::hello(at, call));
@@ -124,18 +127,18 @@ impl SeedCalls {
         // then stays silent, because a new connection may lead to another node.
         let is_own = core.me.is_me(hello) && !members.others.is_empty();
         if let Some(call) = self.calls.get_mut(&hello.at).filter(|_| hello.answer || is_own) {
-            call.answered = Some(core.me.now);
+            *call = Call { unanswered_since: None, has_answered: true };
         }
     }
 
     /// The addresses that should answer heartbeats or hellos, but are late or silent.
     pub fn silent(&self, members: &Membership, now: Now) -> BTreeSet<SocketAddr> {
         // A member that is down at an address where some node answers needs no other transport.
-        let is_answered =
-            |addr: &SocketAddr| self.calls.get(addr).is_some_and(|it| it.is_answered(now));
+        let is_answered = |addr: &SocketAddr| {
+            self.calls.get(addr).is_some_and(|it| it.has_answered && !it.is_late(now))
+        };
         let down = members.others.values().filter(|known| !known.up).map(|known| known.addr);
-        let mut called =
-            Vec::from_iter(self.calls.iter().filter(|(_, it)| now >= it.first + ANSWER_TIME));
+        let mut called = Vec::from_iter(self.calls.iter().filter(|(_, it)| it.is_late(now)));
         called.retain(|(addr, _)| !members.others.values().any(|it| it.up && it.addr == **addr));
         let silent = down.chain(called.into_iter().map(|(addr, _)| *addr));
         silent.filter(|addr| !is_answered(addr)).chain(members.late_addresses()).collect()

@@ -18,7 +18,7 @@ use crate::server::state::context::NodeContext;
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(3);
 /// The code of the notice that the name does not resolve to this node.
 const NAME_NOTICE: &str = "advertised-name";
-/// The code of the notice that the machine no longer has the address on which the node listens.
+/// The code of the notice that the machine no longer has the address at which the node was reached.
 const LISTEN_NOTICE: &str = "listen-address-gone";
 
 /// The address of a node's sockets, against which the addresses of its name are judged.
@@ -67,6 +67,15 @@ impl Listener {
         let given = canonical(config.advertise.unwrap_or(self.0));
         let found = name.and_then(|name| rt::block_on(resolve(name)).ok()).unwrap_or_default();
         let addr = self.best(&found, previous).filter(|_| found.contains(&given)).unwrap_or(given);
+        // Debian's entry for the machine's own name may have come back since the last run.
+        let is_machine_name = name.is_some_and(|name| !name.starts_with("localhost"));
+        let is_better = |previous: &SocketAddr| {
+            is_machine_name
+                && addr.ip().is_loopback()
+                && !self.is_reached_at(addr)
+                && self.is_reached_at(*previous)
+        };
+        let addr = previous.filter(is_better).unwrap_or(addr);
         // A node that is alone may name a proxy of the other family to its clients.
         if self.has_family(addr) || config.seeds.is_empty() && !is_local(addr.ip()) {
             return Ok(addr);
@@ -104,22 +113,32 @@ impl Listener {
     /// Keeps checking the node's own addresses. `name` is the `host:port` that it advertises, if that
     /// is a name. Never returns.
     pub(in crate::server) async fn follow(self, context: Arc<NodeContext>, name: Option<String>) {
-        let may_go = !self.0.ip().is_loopback() && !self.0.ip().is_unspecified();
-        if name.is_none() && !may_go {
+        if name.is_none() && self.0.ip().is_loopback() {
             return std::future::pending().await;
         }
+        // Behind NAT the advertised address never was the machine's own.
+        let mut last_own = None;
         loop {
-            rt::sleep(LOOKUP_INTERVAL).await;
-            let notice = (may_go && !is_local(self.0.ip())).then(|| {
-                let fact = format!("This machine no longer has the address {}.", self.0.ip());
+            let ip = if self.0.ip().is_unspecified() { context.addr().ip() } else { self.0.ip() };
+            let is_own = is_local(ip);
+            if is_own {
+                last_own = Some(ip);
+            }
+            let notice = (!is_own && last_own == Some(ip)).then(|| {
+                let fact = format!("This machine no longer has the address {ip}.");
+                let remedy = match (&name, self.0.ip().is_unspecified()) {
+                    (Some(name), true) => format!("Update the DNS record of {name}; the node follows it."),
+                    _ => "Restart it. With `--listen '[::]:PORT' --advertise NAME` it follows changes by itself.".to_owned(),
+                };
                 Notice::new(LISTEN_NOTICE, Severity::Bad, fact)
-                    .effect("The node listens only there, so nothing reaches it.")
-                    .remedy("Restart it. With `--listen '[::]:PORT' --advertise NAME` it follows changes by itself.")
+                    .effect("Other nodes look for this node there, and do not reach it.")
+                    .remedy(remedy)
             });
             if let Some(notice) = notice.as_ref().filter(|_| !context.notices.has(LISTEN_NOTICE)) {
                 log::warn!("{} {} {}", notice.fact, notice.effect, notice.remedy);
             }
             context.notices.replace(LISTEN_NOTICE, notice);
+            rt::sleep(LOOKUP_INTERVAL).await;
             if let Some(name) = &name {
                 self.follow_name(&context, name).await;
             }

@@ -15,11 +15,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
 use futures_lite::{AsyncWrite, AsyncWriteExt, FutureExt};
+use rand::RngExt;
 
 use crate::control::Dialled;
 use crate::rt;
@@ -36,8 +38,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// at which members call, so that each call is an attempt.
 const REDIAL_INTERVAL: Duration = Duration::from_millis(900);
 /// A link to an address that stays silent for so long is dialled anew. The network may have dropped
-/// it, and TCP would take much longer to notice.
-const STALL_TIME: Duration = Duration::from_secs(2);
+/// it, and TCP would take much longer to notice. The time is random, because a round-robin load
+/// balancer would lead nodes that dial in lockstep to the same places each time.
+const STALL_TIME: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(4);
 /// How often UDP is tried beside a link that is in use.
 const UDP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A link that still brings answers at this age has outlasted several tries of UDP.
@@ -76,6 +79,7 @@ struct Link {
     queue: Sender<Vec<u8>>,
     outcome: Arc<OnceLock<Result<(), Dialled>>>,
     began: Instant,
+    stall_time: Duration,
     last_arrival: Option<Instant>,
     last_udp_check: Instant,
     /// Whether a datagram has taken the link since UDP was last tried.
@@ -131,7 +135,7 @@ impl DatagramLinks {
                 *failure = outcome.err();
             }
             if link.is_open()
-                && silent_since.is_some_and(|at| now >= at.max(link.began) + STALL_TIME)
+                && silent_since.is_some_and(|at| now >= at.max(link.began) + link.stall_time)
             {
                 link.queue.close();
             }
@@ -242,7 +246,15 @@ impl DatagramLinks {
         })
         .detach();
         let began = Instant::now();
-        Link { queue, outcome, began, last_arrival: None, last_udp_check: began, is_used: true }
+        Link {
+            queue,
+            outcome,
+            began,
+            stall_time: rand::rng().random_range(STALL_TIME),
+            last_arrival: None,
+            last_udp_check: began,
+            is_used: true,
+        }
     }
 
     fn relay(&self, other: SocketAddr, waiting: Receiver<Vec<u8>>) -> Relay {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ringdove::control::{Control, Dialled, Event};
+use ringdove::wire::datagram::Datagram;
 
 use super::changes::settle;
 use super::net::{Net, addr, finding, seconds};
@@ -235,6 +236,84 @@ fn a_node_finds_its_own_seed_although_that_leads_nowhere_from_its_side() {
 }
 
 #[test]
+fn a_machines_own_name_leads_to_all_nodes_on_that_machine() {
+    let mut net = Net::empty(13);
+    net.add_all(2, &[]);
+    let seeds = ["h1:7400", "h1:7401"].map(str::to_owned);
+    for (place, port) in [7400, 7401].into_iter().enumerate() {
+        let own = SocketAddr::new(addr(0).ip(), port);
+        net.nodes[place].addr = own;
+        net.nodes[place].config.advertise = own;
+        net.nodes[place].config.seeds = seeds.to_vec();
+        net.names.insert(seeds[place].clone(), vec![SocketAddr::from(([127, 0, 1, 1], port))]);
+    }
+    start_all(&mut net);
+    await_one_cluster(&mut net);
+}
+
+#[test]
+fn a_node_that_has_its_ring_before_the_leader_crashes_becomes_a_member() {
+    let mut crashes = 0;
+    for seed in 0..20 {
+        let mut net = Net::cluster(seed, 1);
+        net.conditions.disk = seconds(1.0);
+        let new = net.add(&[0]);
+        net.start(new);
+        net.run_until(seconds(60.0), |it| it.nodes[new].disk.ring.is_some());
+        net.kill(0);
+        crashes += usize::from(net.nodes[0].disk.ring != net.nodes[new].disk.ring);
+        net.start(0);
+        await_one_cluster(&mut net);
+    }
+    assert!(crashes > 0, "the leader always had the ring on its disk");
+}
+
+#[test]
+fn a_member_that_restarts_with_an_address_that_does_not_work_is_named() {
+    let loopback = "127.0.1.1:7400".parse().expect("an address");
+    for (wrong, has_moved) in [(addr(1), false), (loopback, false), (loopback, true)] {
+        let mut net = Net::cluster(14, 3);
+        await_one_cluster(&mut net);
+        net.kill(2);
+        net.nodes[2].config.advertise = wrong;
+        net.nodes[2].addr = addr(if has_moved { 20 } else { 2 });
+        net.start(2);
+        net.run(30.0);
+        let own = net.machine(2).doctor();
+        assert!(own.iter().any(|it| it.next.contains("--advertise")), "{own:?}");
+        assert!(net.nodes[0].routes.iter().all(|route| route.addr != loopback));
+        let is_still_reached = wrong == loopback && !has_moved;
+        assert_eq!(health(&net, 0) == "healthy", is_still_reached);
+        assert_eq!(finding(&net, 0, "unusable-address").is_none(), is_still_reached);
+    }
+}
+
+#[test]
+fn running_members_whose_seeds_have_not_followed_say_that_they_have_moved() {
+    let mut net = Net::cluster(15, 3);
+    await_one_cluster(&mut net);
+    (0..3).for_each(|place| net.nodes[place].addr = addr(place + 20));
+    net.run(3.0);
+    (0..3).for_each(|place| net.step(place, Event::Advertised(addr(place + 20))));
+    net.run(20.0);
+    assert!(finding(&net, 0, "moved").is_some(), "{:?}", net.machine(0).doctor());
+}
+
+#[test]
+fn a_wiped_node_that_has_answered_is_sought_again_as_soon_as_it_is_silent() {
+    let mut net = Net::cluster(16, 3);
+    await_one_cluster(&mut net);
+    net.wipe(0);
+    restart_in(&mut net, 0, Some("wrong"));
+    net.run(20.0);
+    assert!(net.machine(1).silent().is_empty());
+    net.kill(0);
+    // Over TCP, the next node at that address hears of its cluster only after this.
+    net.run(1.6);
+    assert_eq!(Vec::from_iter(net.machine(1).silent()), [addr(0)]);
+}
+
+#[test]
 fn a_founder_with_an_address_that_does_not_work_waits_until_that_is_corrected() {
     for wrong in [addr(50), addr(0)] {
         let mut net = Net::empty(9);
@@ -326,6 +405,13 @@ fn force_epoch_is_not_advised_about_members_that_are_known_to_run() {
     net.cut.extend([(1, 0), (2, 0)]);
     net.run(120.0);
     assert!(advises_force(&net));
+    // Only hellos pass, as they do at a seed's address of the other IP family.
+    net.observer.lost = Some(|datagram| !matches!(datagram, Datagram::Hello(_)));
+    let cut = std::mem::take(&mut net.cut);
+    net.run(10.0);
+    assert!(!advises_force(&net), "{:?}", net.machine(0).doctor());
+    net.cut = cut;
+    net.run(10.0);
     for dialled in [Dialled::OtherSecret, Dialled::NeedsUdp] {
         let machine = net.nodes[0].machine.as_mut().expect("it runs");
         machine.set_dialled(BTreeMap::from([(addr(1), dialled), (addr(2), dialled)]));

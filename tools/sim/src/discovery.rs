@@ -107,7 +107,7 @@ impl fmt::Display for Seen {
 
 #[derive(Default)]
 struct Checks {
-    /// The clusters that the nodes have founded, without the foreign one.
+    /// The clusters that exist, without the foreign one.
     clusters: BTreeSet<ClusterId>,
     /// How many clusters there may be by now.
     allowed: usize,
@@ -268,6 +268,10 @@ impl World {
     fn wipe(&mut self, at: usize) {
         self.machines.kill(at);
         self.machines.nodes[at].disk = new_state(&mut self.machines.rng);
+        // A cluster that was only on this disk no longer exists, so the next one is not a second one.
+        let rings = self.machines.nodes.iter().filter_map(|node| node.disk.ring.as_ref());
+        let stored = BTreeSet::from_iter(rings.map(|ring| ring.cluster));
+        self.machines.observer.clusters.retain(|cluster| stored.contains(cluster));
         self.machines.start(at);
         self.wipes += 1;
     }

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::cli::connection::with_port;
 use crate::cli::error::CliError;
@@ -13,10 +13,10 @@ use crate::cli::exit::Exit;
 use crate::rt;
 use crate::server::is_local;
 
-/// How many times an advertised name is looked up again before the start fails, and the pause
+/// For how long an advertised name is looked up again before the start fails, and the pause
 /// before each attempt. Container platforms publish a name only after its container has started,
 /// and name servers cache the negative answer.
-const RETRIES: u32 = 60;
+const RETRY_TIME: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The `host:port` of a setting, if its host is a name.
@@ -35,14 +35,17 @@ pub(super) fn listen(text: &str) -> Result<SocketAddr, CliError> {
 pub(super) fn advertise(text: &str, tell: impl FnOnce(&str)) -> Result<SocketAddr, CliError> {
     check_brackets(text)?;
     let mut tell = Some(tell);
+    let began = Instant::now();
     let found = resolve_with_retries(text, look_up, |why| {
         if let Some(tell) = tell.take() {
-            let seconds = (RETRY_INTERVAL * RETRIES).as_secs();
+            let seconds = RETRY_TIME.as_secs();
             tell(&format!(
                 "waiting up to {seconds} s for the advertised name {text} to resolve: {why}"
             ));
         }
         std::thread::sleep(RETRY_INTERVAL);
+        // A lookup takes many seconds if the name server is silent.
+        began.elapsed()
     });
     found.map_err(|why| unusable("advertise", text, &why))
 }
@@ -75,19 +78,19 @@ fn look_up(text: &str) -> io::Result<SocketAddr> {
     found.into_iter().min_by_key(order).ok_or_else(|| io::Error::other("the host is unknown"))
 }
 
-/// Looks a name up until it resolves, with a call of `wait` before each further attempt.
+/// Looks a name up until it resolves, with a call of `wait` before each further attempt. That
+/// returns how much time has passed in all.
 fn resolve_with_retries(
     text: &str,
     mut look_up: impl FnMut(&str) -> io::Result<SocketAddr>,
-    mut wait: impl FnMut(&io::Error),
+    mut wait: impl FnMut(&io::Error) -> Duration,
 ) -> io::Result<SocketAddr> {
-    for _ in 0..if could_resolve(text) { RETRIES } else { 0 } {
+    loop {
         match look_up(text) {
-            Ok(addr) => return Ok(addr),
-            Err(why) => wait(&why),
+            Err(why) if could_resolve(text) && wait(&why) < RETRY_TIME => {}
+            result => return result,
         }
     }
-    look_up(text)
 }
 
 /// Whether a setting has a valid port and a host that a name server could know. Otherwise it is a
@@ -120,6 +123,7 @@ mod tests {
     use super::*;
 
     /// Whether a setting resolves when its first lookups fail, and how many times the start waited.
+    /// Each attempt takes ten seconds.
     fn resolves(text: &str, mut failures: u32) -> (bool, u32) {
         let look_up = |_: &str| {
             let fails = failures > 0;
@@ -128,7 +132,10 @@ mod tests {
             if fails { Err(io::Error::other("unknown")) } else { Ok(addr) }
         };
         let mut waits = 0;
-        let found = resolve_with_retries(text, look_up, |_| waits += 1);
+        let found = resolve_with_retries(text, look_up, |_| {
+            waits += 1;
+            waits * Duration::from_secs(10)
+        });
         (found.is_ok(), waits)
     }
 
@@ -136,7 +143,7 @@ mod tests {
     fn a_start_waits_for_a_late_name_but_not_for_a_typing_error() {
         assert_eq!(resolves("db-0.db:7400", 0), (true, 0));
         assert_eq!(resolves("db-0.db", 5), (true, 5));
-        assert_eq!(resolves("db-0.db:7400", u32::MAX), (false, RETRIES));
+        assert_eq!(resolves("db-0.db:7400", u32::MAX), (false, 6));
         for wrong in ["db:74000", "10.0.0.256:7400", "$(POD):7400", ":7400"] {
             assert_eq!(resolves(wrong, u32::MAX), (false, 0), "{wrong}");
         }

@@ -8,7 +8,7 @@ use crate::control::event::Effect;
 use crate::control::membership::Membership;
 use crate::control::register::Output;
 use crate::ring::{NodeId, SLOTS};
-use crate::wire::control::ControlMessage;
+use crate::wire::control::{ControlMessage, RingId};
 use crate::wire::datagram::{ClusterSize, FoundingStage, Hello};
 
 impl Core {
@@ -85,6 +85,7 @@ impl Core {
             };
             self.effects.push(Effect::hello(from, answer));
         }
+        self.pull_from_new_member(&hello);
         match &mut self.phase {
             Phase::New | Phase::Booting | Phase::Left(_) => {}
             Phase::Founding(founding) => {
@@ -94,6 +95,25 @@ impl Core {
                 let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);
                 members.seen_at(self.me.now, id, boot, addr, &mut self.effects);
             }
+        }
+    }
+
+    /// Asks for the ring of a node that is a member by a ring for which this node has only voted. If the
+    /// leader crashed just after it had admitted that node, no other node knows that the ring was chosen.
+    fn pull_from_new_member(&mut self, hello: &Hello) {
+        let (Some(ring), FoundingStage::Founded { cluster, .. }) =
+            (self.register.ring(), hello.stage)
+        else {
+            return;
+        };
+        let id = hello.card.id;
+        let accepted = self.register.kept().votes.accepted.as_ref();
+        if cluster == ring.cluster
+            && ring.member_by_id(id).is_none()
+            && accepted.is_some_and(|vote| vote.ring.member_by_id(id).is_some())
+        {
+            let message = Box::new(ControlMessage::Pull { cluster, mine: Some(RingId::of(ring)) });
+            self.effects.push(Effect::Tell { to: id, at: Some(hello.card.addr), message });
         }
     }
 

@@ -136,6 +136,7 @@ impl Core {
                 redis_off: false,
                 dialled: BTreeMap::new(),
                 listen: None,
+                moved_at: Duration::ZERO,
                 keys: 0,
             },
             random,

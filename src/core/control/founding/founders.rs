@@ -179,7 +179,7 @@ impl<'a> Survey<'a> {
         let mut seeds: BTreeMap<NodeId, &str> = BTreeMap::new();
         for (position, (seed, lookup)) in self.me.seeds.iter().enumerate() {
             let mut there = self.at_seed(lookup);
-            if there.is_empty() && self.is_own_seed(position, seed, lookup) {
+            if there.is_empty() && self.contacts.is_own_seed(position) {
                 there.insert(self.me.state.id, None);
             }
             if lookup.ambiguous() || there.len() > 1 {
@@ -216,18 +216,6 @@ impl<'a> Survey<'a> {
             None => (addr == self.me.config.advertise).then_some(me),
         };
         lookup.addrs.iter().copied().filter_map(node_at).collect()
-    }
-
-    /// Whether a seed at which no node answers stands for this one.
-    pub fn is_own_seed(self, position: usize, seed: &str, lookup: &Lookup) -> bool {
-        // Debian maps a machine's own name to a loopback address, on which the node may not listen.
-        let own = self.me.config.advertise;
-        let is_machine_name = Lookup::is_name(seed)
-            && !seed.starts_with("localhost")
-            && !own.ip().is_loopback()
-            && !lookup.addrs.is_empty()
-            && lookup.addrs.iter().all(|addr| addr.ip().is_loopback() && addr.port() == own.port());
-        is_machine_name || self.contacts.is_own_seed(position)
     }
 
     /// The `count` nodes with the lowest IDs among those that could found a cluster with this one.

@@ -88,12 +88,8 @@ impl Survey<'_> {
     fn seeds(self, is_wanted: impl Fn(&str) -> bool) -> String {
         let seeds = self.me.seeds.iter().enumerate().filter(|(_, (seed, _))| is_wanted(seed));
         let described = seeds.map(|(position, (seed, lookup))| {
-            let is_own =
-                self.me.config.expect.is_none() && self.is_own_seed(position, seed, lookup);
+            let is_own = self.me.config.expect.is_none() && self.contacts.is_own_seed(position);
             let result = |addr: &SocketAddr| match self.contacts.at(*addr, self.since) {
-                None if is_own && addr.ip().is_loopback() => {
-                    "a loopback address, taken for this node".to_owned()
-                }
                 None if is_own => "this node".to_owned(),
                 _ => self.result_at(*addr),
             };
@@ -229,7 +225,7 @@ impl Survey<'_> {
             }
             Obstacle::Called(from) => format!(
                 "{} ({}) sends heartbeats to this address, so this node founds no second cluster",
-                self.caller(*from),
+                self.caller(*from).map_or(from.ip().to_string(), |addr| addr.to_string()),
                 self.result_at(*from)
             ),
             Obstacle::VotesMissing(cards) => {
@@ -245,9 +241,10 @@ impl Survey<'_> {
         }
     }
 
-    /// The address at which an operator can reach the member that calls from `from`.
-    fn caller(self, from: SocketAddr) -> SocketAddr {
-        self.contacts.at(from, self.since).map_or(from, |hello| hello.card.addr)
+    /// The address of the member that calls from `from`, once it has answered. Over TCP or through NAT
+    /// it calls from another port.
+    fn caller(self, from: SocketAddr) -> Option<SocketAddr> {
+        self.contacts.at(from, self.since).map(|hello| hello.card.addr)
     }
 
     fn remedies(self, obstacle: &Obstacle<'_>) -> Vec<String> {
@@ -300,13 +297,17 @@ impl Survey<'_> {
             }
             Obstacle::Called(from) => format!(
                 "to join that cluster, add {} to --seeds; to found another, name it with --cluster",
-                self.caller(*from)
+                self.caller(*from).map_or("a member".to_owned(), |addr| addr.to_string())
             ),
             Obstacle::VotesMissing(cards) => {
                 let answers = |card: &&FounderInfo| self.answers().any(|it| it.card.id == card.id);
                 let gone = cards.iter().filter(|card| !answers(card)).map(|it| it.name.clone());
                 match some(gone, ", ").as_str() {
-                    "" => return Vec::new(),
+                    "" => {
+                        let is_missing = |it: &&Hello| cards.iter().any(|card| card.id == it.card.id);
+                        let Some(hello) = self.answers().find(is_missing) else { return Vec::new() };
+                        format!("if this lasts, {}", ask(hello))
+                    }
                     gone => format!(
                         "bring back {gone}; if that is impossible, start this node with an empty data directory"
                     ),

@@ -58,7 +58,11 @@ impl Membership {
         }
         // Gossip cannot add a member. Only the ring can.
         let Some(known) = self.others.get_mut(&of) else { return false };
+        let previous = known.addr;
         let learnt = known.learn(essentials, details);
+        if !self.local.can_follow(previous, known.addr) {
+            known.addr = previous;
+        }
         if learnt {
             self.to_compare.insert(of);
         }

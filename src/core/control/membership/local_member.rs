@@ -70,6 +70,13 @@ impl LocalMember {
         if self.left { claim.with_state(MemberState::Left) } else { claim }
     }
 
+    /// Whether this node can use the new address of a member. A loopback address of another machine
+    /// would lead back to this one, whereas the previous address may still work.
+    pub fn can_follow(&self, previous: SocketAddr, new: SocketAddr) -> bool {
+        let is_elsewhere = !previous.ip().is_loopback() && previous.ip() != self.addr.ip();
+        !(new.ip().is_loopback() && is_elsewhere && !self.addr.ip().is_loopback())
+    }
+
     pub fn essentials(&self) -> ContactInfo {
         let stamp = FactVersion { boot: self.boot, version: self.addr_version };
         ContactInfo { stamp, addr: self.addr, shards: self.shards }

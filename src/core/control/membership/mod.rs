@@ -375,7 +375,9 @@ impl Membership {
         effects: &mut Vec<Effect>,
     ) {
         let Some(of) = self.numbers.get(&id).copied() else { return };
-        if self.others.get_mut(&of).is_some_and(|known| known.seen_at(boot, addr)) {
+        let Some(known) = self.others.get_mut(&of) else { return };
+        known.last_hello = Some(now);
+        if self.local.can_follow(known.addr, addr) && known.seen_at(boot, addr) {
             self.changed = true;
             self.call(now, of, effects);
         }

@@ -44,6 +44,8 @@ pub(in crate::control) struct RemoteMember {
     pub boot: u64,
     /// When its last heartbeat arrived.
     pub last_heard: Option<Now>,
+    /// When its last hello arrived. Hellos also take the addresses of seeds.
+    pub last_hello: Option<Now>,
     /// Whether this node and its relays have had no ack for a while. No other member has been told
     /// yet.
     pub doubted: bool,
@@ -112,6 +114,7 @@ impl RemoteMember {
             restarted_at: now,
             boot,
             last_heard: None,
+            last_hello: None,
             doubted: false,
             unreachable: false,
             reached_by_relay: false,
@@ -157,12 +160,12 @@ impl RemoteMember {
         self.up && self.lane != Some(false)
     }
 
-    /// Whether heartbeats of the member still arrive, although it counts as down.
+    /// Whether heartbeats or hellos of the member still arrive, although it counts as down.
     pub fn is_heard_while_down(&self, now: Now) -> bool {
         let is_recent = |heard: Now| heard > self.since && now <= heard + MAX_DATAGRAM_DELAY;
         !self.up
             && self.state() != Some(MemberState::Left)
-            && self.last_heard.is_some_and(is_recent)
+            && self.last_heard.max(self.last_hello).is_some_and(is_recent)
     }
 
     /// Whether the member keeps answering although its data lanes are closed.

@@ -5,6 +5,7 @@
 //! `find_problems`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use super::kinds::{Problem, Rejoin};
 use super::recovery_advice::RecoveryAdvice;
@@ -19,6 +20,7 @@ use crate::control::zones::wanted_by_group;
 use crate::ring::planner::ideal;
 use crate::ring::preview::shares_zone;
 use crate::ring::{Member, MemberNumber, NodeId, Partition, Ring};
+use crate::wire::datagram::JoinRefusal;
 use crate::wire::gossip::MemberState;
 
 /// The facts to examine.
@@ -49,7 +51,7 @@ impl Diagnosis<'_> {
         self.down(&Vec::from_iter(self.ring.members.iter().map(|it| it.number)))
     }
 
-    /// The members that count as down, although heartbeats or connections show that they run.
+    /// The members that count as down, although datagrams or connections show that they run.
     pub fn running_but_down(&self) -> Vec<MemberNumber> {
         let runs = |known: &RemoteMember| {
             known.is_heard_while_down(self.me.now) || !known.up && self.me.finds_node_at(known.addr)
@@ -143,6 +145,10 @@ impl Diagnosis<'_> {
         let replacement = member.and_then(|member| self.replacement(member));
         let back = replacement.unwrap_or_else(|| self.recovery_advice(&[number], false));
         let dialled = self.me.dialled.get(&addr).copied();
+        if let Some((addr, why)) = self.address_fault(known) {
+            let problem = Problem::UnusableAddress { name, addr, why, is_member: true };
+            return Some(problem.of_member(number).since(known.since));
+        }
         let problem = match known.state() {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if dialled == Some(Dialled::OtherSecret) => Problem::OtherSecret { name, addr },
@@ -160,6 +166,17 @@ impl Diagnosis<'_> {
             _ => Problem::Down { name, addr, back },
         };
         Some(problem.of_member(number).since(known.since))
+    }
+
+    /// The address that a member advertises and what is wrong with it, if that is why the member counts
+    /// as down although it runs.
+    fn address_fault(&self, known: &RemoteMember) -> Option<(SocketAddr, JoinRefusal)> {
+        let addr = known.essentials.filter(|_| known.is_heard_while_down(self.me.now))?.addr;
+        if addr.ip().is_loopback() && !self.members.local.addr.ip().is_loopback() {
+            return Some((addr, JoinRefusal::Loopback));
+        }
+        let mut others = self.members.others.values();
+        others.any(|it| it.up && it.addr == addr).then_some((addr, JoinRefusal::Taken))
     }
 
     /// Reports a member that may have forgotten votes. `all` lists every such member.

@@ -66,7 +66,7 @@ pub(in crate::control) enum Problem {
     /// This node advertises an address at which another member answers.
     SharedAddress { name: String, addr: SocketAddr },
     /// A node is not admitted because of its address.
-    UnusableAddress { name: String, addr: SocketAddr, why: JoinRefusal },
+    UnusableAddress { name: String, addr: SocketAddr, why: JoinRefusal, is_member: bool },
     /// There is a second cluster where there should be one. A merge would keep the cluster of the
     /// member at `kept`.
     OtherCluster { theirs: Box<ClusterSeen>, ours: Box<ClusterSeen>, kept: SocketAddr },
@@ -334,7 +334,7 @@ impl Problem {
                 Severity::Waits
             }
             Problem::NotAMember { .. }
-            | Problem::UnusableAddress { .. }
+            | Problem::UnusableAddress { is_member: false, .. }
             | Problem::OtherClusterName { .. }
             | Problem::PreparesHistory { .. }
             | Problem::HistoryNotPruned { .. }
@@ -363,6 +363,7 @@ impl Problem {
             | Problem::QuorumReplaced { .. }
             | Problem::Loopback { .. }
             | Problem::SharedAddress { .. }
+            | Problem::UnusableAddress { is_member: true, .. }
             | Problem::SeedWithOtherSecret { .. }
             | Problem::NeedsUdp { .. }
             | Problem::OtherCluster { .. }
@@ -427,6 +428,7 @@ impl Problem {
             self,
             Problem::NoDataConnection { .. }
                 | Problem::LinkDown { .. }
+                | Problem::UnusableAddress { is_member: true, .. }
                 | Problem::OtherSecret { .. }
                 | Problem::NeedsUdp { .. }
                 | Problem::TooOld { .. }

@@ -368,7 +368,7 @@ impl Problem {
             }
             Problem::OnlyCopy { addr } => Words::fact("This node has the only copy of all data.")
                 .effect("If its disk is lost, so is the data.")
-                .remedy(match addr.ip().is_unspecified() {
+                .remedy(match crate::control::unusable(*addr).is_some() {
                     true => "For replicas, restart this node with --advertise and an address that others \
                              can reach, and start two more nodes with that address in --seeds."
                         .to_owned(),

@@ -52,7 +52,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             }
             .to_owned(),
         ],
-        Problem::UnusableAddress { name, addr, why } => {
+        Problem::UnusableAddress { name, addr, why, is_member } => {
             let fault = match why {
                 JoinRefusal::Loopback => "is a loopback address",
                 JoinRefusal::Taken => "belongs to a member that is up",
@@ -60,9 +60,13 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
                     "does not lead to it from here"
                 }
             };
+            let (state, effect) = match is_member {
+                true => ("is running", "It counts as down."),
+                false => ("wants to join", "It is not admitted."),
+            };
             [
-                format!("{name} wants to join, but its address {addr} {fault}."),
-                "It is not admitted.".to_owned(),
+                format!("{name} {state}, but its address {addr} {fault}."),
+                effect.to_owned(),
                 format!("Restart {name} with an --advertise of its own that the members reach."),
             ]
         }

@@ -114,7 +114,12 @@ fn samples() -> Vec<Problem> {
         other_name(true),
         other_name(false),
         Problem::SharedAddress { name: name.clone(), addr },
-        Problem::UnusableAddress { name: name.clone(), addr, why: JoinRefusal::Taken },
+        Problem::UnusableAddress {
+            name: name.clone(),
+            addr,
+            why: JoinRefusal::Taken,
+            is_member: false,
+        },
         Problem::NeedsUdp { name: name.clone(), addr },
         Problem::ForeignHeartbeats { from: addr },
         Problem::CopyOfMe { at: addr },
