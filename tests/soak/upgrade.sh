@@ -41,6 +41,8 @@ keep_writing() {
 has_written() { [ "$(wc -l <acknowledged.tsv)" -ge "$1" ]; }
 
 has_types=$("$OLD" counter --help >/dev/null 2>&1 && echo true || echo false)
+# Before the switch, a setting is refused unless the old release has it.
+setting_exit=$("$OLD" bucket set --help 2>&1 | grep -- --coordinator >/dev/null && echo 0 || echo 7)
 counted=0
 # count PEER: adds to one counter with the command line and with Redis commands, which take other paths.
 count() {
@@ -127,7 +129,7 @@ say "ann holds the switch, so bob can go back"
 eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
 restart 1 "$OLD"
 check back
-expect "a new setting before the switch" 7 exit_code "$NEW" --endpoint "$SEEDS" bucket set pages --coordinator any
+expect "a setting before the switch" "$setting_exit" exit_code "$NEW" --endpoint "$SEEDS" bucket set pages --coordinator any
 restart 1 "$NEW"
 
 say "the protocol is switched"
