@@ -29,6 +29,8 @@ use crate::storage::StoreError;
 
 /// The interval at which the node is polled until it serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The same once the node has its ring, and only its shards are not ready yet.
+const LAST_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a node with a damaged log waits for the other replicas, which may be starting after the
 /// same power cut.
 const REPLICA_WAIT: Duration = Duration::from_secs(60);
@@ -283,20 +285,21 @@ fn is_disk_full(error: &StartError) -> bool {
 async fn report_startup(node: OwnStatus, settings: Settings, format: Format) {
     let mut said = String::new();
     loop {
-        if let Some(status) = node.get().await {
-            let mut output = Output::standard(format);
-            let addr = node.addr();
-            if !status.cluster_id.is_empty() && status.waiting.is_empty() {
-                let members = count(status.members.into(), "member", "members");
-                let advice = first_command(&settings, addr);
-                let sentence =
-                    format!("serving cluster {}, {members}; {advice}", status.cluster_id);
-                return report_event(&mut output, "serving", Some(addr), &sentence);
-            }
-            if said != status.waiting {
-                said = status.waiting;
-                report_event(&mut output, "waiting", Some(addr), &said);
-            }
+        let Some(status) = node.get().await else {
+            rt::sleep(LAST_POLL_INTERVAL).await;
+            continue;
+        };
+        let mut output = Output::standard(format);
+        let addr = node.addr();
+        if !status.cluster_id.is_empty() && status.waiting.is_empty() {
+            let members = count(status.members.into(), "member", "members");
+            let advice = first_command(&settings, addr);
+            let sentence = format!("serving cluster {}, {members}; {advice}", status.cluster_id);
+            return report_event(&mut output, "serving", Some(addr), &sentence);
+        }
+        if said != status.waiting {
+            said = status.waiting;
+            report_event(&mut output, "waiting", Some(addr), &said);
         }
         rt::sleep(POLL_INTERVAL).await;
     }
