@@ -188,6 +188,9 @@ pub struct Hello {
     /// Why the sender does not admit the node that it answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<JoinRefusal>,
+    /// Whether some node has reached the sender at its advertised address. Members do not send this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "reached")]
+    pub is_reached: bool,
 }
 
 /// The settings of a node that was started with `--expect`.
@@ -248,6 +251,7 @@ impl Hello {
             peer: None,
             size: None,
             refusal: None,
+            is_reached: false,
         }
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_lite::FutureExt;
 
 use super::control_links::ControlLinks;
-use super::datagrams::{Datagrams, Packet, UDP_NOTICE};
+use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::resp::Topology;
@@ -229,7 +229,7 @@ impl ControlLoop {
         self.next_reach_check = now + REACH_CHECK_INTERVAL;
         self.datagrams.seek(self.control.silent()).await;
         self.control.set_dialled(self.datagrams.failures());
-        self.context.notices.replace(UDP_NOTICE, self.datagrams.notice());
+        self.datagrams.update_notices(&self.context.notices);
         self.context.is_unreached.store(self.control.is_unreached(), Ordering::Relaxed);
         let is_in_place = self.control.is_in_place_of_member();
         self.context.is_in_place_of_member.store(is_in_place, Ordering::Relaxed);

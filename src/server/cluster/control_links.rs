@@ -162,7 +162,8 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
         return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
     }
     let hello = context.hello(Purpose::Control { from: context.caller(to) });
-    let mut stream = context.secrets.connect(at, CONNECT_TIMEOUT).await?;
+    let connect = |addr| context.secrets.connect(addr, CONNECT_TIMEOUT);
+    let mut stream = context.second_addresses.connect(at, connect).await?;
     let handshake = async {
         greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;
         greet::read(&mut stream).await

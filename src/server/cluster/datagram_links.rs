@@ -28,6 +28,7 @@ use crate::rt;
 use crate::security::Stream;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::metrics::descriptors::raise_limit;
+use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::greet;
 use crate::server::network::listen::canonical;
 use crate::wire::{self, Greeting, Kind, Refusal};
@@ -58,6 +59,7 @@ pub(super) type Arrival = (SocketAddr, Vec<u8>);
 /// The datagram links of a node.
 pub(super) struct DatagramLinks {
     secrets: Arc<NodeSecrets>,
+    pub(super) second_addresses: SecondAddresses,
     /// The addresses that are silent, or have a link.
     dialled: BTreeMap<SocketAddr, Destination>,
     /// The queues of the links that other nodes have dialled, by their source addresses.
@@ -77,7 +79,8 @@ struct Destination {
 /// One attempt to dial, and the link that comes of it. Dropping it closes the link.
 struct Link {
     queue: Sender<Vec<u8>>,
-    outcome: Arc<OnceLock<Result<(), Dialled>>>,
+    /// The address that has answered, which may be the node's second one, or why none has.
+    outcome: Arc<OnceLock<Result<SocketAddr, Dialled>>>,
     began: Instant,
     stall_time: Duration,
     last_arrival: Option<Instant>,
@@ -88,7 +91,7 @@ struct Link {
 
 impl Link {
     fn is_open(&self) -> bool {
-        self.outcome.get() == Some(&Ok(())) && !self.queue.is_closed()
+        self.outcome.get().is_some_and(Result::is_ok) && !self.queue.is_closed()
     }
 }
 
@@ -98,6 +101,7 @@ impl DatagramLinks {
         let (arrivals, arrived) = async_channel::bounded(MAX_QUEUED);
         let links = DatagramLinks {
             secrets,
+            second_addresses: SecondAddresses::default(),
             dialled: BTreeMap::new(),
             accepted: BTreeMap::new(),
             arrivals,
@@ -117,11 +121,6 @@ impl DatagramLinks {
         if let Some(destination) = self.dialled.get(&addr) {
             destination.link.queue.close();
         }
-    }
-
-    /// Whether this node dials any address.
-    pub(super) fn is_dialling(&self) -> bool {
-        !self.dialled.is_empty()
     }
 
     /// Dials the addresses that have become silent, and forgets those that need no link.
@@ -198,14 +197,15 @@ impl DatagramLinks {
         due
     }
 
-    /// The addresses that answer over TCP, but have not answered over UDP for a while.
-    pub(super) fn without_udp(&self) -> Vec<SocketAddr> {
+    /// The addresses that answer over TCP, but have not answered over UDP for a while, each with the
+    /// address that its link has reached.
+    pub(super) fn without_udp(&self) -> BTreeMap<SocketAddr, SocketAddr> {
         let is_settled = |link: &Link| {
             link.is_open() && link.last_arrival.is_some_and(|at| at >= link.began + SETTLED_AGE)
         };
         let settled =
             self.dialled.iter().filter(|(_, it)| it.silent_since.is_none() && is_settled(&it.link));
-        settled.map(|(addr, _)| *addr).collect()
+        settled.filter_map(|(addr, it)| Some((*addr, it.link.outcome.get()?.ok()?))).collect()
     }
 
     /// Why the links to silent addresses have failed.
@@ -237,9 +237,12 @@ impl DatagramLinks {
         let outcome = Arc::new(OnceLock::new());
         let told = Arc::clone(&outcome);
         let relay = self.relay(to, waiting);
+        let second_addresses = self.second_addresses.clone();
         rt::spawn(async move {
-            let opened = connect(&relay.secrets, to).await;
-            told.get_or_init(|| opened.as_ref().map(drop).map_err(|why| *why));
+            let attempt = |addr| relay.secrets.connect(addr, DIAL_TIMEOUT);
+            let opened = open(second_addresses.connect(to, attempt).await).await;
+            let reached = |stream: &Stream| stream.socket().peer_addr().map_or(to, canonical);
+            told.get_or_init(|| opened.as_ref().map(reached).map_err(|why| *why));
             if let Ok(stream) = opened {
                 relay.run(stream).await;
             }
@@ -311,9 +314,8 @@ impl Relay {
     }
 }
 
-/// Opens a link. Both sides begin with an empty frame.
-async fn connect(secrets: &NodeSecrets, to: SocketAddr) -> Result<Stream, Dialled> {
-    let connected = secrets.connect(to, DIAL_TIMEOUT).await;
+/// Opens a link on a new connection. Both sides begin with an empty frame.
+async fn open(connected: io::Result<Stream>) -> Result<Stream, Dialled> {
     let mut stream = connected.map_err(|error| match error.kind() {
         ErrorKind::ConnectionRefused => Dialled::Refused,
         ErrorKind::TimedOut => Dialled::TimedOut,

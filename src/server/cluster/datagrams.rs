@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_lite::FutureExt;
 use rand::RngExt;
@@ -18,8 +19,10 @@ use crate::rt::UdpSocket;
 use crate::security::{Envelope, NodeSecurity, Opened, Stream};
 use crate::server::auth::auth_failures::AuthFailureLog;
 use crate::server::auth::secrets::NodeSecrets;
+use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::links::Links;
 use crate::server::network::listen::canonical;
+use crate::server::notices::Notices;
 use crate::wire::datagram::{Datagram, FounderInfo, Hello};
 
 /// The size of the receive buffer. It is larger than any valid datagram, so a truncated one is
@@ -28,7 +31,11 @@ const DATAGRAM_BYTES: usize = 2048;
 /// The round number of the hellos that only try whether UDP passes. Their answers repeat it.
 const UDP_CHECK_ROUND: u64 = u64::MAX;
 /// The code of the notice that UDP does not pass.
-pub(super) const UDP_NOTICE: &str = "udp-blocked";
+const UDP_NOTICE: &str = "udp-blocked";
+/// The code of the notice that a node is reached only over the IP family that it does not advertise.
+const FAMILY_NOTICE: &str = "other-ip-family";
+/// The most addresses that a notice lists.
+const MAX_LISTED: usize = 4;
 
 /// Sends and receives datagrams under the active secrets.
 pub(in crate::server) struct Datagrams {
@@ -88,6 +95,11 @@ impl Datagrams {
         renews
     }
 
+    /// The second addresses that hellos have shown.
+    pub(in crate::server) fn second_addresses(&self) -> &SecondAddresses {
+        &self.links.second_addresses
+    }
+
     /// The state of the secrets, for the control machine.
     pub(in crate::server) fn secrecy(&self) -> Secrecy {
         let secrecy = self.security.as_ref().map(|security| Secrecy {
@@ -131,7 +143,7 @@ impl Datagrams {
             }
         };
         match opened {
-            Opened::Datagram(bytes) => return self.unless_udp_check(bytes),
+            Opened::Datagram(bytes) => return self.inspect(from, bytes),
             Opened::Send(to, packets) => self.send_packets(to, packets).await,
             Opened::Foreign => auth_failures.record(from),
             Opened::Nothing => {}
@@ -139,16 +151,16 @@ impl Datagrams {
         None
     }
 
-    /// Passes a datagram on, unless it shows that UDP reaches an address again. That answer may come
-    /// over TCP, because the other node judges its own direction.
-    fn unless_udp_check(&mut self, bytes: Vec<u8>) -> Option<Vec<u8>> {
-        if self.links.is_dialling()
-            && let Ok(Datagram::Hello(Hello { answer: true, round: UDP_CHECK_ROUND, at, .. })) =
-                Datagram::decode(&bytes)
-        {
-            self.links.close_to(at);
+    /// Notes what a hello shows about the ways to its sender. Returns the datagram unless it only
+    /// answers a check of UDP.
+    fn inspect(&mut self, from: SocketAddr, bytes: Vec<u8>) -> Option<Vec<u8>> {
+        let Ok(Datagram::Hello(hello)) = Datagram::decode(&bytes) else { return Some(bytes) };
+        // That answer may come over TCP, because the other node judges its own direction.
+        if hello.answer && hello.round == UDP_CHECK_ROUND {
+            self.links.close_to(hello.at);
             return None;
         }
+        self.links.second_addresses.note(from, &hello, Instant::now());
         Some(bytes)
     }
 
@@ -187,15 +199,23 @@ impl Datagrams {
         self.links.failures()
     }
 
-    /// The notice that UDP does not pass, if it does not.
-    pub(super) fn notice(&self) -> Option<Notice> {
-        let addrs = self.links.without_udp();
-        let shown = Vec::from_iter(addrs.iter().take(4).map(ToString::to_string)).join(", ");
-        let more = if addrs.len() > 4 { " and others" } else { "" };
-        let fact = format!("UDP does not pass from this node to {shown}{more}, or back.");
-        let notice = Notice::new(UDP_NOTICE, Severity::Note, fact)
-            .effect("Heartbeats and gossip go over TCP instead, which needs no action.");
-        (!addrs.is_empty()).then_some(notice)
+    /// Sets or clears the notices that UDP, or a whole IP family, does not pass.
+    pub(super) fn update_notices(&self, notices: &Notices) {
+        let (direct, indirect): (Vec<_>, Vec<_>) =
+            self.links.without_udp().into_iter().partition(|(addr, reached)| addr == reached);
+        let udp = listed(direct.iter().map(|(addr, _)| addr.to_string())).map(|addrs| {
+            let fact = format!("UDP does not pass from this node to {addrs}, or back.");
+            Notice::new(UDP_NOTICE, Severity::Note, fact)
+                .effect("Heartbeats and gossip go over TCP instead, which needs no action.")
+        });
+        notices.replace(UDP_NOTICE, udp);
+        let ways = indirect.iter().map(|(addr, reached)| format!("{addr} only at {reached}"));
+        let family = listed(ways).map(|ways| {
+            Notice::new(FAMILY_NOTICE, Severity::Note, format!("This node reaches {ways}."))
+                .effect("Members use the other IP family, but clients may be sent to the advertised address.")
+                .remedy("Repair the network, or restart that node with an --advertise that works.")
+        });
+        notices.replace(FAMILY_NOTICE, family);
     }
 
     async fn send_packets(&self, to: SocketAddr, packets: Vec<Vec<u8>>) {
@@ -213,4 +233,11 @@ impl Datagrams {
             }
         }
     }
+}
+
+/// The first few items, with commas; `None` if there is none.
+fn listed(items: impl ExactSizeIterator<Item = String>) -> Option<String> {
+    let more = if items.len() > MAX_LISTED { " and others" } else { "" };
+    let shown = Vec::from_iter(items.take(MAX_LISTED));
+    (!shown.is_empty()).then(|| shown.join(", ") + more)
 }

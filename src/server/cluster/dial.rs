@@ -208,7 +208,8 @@ impl LaneDialler {
         if !context.links.open(context.advertise, route.addr) || !context.is_link_open(route.id) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
         }
-        context.secrets.connect(route.addr, CONNECT_TIMEOUT).await
+        let connect = |addr| context.secrets.connect(addr, CONNECT_TIMEOUT);
+        context.second_addresses.connect(route.addr, connect).await
     }
 
     async fn greet(&self, mut stream: Stream) -> io::Result<(Stream, Welcome)> {

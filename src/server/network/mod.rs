@@ -1,6 +1,7 @@
 //! Building blocks for connections: the listening port, protocol detection, greetings, the table of
-//! lanes, an HTTP client, and simulated network faults.
+//! lanes, the fallback to a node's other IP family, an HTTP client, and simulated network faults.
 
+pub(super) mod dual_stack;
 pub(super) mod fronts;
 pub(super) mod greet;
 #[cfg(feature = "http")]

@@ -188,6 +188,7 @@ impl Node {
             drivers: prepared.iter().map(|one| one.mailbox.clone()).collect(),
             local_client: Arc::default(),
             secrets,
+            second_addresses: datagrams.second_addresses().clone(),
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]

@@ -15,6 +15,7 @@ use super::clock::Clock;
 use crate::ring::{NodeId, Ring, View};
 use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
+use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
 use crate::server::network::task_connections::TaskConnections;
@@ -42,6 +43,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) local_client: Arc<LocalClient>,
     /// The node's secrets, if it has any.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
+    /// The addresses of other nodes in the IP family that they do not advertise.
+    pub(in crate::server) second_addresses: SecondAddresses,
     /// The node's problems, for `status` and `doctor`.
     pub(in crate::server) notices: Notices,
     /// The protocols that the node speaks with clients.

@@ -296,7 +296,7 @@ fn the_largest_datagrams_fit() {
     let size = Some(ClusterSize { members: u32::MAX, keys: Some(big) });
     let member = Hello { history: history.clone(), size, ..any.clone() };
     let stage = FoundingStage::Voted { proposal: big, ring: big };
-    let new = Hello { stage, seed: Some(u16::MAX), peer: Some(far), ..any };
+    let new = Hello { stage, seed: Some(u16::MAX), peer: Some(far), is_reached: true, ..any };
     let hellos = [
         Hello { seeks: seeks.clone(), ..member.clone() },
         Hello {

@@ -68,6 +68,8 @@ def check_cluster(platform: type[Platform], families: list[Family]) -> None:
     with ExitStack() as cleanup:
         cluster = Cluster(platform(HOME, BINARY, Network(HOME, families, cleanup), cleanup))
         phases = {"founding": cluster.found, "growth": cluster.grow, "move": cluster.move_one, "restart": cluster.restart_all}
+        if len(families) > 1:
+            phases["one family"] = cluster.lose_family
         for name, phase in phases.items():
             began = time.monotonic()
             phase()

@@ -5,7 +5,7 @@ import time
 
 from image import Container
 from platforms import Kubernetes, Platform
-from processes import PATIENCE, eventually, run
+from processes import PATIENCE, eventually, ip, run
 
 # In seconds: how long DNS lags behind the start of a container.
 DNS_DELAY = 4
@@ -74,6 +74,25 @@ class Cluster:
         self.publish_late()
         self.settle()
         self.read()
+
+    def lose_family(self) -> None:
+        """The primary family of a dual-stack network stops working at one node."""
+        cut = self.nodes[-1]
+        rule = f"-n {cut.interface.namespace} {'-6' if ':' in cut.interface.addresses[0] else '-4'} rule"
+        ip(f"{rule} add blackhole")
+        for node in self.nodes[0], cut:
+            self.wait_for_other_family(node)
+            wait_until_healthy(node)
+        # The lanes over the lost family have to time out before they are dialled again.
+        put = ["ringdove", "put", "other-family", "works", "--write-level", "all"]
+        eventually("a write reaches all its replicas", lambda: cut.attempt(*put) is not None)
+        ip(f"{rule} delete blackhole")
+
+    def wait_for_other_family(self, node: Container) -> None:
+        def is_noted() -> bool:
+            return "other-ip-family" in (node.attempt("ringdove", "doctor", "--output", "json") or "")
+
+        eventually(f"{node.name} notes that it uses the other family", is_noted)
 
     def stop(self) -> None:
         for node in self.nodes:

@@ -139,6 +139,7 @@ impl Contacts {
         let others =
             Vec::from_iter(others.filter(|it| self.is_related(me, it) && me.has_cluster_name(it)));
         let question = me.hello(false, self.round, me.config.advertise, stage);
+        let question = Hello { is_reached: self.is_reached(), ..question };
         // A bound node would mistake the answer for news of the member that it is a copy of.
         let is_new = me.state.bound.is_none();
         let namesake = SoughtMember { id: me.state.id, name: me.config.name.clone() };
@@ -160,7 +161,7 @@ impl Contacts {
         self.answers.retain(|_, answer| answer.asked >= validity_cutoff(me.now));
         let since = |id| (id, self.answering_since.get(&id).copied().unwrap_or(me.now));
         self.answering_since = self.answers.values().map(|it| since(it.hello.card.id)).collect();
-        let is_unreached = self.reached_by.keys().next().is_none()
+        let is_unreached = !self.is_reached()
             && self.others(me, validity_cutoff(me.now)).any(|hello| me.has_cluster_name(hello));
         self.unreached_since = is_unreached.then(|| self.unreached_since.unwrap_or(me.now));
     }
@@ -271,6 +272,11 @@ impl Contacts {
     /// addresses, over UDP and over TCP.
     pub fn has_been_tried(&self, id: NodeId, now: Now) -> bool {
         self.answering_since.get(&id).is_some_and(|since| now >= *since + ANSWER_VALIDITY)
+    }
+
+    /// Whether any node has reached this one at its advertised address.
+    pub fn is_reached(&self) -> bool {
+        self.reached_by.keys().next().is_some()
     }
 
     /// Whether a node has reached this one at its advertised address.

@@ -222,7 +222,9 @@ impl Founding {
     ) {
         let Some(stage) = self.stage(me) else { return };
         if !hello.answer && !me.is_me(&hello) {
-            effects.push(Effect::hello(from, me.hello(true, hello.round, hello.at, stage)));
+            let answer = me.hello(true, hello.round, hello.at, stage);
+            let answer = Hello { is_reached: self.contacts.is_reached(), ..answer };
+            effects.push(Effect::hello(from, answer));
         }
         self.note_founded(me, &hello);
         self.contacts.on_hello(me, from, hello);

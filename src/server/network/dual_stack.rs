@@ -1,0 +1,176 @@
+//! Reaches a node over its other IP family when the address that it advertises does not work.
+//!
+//! A node advertises one address, but on a dual-stack network its hellos also travel over the other
+//! family, because every record of a seed is called. This module remembers the address that such a
+//! hello shows. A connection tries it if the advertised address fails or is slow (Happy Eyeballs,
+//! RFC 8305). Datagrams follow on a datagram link, as they do whenever UDP gets no answer.
+//!
+//! Invariant: a second address never makes up for an advertised address that works for no node, so
+//! such an address still does not enter the ring.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_lite::FutureExt;
+
+use crate::control::unusable;
+use crate::ring::NodeId;
+use crate::rt;
+use crate::wire::datagram::{FoundingStage, Hello};
+
+/// How long the advertised address is tried alone.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// How long a second address is used after the last hello that showed it. Members call their seeds
+/// every five seconds, and a member that is down more often.
+const VALIDITY: Duration = Duration::from_secs(30);
+/// The most nodes whose second addresses are remembered.
+const MAX_NODES: usize = 1024;
+
+/// The addresses of other nodes in the IP family that they do not advertise.
+#[derive(Debug, Clone, Default)]
+pub(in crate::server) struct SecondAddresses(Arc<Mutex<BTreeMap<NodeId, Entry>>>);
+
+#[derive(Debug, Clone, Copy)]
+struct Entry {
+    advertised: SocketAddr,
+    second: SocketAddr,
+    expires: Instant,
+}
+
+impl SecondAddresses {
+    fn entries(&self, now: Instant) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|_, entry| now < entry.expires);
+        entries
+    }
+
+    /// Notes the second address of the sender of a hello, if the hello shows one.
+    pub(in crate::server) fn note(&self, from: SocketAddr, hello: &Hello, now: Instant) {
+        let advertised = hello.card.addr;
+        // A question may have come over TCP, from a port on which nothing listens.
+        let second =
+            if hello.answer { hello.at } else { SocketAddr::new(from.ip(), advertised.port()) };
+        let is_proven = hello.is_reached || matches!(hello.stage, FoundingStage::Founded { .. });
+        let is_usable = |addr: SocketAddr| !addr.ip().is_loopback() && unusable(addr).is_none();
+        if second.is_ipv4() == advertised.is_ipv4()
+            || !is_proven
+            || !is_usable(advertised)
+            || !is_usable(second)
+        {
+            return;
+        }
+        let mut entries = self.entries(now);
+        if entries.len() < MAX_NODES || entries.contains_key(&hello.card.id) {
+            entries.insert(hello.card.id, Entry { advertised, second, expires: now + VALIDITY });
+        }
+    }
+
+    /// The second address of the node that advertises `addr`.
+    fn of(&self, addr: SocketAddr, now: Instant) -> Option<SocketAddr> {
+        let entries = self.entries(now);
+        let own = entries.values().filter(|entry| entry.advertised == addr);
+        let second = own.max_by_key(|entry| entry.expires)?.second;
+        // An address that has led to several nodes belongs to a load balancer.
+        let is_shared = entries.values().any(|it| it.second == second && it.advertised != addr);
+        (!is_shared).then_some(second)
+    }
+
+    /// Connects to the node that advertises `addr`, with `connect` for each attempt. If all fail, the
+    /// error is that of the advertised address.
+    pub(in crate::server) async fn connect<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        addr: SocketAddr,
+        connect: impl Fn(SocketAddr) -> F,
+    ) -> io::Result<T> {
+        let mut first = pin!(connect(addr));
+        let Some(second) = self.of(addr, Instant::now()) else { return first.await };
+        let fallback = async {
+            rt::sleep(HEAD_START).await;
+            connect(second).await
+        };
+        let mut fallback = pin!(fallback);
+        let advertised_ends = async { (true, first.as_mut().await) };
+        match advertised_ends.or(async { (false, fallback.as_mut().await) }).await {
+            (_, Ok(connected)) => Ok(connected),
+            (true, Err(error)) => fallback.await.map_err(|_| error),
+            (false, Err(_)) => first.await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::*;
+    use crate::wire::datagram::FounderInfo;
+
+    fn addr(ip: &str) -> SocketAddr {
+        SocketAddr::new(ip.parse().unwrap(), 7400)
+    }
+
+    /// The answer at `at` of a node that advertises `advertised`.
+    fn answer(id: u64, advertised: SocketAddr, at: SocketAddr) -> Hello {
+        let card = FounderInfo::anonymous(NodeId(id.into()), advertised);
+        Hello { answer: true, is_reached: true, ..Hello::anonymous(card, at) }
+    }
+
+    #[test]
+    fn a_hello_over_the_other_family_shows_a_second_address_for_a_while() {
+        let [v4, v6, own] = ["192.0.2.1", "2001:db8::1", "2001:db8::9"].map(addr);
+        let now = Instant::now();
+        let question = Hello { answer: false, ..answer(1, v4, own) };
+        for hello in [answer(1, v4, v6), question] {
+            let known = SecondAddresses::default();
+            known.note(SocketAddr::new(v6.ip(), 50_000), &hello, now);
+            assert_eq!(known.of(v4, now), Some(v6));
+            assert_eq!(known.of(v4, now + VALIDITY), None);
+        }
+    }
+
+    #[test]
+    fn a_wrong_address_and_a_load_balancer_give_no_second_address() {
+        let [v4, other, loopback, v6] =
+            ["192.0.2.1", "192.0.2.2", "127.0.1.1", "2001:db8::1"].map(addr);
+        let now = Instant::now();
+        for hellos in [
+            vec![Hello { is_reached: false, ..answer(1, v4, v6) }],
+            vec![answer(1, loopback, v6)],
+            vec![answer(1, v4, other)],
+            vec![answer(1, v4, v6), answer(2, other, v6)],
+        ] {
+            let known = SecondAddresses::default();
+            hellos.iter().for_each(|hello| known.note(hello.at, hello, now));
+            assert_eq!(known.of(hellos[0].card.addr, now), None, "{hellos:?}");
+        }
+    }
+
+    #[test]
+    fn a_connection_takes_the_family_that_works() {
+        let [v4, v6] = ["192.0.2.1", "2001:db8::1"].map(addr);
+        let known = SecondAddresses::default();
+        known.note(v6, &answer(1, v4, v6), Instant::now());
+        // `None` stands for a network that drops the packets.
+        let connect = |at_v4: Option<Result<(), ErrorKind>>, at_v6| {
+            let attempt = |to| async move {
+                match if to == v4 { at_v4 } else { at_v6 } {
+                    Some(outcome) => outcome.map(|()| to).map_err(io::Error::from),
+                    None => std::future::pending().await,
+                }
+            };
+            rt::block_on(known.connect(v4, attempt)).map_err(|error| error.kind())
+        };
+        let refused = Some(Err(ErrorKind::ConnectionRefused));
+        assert_eq!(connect(Some(Ok(())), Some(Ok(()))), Ok(v4));
+        assert_eq!(connect(None, Some(Ok(()))), Ok(v6));
+        assert_eq!(connect(refused, Some(Ok(()))), Ok(v6));
+        assert_eq!(
+            connect(refused, Some(Err(ErrorKind::TimedOut))),
+            Err(ErrorKind::ConnectionRefused)
+        );
+    }
+}
