@@ -303,7 +303,11 @@ impl Control {
         let foreign = foreign.map(|from| Problem::ForeignHeartbeats { from });
         let stranger = last(Ignored::Stranger).map(|from| Problem::NotAMember { from });
         let addr = members.local.addr;
-        let runs = |known: &RemoteMember| known.up || known.is_heard_while_down(self.core.me.now);
+        // If this node was there first, and the other does not answer there, the other is at fault.
+        let is_suspect = !members.has_first_address(members.me);
+        let runs = |known: &RemoteMember| {
+            known.up || is_suspect && known.is_heard_while_down(self.core.me.now)
+        };
         let shared = members.others.values().find(|known| runs(known) && known.addr == addr);
         let shared = shared.map(|known| Problem::SharedAddress { name: known.name.clone(), addr });
         let refused = self.core.refused_joiners().map(|(card, why)| Problem::UnusableAddress {

@@ -188,7 +188,8 @@ pub struct Hello {
     /// Why the sender does not admit the node that it answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<JoinRefusal>,
-    /// Whether some node has reached the sender at its advertised address. Members do not send this.
+    /// Whether some node has reached the sender at its advertised address. A member says so if that is
+    /// still the address with which it was admitted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "reached")]
     pub is_reached: bool,
 }

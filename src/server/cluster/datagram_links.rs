@@ -46,6 +46,8 @@ const STALL_TIME: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(
 const UDP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A link that still brings answers at this age has outlasted several tries of UDP.
 const SETTLED_AGE: Duration = Duration::from_secs(4);
+/// A link on which nothing has arrived for so long leads to an address that is no longer in use.
+const UNUSED_AGE: Duration = Duration::from_secs(20);
 /// A link on which nothing has arrived for so long is closed.
 const IDLE_TIME: Duration = Duration::from_secs(300);
 /// The most datagrams that wait to be sent on one link, and to be read from all links.
@@ -201,7 +203,10 @@ impl DatagramLinks {
     /// address that its link has reached.
     pub(super) fn without_udp(&self) -> BTreeMap<SocketAddr, SocketAddr> {
         let is_settled = |link: &Link| {
-            link.is_open() && link.last_arrival.is_some_and(|at| at >= link.began + SETTLED_AGE)
+            link.is_open()
+                && link
+                    .last_arrival
+                    .is_some_and(|at| at >= link.began + SETTLED_AGE && at.elapsed() < UNUSED_AGE)
         };
         let settled =
             self.dialled.iter().filter(|(_, it)| it.silent_since.is_none() && is_settled(&it.link));

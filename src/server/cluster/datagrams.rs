@@ -151,10 +151,17 @@ impl Datagrams {
         None
     }
 
-    /// Notes what a hello shows about the ways to its sender. Returns the datagram unless it only
+    /// Notes what a datagram shows about the ways to its sender. Returns it unless it only
     /// answers a check of UDP.
     fn inspect(&mut self, from: SocketAddr, bytes: Vec<u8>) -> Option<Vec<u8>> {
-        let Ok(Datagram::Hello(hello)) = Datagram::decode(&bytes) else { return Some(bytes) };
+        let hello = match Datagram::decode(&bytes) {
+            Ok(Datagram::Hello(hello)) => hello,
+            Ok(Datagram::Ack(beat)) => {
+                self.links.second_addresses.note_answer(beat.head.from, from);
+                return Some(bytes);
+            }
+            Ok(_) | Err(_) => return Some(bytes),
+        };
         // That answer may come over TCP, because the other node judges its own direction.
         if hello.answer && hello.round == UDP_CHECK_ROUND {
             self.links.close_to(hello.at);
@@ -203,6 +210,9 @@ impl Datagrams {
     pub(super) fn update_notices(&self, notices: &Notices) {
         let (direct, indirect): (Vec<_>, Vec<_>) =
             self.links.without_udp().into_iter().partition(|(addr, reached)| addr == reached);
+        // An IPv4 socket sends no UDP to the IPv6 addresses of seeds.
+        let direct =
+            Vec::from_iter(direct.iter().filter(|(addr, _)| self.is_ipv6 || addr.is_ipv4()));
         let udp = listed(direct.iter().map(|(addr, _)| addr.to_string())).map(|addrs| {
             let fact = format!("UDP does not pass from this node to {addrs}, or back.");
             Notice::new(UDP_NOTICE, Severity::Note, fact)

@@ -5,8 +5,8 @@
 //! hello shows. A connection tries it if the advertised address fails or is slow (Happy Eyeballs,
 //! RFC 8305). Datagrams follow on a datagram link, as they do whenever UDP gets no answer.
 //!
-//! Invariant: a second address never makes up for an advertised address that works for no node, so
-//! such an address still does not enter the ring.
+//! Invariant: a second address makes up only for an advertised address that has worked for its node. So a
+//! mistyped address, or another node's, neither enters the ring nor keeps a member up.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ use futures_lite::FutureExt;
 use crate::control::unusable;
 use crate::ring::NodeId;
 use crate::rt;
-use crate::wire::datagram::{FoundingStage, Hello};
+use crate::wire::datagram::Hello;
 
 /// How long the advertised address is tried alone.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -32,7 +32,15 @@ const MAX_NODES: usize = 1024;
 
 /// The addresses of other nodes in the IP family that they do not advertise.
 #[derive(Debug, Clone, Default)]
-pub(in crate::server) struct SecondAddresses(Arc<Mutex<BTreeMap<NodeId, Entry>>>);
+pub(in crate::server) struct SecondAddresses {
+    entries: Arc<Mutex<BTreeMap<NodeId, Entry>>>,
+    /// The address from which each member has last answered a heartbeat.
+    answered_at: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Entry {
@@ -43,9 +51,18 @@ struct Entry {
 
 impl SecondAddresses {
     fn entries(&self, now: Instant) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock(&self.entries);
         entries.retain(|_, entry| now < entry.expires);
         entries
+    }
+
+    /// Notes that a member has answered a heartbeat at an address.
+    pub(in crate::server) fn note_answer(&self, id: NodeId, at: SocketAddr) {
+        let mut answered_at = lock(&self.answered_at);
+        // A member that is dropped here is back with its next answer.
+        if answered_at.insert(id, at).is_none() && answered_at.len() > MAX_NODES {
+            answered_at.pop_first();
+        }
     }
 
     /// Notes the second address of the sender of a hello, if the hello shows one.
@@ -54,7 +71,8 @@ impl SecondAddresses {
         // A question may have come over TCP, from a port on which nothing listens.
         let second =
             if hello.answer { hello.at } else { SocketAddr::new(from.ip(), advertised.port()) };
-        let is_proven = hello.is_reached || matches!(hello.stage, FoundingStage::Founded { .. });
+        let is_proven =
+            hello.is_reached || lock(&self.answered_at).get(&hello.card.id) == Some(&advertised);
         let is_usable = |addr: SocketAddr| !addr.ip().is_loopback() && unusable(addr).is_none();
         if second.is_ipv4() == advertised.is_ipv4()
             || !is_proven
@@ -146,6 +164,19 @@ mod tests {
             let known = SecondAddresses::default();
             hellos.iter().for_each(|hello| known.note(hello.at, hello, now));
             assert_eq!(known.of(hellos[0].card.addr, now), None, "{hellos:?}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_has_moved_must_have_answered_at_its_new_address() {
+        let [v4, v6] = ["192.0.2.1", "2001:db8::1"].map(addr);
+        let known = SecondAddresses::default();
+        let now = Instant::now();
+        let moved = Hello { is_reached: false, ..answer(1, v4, v6) };
+        for (answerer, expected) in [(NodeId(2), None), (moved.card.id, Some(v6))] {
+            known.note_answer(answerer, v4);
+            known.note(v6, &moved, now);
+            assert_eq!(known.of(v4, now), expected);
         }
     }
 

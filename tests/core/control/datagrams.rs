@@ -294,7 +294,7 @@ fn the_largest_datagrams_fit() {
     };
     let seeks = Some(SoughtMember { id, name: long.clone() });
     let size = Some(ClusterSize { members: u32::MAX, keys: Some(big) });
-    let member = Hello { history: history.clone(), size, ..any.clone() };
+    let member = Hello { history: history.clone(), size, is_reached: true, ..any.clone() };
     let stage = FoundingStage::Voted { proposal: big, ring: big };
     let new = Hello { stage, seed: Some(u16::MAX), peer: Some(far), is_reached: true, ..any };
     let hellos = [

@@ -125,6 +125,7 @@ impl Core {
         let held = members.held_slots;
         let keys = self.me.keys.saturating_mul(SLOTS.into()).checked_div(held.into());
         let size = ClusterSize { members: members.ring.members.len() as u32, keys };
-        Hello { size: Some(size), ..self.me.hello(false, 0, at, stage) }
+        let is_reached = members.has_first_address(members.me);
+        Hello { size: Some(size), is_reached, ..self.me.hello(false, 0, at, stage) }
     }
 }

@@ -48,6 +48,12 @@ impl Membership {
         self.others.iter().filter_map(elsewhere).collect()
     }
 
+    /// Whether a member still has the address with which it was admitted.
+    pub fn has_first_address(&self, number: MemberNumber) -> bool {
+        let addr = self.others.get(&number).map_or(self.local.addr, |known| known.addr);
+        self.ring.member(number).is_some_and(|member| member.addr == addr)
+    }
+
     /// The current name of a member; empty if it is not a member.
     pub fn name_of(&self, number: MemberNumber) -> String {
         if number == self.me {

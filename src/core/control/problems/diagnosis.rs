@@ -176,7 +176,9 @@ impl Diagnosis<'_> {
             return Some((addr, JoinRefusal::Loopback));
         }
         let mut others = self.members.others.values();
-        others.any(|it| it.up && it.addr == addr).then_some((addr, JoinRefusal::Taken))
+        let is_own =
+            addr == self.members.local.addr && self.members.has_first_address(self.members.me);
+        (is_own || others.any(|it| it.up && it.addr == addr)).then_some((addr, JoinRefusal::Taken))
     }
 
     /// Reports a member that may have forgotten votes. `all` lists every such member.
