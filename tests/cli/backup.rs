@@ -225,6 +225,28 @@ fn imports_of_a_directory_and_of_its_backup_report_failures_alike() {
 }
 
 #[test]
+fn a_backup_that_was_interrupted_at_its_very_end_does_not_block_the_next() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    Peer::start(&home.path().join("data")).stop();
+    let back_up = |dir: &str| run(&["backup", &path(dir), "--data", &path("data")]).with(0);
+    // One was about to be renamed. The other was made inside its target, and has moved up one shard.
+    fs::create_dir(path("moving")).expect("new");
+    for unfinished in ["renaming.unfinished", "moving/backup.unfinished"] {
+        back_up("complete");
+        fs::write(path("complete/lock"), "").expect("written");
+        fs::rename(path("complete"), path(unfinished)).expect("it exists");
+    }
+    fs::rename(path("moving/backup.unfinished/shard-0"), path("moving/shard-0"))
+        .expect("it exists");
+    for dir in ["renaming", "moving"] {
+        back_up(dir);
+        run(&["verify", &path(dir)]).with(0);
+        assert!(!home.path().join(dir).join("lock").exists());
+    }
+}
+
+#[test]
 fn a_backup_fills_an_empty_directory_that_it_cannot_replace() {
     let home = directory();
     let path = |name: &str| home.path().join(name);

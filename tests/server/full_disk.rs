@@ -35,6 +35,13 @@ impl Drop for SmallDisk {
 
 #[test]
 #[ignore = "needs root, to mount a small file system"]
+fn a_file_system_that_does_not_know_its_size_is_not_full() {
+    let disk = SmallDisk::mount(0);
+    assert_eq!(ringdove::storage::free_bytes(disk.0.path()), None);
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
 fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     let disk = SmallDisk::mount(10 << 20);
     let listen = free_addr();

@@ -426,6 +426,40 @@ fn a_corrupt_value_is_moved_unchanged_and_a_corrupt_hint_is_reported() {
     assert!(pointer(&open(&disk).0, "old") == moved, "the log opens");
 }
 
+#[test]
+fn bad_sectors_hold_up_compaction_once_and_spoil_only_one_copy_of_the_checkpoint() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let names = ["a", "b", "c"];
+    for (counter, name) in (1..).zip(names) {
+        put(&mut store, name, counter);
+    }
+    for at in names.map(|name| pointer(&store, name)) {
+        disk.make_unreadable(&format!("{:08}.seg", at.segment), at.offset.into());
+    }
+    let mut failures = 0;
+    for counter in 4..3000 {
+        // A segment with so little garbage is compacted only once it is overdue.
+        if counter < 2000 {
+            put(&mut store, "other", counter);
+        }
+        failures += u32::from(store.compact(Counters::default).is_err());
+        store.release();
+        settle(&mut store);
+        make_ahead(&mut store);
+    }
+    assert_eq!((store.is_compacting(), failures), (false, 1));
+    assert!(
+        names.iter().all(|name| store.read(pointer(&store, name)).is_err()),
+        "known as damaged"
+    );
+
+    disk.make_unreadable("checkpoint-1.note", 0);
+    assert_eq!(pointer(&open(&disk).0, "other"), pointer(&store, "other"));
+    disk.make_unreadable("checkpoint-2.note", 0);
+    assert!(matches!(Store::open(disk, SMALL).map(|_| ()), Err(StoreError::Damaged { .. })));
+}
+
 /// A bad sector under the only copy of a value must not block compaction for ever.
 #[test]
 fn an_unreadable_value_is_given_up_after_some_attempts() {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::ring::Slot;
-use ringdove::storage::{Disk, FileName, MemoryDisk, ReadResult, Store, StoreError, salvage};
+use ringdove::storage::{
+    Disk, FileName, MemoryDisk, Options, ReadResult, Store, StoreError, salvage,
+};
 
 use crate::histories::step;
 use crate::oracle::{Writer, state};
@@ -57,6 +59,32 @@ fn every_bit_that_flips_in_a_synced_batch_is_damage_and_nothing_is_touched() {
         disk.flip(FIRST, bit);
     }
     open(&disk).expect("all is well again");
+}
+
+#[test]
+fn a_sector_that_cannot_be_read_is_damage_and_salvage_keeps_the_rest() {
+    let disk = MemoryDisk::new(0);
+    let options = Options::with_segments(64 << 10);
+    let (mut store, _) = Store::open(disk.clone(), options).expect("it is empty");
+    let mut writer = Writer::new(1, 200);
+    while store.written_bytes().0 < 20_000 {
+        writer.change(&mut store);
+        settle(&mut store);
+    }
+    let starts = batches(&disk);
+    let before = disk.contents();
+    disk.make_unreadable(FIRST, 9_000);
+    match Store::open(disk.clone(), options).map(|_| ()) {
+        Err(StoreError::Damaged { file, offset: 8192, why }) => {
+            assert!(file == FIRST && why.contains("cannot read"), "{file}: {why}");
+        }
+        other => panic!("{other:?}"),
+    }
+    assert_eq!(disk.contents(), before);
+    let report = salvage(&mut disk.clone(), MemoryDisk::new(1), options).expect("it goes on");
+    let is_hit = |batch: &&[usize]| batch[1] > 8192 && batch[0] < 12_288;
+    let intact = starts.len() - starts.windows(2).filter(is_hit).count();
+    assert_eq!((report.batches, report.gaps), (intact as u64, 1));
 }
 
 #[test]

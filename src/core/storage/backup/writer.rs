@@ -116,6 +116,7 @@ impl BackupWriter {
     /// Starts a backup that will end up in `dir`.
     pub fn begin(dir: &Path, origin: Origin) -> Result<Self, BackupError> {
         let dir = std::path::absolute(dir).map_err(failed(dir))?;
+        undo_interrupted_move(&dir)?;
         require_empty_except(&dir, INSIDE)?;
         // The backup is renamed to `dir` in the end, which is impossible for a mount point.
         let Some(name) = dir.file_name().filter(|_| !is_mounted(&dir)) else {
@@ -197,9 +198,6 @@ impl BackupWriter {
     pub fn finish(mut self) -> Result<BackupSummary, BackupError> {
         let path = self.unfinished.join(MANIFEST);
         write(&path, self.manifest.encode().as_bytes()).map_err(failed(&path))?;
-        // The lock file is not part of the backup.
-        let lock = self.unfinished.join(LOCK);
-        fs::remove_file(&lock).map_err(failed(&lock))?;
         if let Some(source) = &self.source {
             copy_ownership(source, &self.unfinished).map_err(failed(&self.unfinished))?;
         }
@@ -214,6 +212,11 @@ impl BackupWriter {
             // cleared before the fsync, which may fail.
             self.held = None;
             fsync_directory(self.dir.parent().unwrap_or(Path::new("/")))?;
+            // The lock file is not part of the backup. It goes last, because it tells the next backup
+            // that it may clear an unfinished directory.
+            let lock = self.dir.join(LOCK);
+            fs::remove_file(&lock).map_err(failed(&lock))?;
+            fsync_directory(&self.dir)?;
         }
         let (dir, manifest) = (self.dir.clone(), std::mem::take(&mut self.manifest));
         Ok(BackupSummary { dir, manifest, linked: self.linked, copied: self.copied })
@@ -221,19 +224,42 @@ impl BackupWriter {
 
     /// Moves the files of a backup that was made inside its target to their final place.
     fn move_up(&self) -> Result<(), BackupError> {
-        let paths = self.manifest.files.keys();
-        let files = paths.filter(|path| !path.contains('/')).cloned();
-        let shards = (0..self.manifest.logs.len()).map(|shard| format!("shard-{shard}"));
         let move_up = |name: &str| {
             fs::rename(self.unfinished.join(name), self.dir.join(name)).map_err(failed(&self.dir))
         };
-        shards.chain(files).try_for_each(|name| move_up(&name))?;
+        entries_of(&self.manifest).try_for_each(|name| move_up(&name))?;
         // The manifest marks the backup as complete, so everything else must be durable first.
         fsync_directory(&self.dir)?;
         move_up(MANIFEST)?;
-        fs::remove_dir(&self.unfinished).map_err(failed(&self.unfinished))?;
+        // Likewise the lock file, which marks it as unfinished, must not go before the manifest is there.
+        fsync_directory(&self.dir)?;
+        fs::remove_dir_all(&self.unfinished).map_err(failed(&self.unfinished))?;
         fsync_directory(&self.dir)
     }
+}
+
+/// The names in a backup's directory, besides that of the manifest.
+fn entries_of(manifest: &Manifest) -> impl Iterator<Item = String> {
+    let shards = (0..manifest.logs.len()).map(|shard| format!("shard-{shard}"));
+    shards.chain(manifest.files.keys().filter(|path| !path.contains('/')).cloned())
+}
+
+/// Moves back the files that an interrupted backup inside `dir` has moved up already, so that they are
+/// cleared with the rest.
+fn undo_interrupted_move(dir: &Path) -> Result<(), BackupError> {
+    let inside = dir.join(INSIDE);
+    let Ok(Some(manifest)) = Manifest::load(&inside) else { return Ok(()) };
+    if dir.join(MANIFEST).exists() {
+        return Ok(());
+    }
+    let _held = lock_unfinished(&inside)?;
+    for name in entries_of(&manifest).filter(|name| !inside.join(name).exists()) {
+        match fs::rename(dir.join(&name), inside.join(&name)) {
+            Err(why) if why.kind() != ErrorKind::NotFound => return Err(failed(dir)(why)),
+            Err(_) | Ok(()) => {}
+        }
+    }
+    fsync_directory(dir)
 }
 
 /// Makes and locks the directory of an incomplete backup.

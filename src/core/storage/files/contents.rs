@@ -88,6 +88,8 @@ pub(super) struct Shared {
     pub(super) capacity: Option<u64>,
     /// Whether even overwrites fail for lack of space, as on a full copy-on-write file system.
     pub(super) refuses_overwrites: bool,
+    /// The files and offsets of bytes that cannot be read.
+    pub(super) bad_bytes: Vec<(FileName, u64)>,
 }
 
 impl Shared {
@@ -140,8 +142,11 @@ impl Shared {
     }
 
     pub(super) fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<Vec<u8>> {
-        let file = self.file(name)?;
         let end = offset.saturating_add(u64::from(len));
+        if self.bad_bytes.iter().any(|(file, at)| file == name && (offset..end).contains(at)) {
+            return Err(rustix::io::Errno::IO.into());
+        }
+        let file = self.file(name)?;
         let range = offset.min(usize::MAX as u64) as usize..end.min(usize::MAX as u64) as usize;
         let bytes = file.seen.get(range).map(<[u8]>::to_vec);
         bytes.ok_or_else(|| io::Error::new(ErrorKind::UnexpectedEof, "a read past the file's end"))

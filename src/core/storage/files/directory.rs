@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use thiserror::Error;
 
+use super::disk::{is_bad_sector, lacks_room};
 use super::lock::LockedFile;
 use super::names::FileName;
 use super::private;
@@ -81,6 +82,12 @@ impl Directory {
         };
         // Only under the lock is it certain that no other process is still writing these files.
         directory.remove_unfinished().map_err(failed)?;
+        // An earlier process may have been killed between a rename and its fsync. A full disk takes
+        // no writes that could rely on the name, and must still open for reads.
+        match directory.itself.sync_all() {
+            Err(why) if !lacks_room(&why) => return Err(failed(why)),
+            Err(_) | Ok(()) => {}
+        }
         Ok(directory)
     }
 
@@ -143,11 +150,14 @@ impl Directory {
 /// Creates a directory and its missing parents, durably. The parents get default permissions,
 /// because other programs may use them.
 fn make_directory(path: &Path, make: fn(&Path) -> io::Result<()>) -> io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = parent.unwrap_or(Path::new("."));
+    if path.is_dir() {
+        // An earlier process may have been killed between creating the directory and this fsync. If
+        // the parent is closed to this user or read-only, that process has not created it.
+        return sync_directory(parent)
+            .or_else(|why| if is_bad_sector(&why) { Err(why) } else { Ok(()) });
+    }
     make_directory(parent, |parent| fs::create_dir(parent))?;
     match make(path) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),

@@ -103,10 +103,6 @@ pub trait Disk {
     fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
         None
     }
-    /// Closes files that are about to be removed through [`Disk::index_files`].
-    fn close(&mut self, names: &[FileName]) {
-        let _ = names;
-    }
 }
 
 /// Derives the contents of one file from those of another.
@@ -143,7 +139,8 @@ pub trait MakeHandle: Send + 'static {
 /// does not report them.
 pub fn free_bytes(dir: &Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(dir).ok()?;
-    Some(disk.f_bavail * disk.f_frsize)
+    // A file system that does not know its size reports 0 blocks in all, and 0 free (statfs(2)).
+    (disk.f_blocks > 0).then(|| disk.f_bavail * disk.f_frsize)
 }
 
 /// The total size of the runs and key files in a data directory. It is read from the file system because the
@@ -164,6 +161,18 @@ pub fn lacks_room(error: &io::Error) -> bool {
     let scarce = [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE];
     let of_disk = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind());
     of_disk || Errno::from_io_error(error).is_some_and(|errno| scarce.contains(&errno))
+}
+
+/// Whether a read failed because the bytes are lost. That is how a disk reports a bad sector, and how
+/// btrfs and ZFS report a wrong checksum.
+pub(in crate::storage) fn is_bad_sector(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    // ext4, XFS and ZFS report corrupt metadata with the last three.
+    #[cfg(target_os = "linux")]
+    let lost = [Errno::IO, Errno::BADMSG, Errno::UCLEAN, Errno::BADE];
+    #[cfg(not(target_os = "linux"))]
+    let lost = [Errno::IO, Errno::BADMSG];
+    Errno::from_io_error(error).is_some_and(|errno| lost.contains(&errno))
 }
 
 /// Work on the files of a directory that is done on another thread.

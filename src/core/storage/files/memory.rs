@@ -69,6 +69,7 @@ impl MemoryDisk {
             disarmed: BTreeMap::new(),
             capacity: None,
             refuses_overwrites: false,
+            bad_bytes: Vec::new(),
         };
         MemoryDisk { shared: Arc::new(Mutex::new(shared)) }
     }
@@ -186,6 +187,11 @@ impl MemoryDisk {
         for file in shared.files.values_mut() {
             file.seen.clone_from(&file.durable);
         }
+    }
+
+    /// Makes every later read that includes this byte of a file fail, as on a disk with a bad sector.
+    pub fn make_unreadable(&self, name: &str, offset: u64) {
+        self.shared().bad_bytes.push((name.to_owned(), offset));
     }
 
     /// Flips one bit, both in the contents that readers see and in the durable ones.

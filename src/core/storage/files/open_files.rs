@@ -8,10 +8,11 @@
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use foldhash::HashMap;
 
+use super::names::run_number;
 use crate::storage::{FileName, lacks_room};
 
 /// The default limit on the open files of a directory.
@@ -21,6 +22,8 @@ pub(super) const OPEN_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct OpenFiles {
     files: HashMap<FileName, OpenFile>,
+    /// The runs that reads in flight have open.
+    runs: HashMap<FileName, Weak<File>>,
     /// The number of look-ups so far, which serves as the LRU clock.
     uses: u64,
     /// The limit on open files. Files that wait for an fsync may exceed it.
@@ -36,7 +39,7 @@ struct OpenFile {
 
 impl Default for OpenFiles {
     fn default() -> Self {
-        OpenFiles { files: HashMap::default(), uses: 0, most: OPEN_MAX }
+        OpenFiles { files: HashMap::default(), runs: HashMap::default(), uses: 0, most: OPEN_MAX }
     }
 }
 
@@ -51,6 +54,21 @@ impl OpenFiles {
         let open = self.files.get_mut(name).expect("it was put there just now");
         open.used = self.uses;
         Ok(&open.file)
+    }
+
+    /// Returns an open file for a read that may go to another thread. A run stays open only as long as
+    /// such reads, because the index removes runs without telling this cache.
+    pub(super) fn share(&mut self, directory: &Path, name: &str) -> io::Result<Arc<File>> {
+        if run_number(name).is_none() {
+            return self.get(directory, name).cloned();
+        }
+        if let Some(file) = self.runs.get(name).and_then(Weak::upgrade) {
+            return Ok(file);
+        }
+        let file = Arc::new(File::open(directory.join(name))?);
+        self.runs.retain(|_, file| file.strong_count() > 0);
+        self.runs.insert(name.to_owned(), Arc::downgrade(&file));
+        Ok(file)
     }
 
     fn open(&mut self, path: &Path) -> io::Result<File> {
@@ -71,8 +89,10 @@ impl OpenFiles {
         oldest.is_some_and(|name| self.files.remove(&name).is_some())
     }
 
-    /// Closes files that are about to be removed, because an open file keeps its disk space.
-    pub(super) fn close(&mut self, names: &[FileName]) {
-        self.files.retain(|name, _| !names.contains(name));
+    /// Closes files that are about to be removed or replaced, because an open file keeps its disk space.
+    pub(super) fn close<'a>(&mut self, names: impl Iterator<Item = &'a FileName>) {
+        for name in names {
+            self.files.remove(name);
+        }
     }
 }

@@ -224,7 +224,7 @@ impl Disk for RealDisk {
     }
 
     fn trim_handle(&mut self, saved: Vec<(FileName, Vec<u8>)>, gone: Vec<FileName>) -> RealMake {
-        self.files.close(&gone);
+        self.files.close(gone.iter().chain(saved.iter().map(|(name, _)| name)));
         RealMake { directory: self.directory.clone(), change: FileChange::Trim { saved, gone } }
     }
 
@@ -239,10 +239,13 @@ impl Disk for RealDisk {
 
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
         let mut bytes = vec![0; len as usize];
-        if self.fill_at_once(name, offset, &mut bytes)? {
+        let file = self.files.share(&self.directory.path, name)?;
+        if !self.defers_reads {
+            return file.read_exact_at(&mut bytes, offset).map(|()| DiskRead::Now(bytes));
+        }
+        if fill_if_cached(&file, offset, &mut bytes) {
             return Ok(DiskRead::Now(bytes));
         }
-        let file = Arc::clone(self.file(name)?);
         self.tickets += 1;
         let ticket = ReadTicket(self.tickets);
         self.read_jobs.push(ReadJob { ticket, file, offset, len });
@@ -289,10 +292,6 @@ impl Disk for RealDisk {
     fn index_files(&self) -> Option<Arc<dyn IndexFiles>> {
         let directory = self.directory.clone();
         Some(Arc::new(RealFiles { directory, defers_reads: self.defers_reads }))
-    }
-
-    fn close(&mut self, names: &[FileName]) {
-        self.files.close(names);
     }
 }
 
@@ -512,6 +511,24 @@ mod tests {
         let [job] = <[_; 1]>::try_from(disk.take_read_jobs()).unwrap();
         let (answered, bytes) = job.run();
         assert_eq!((Some(answered), &bytes.unwrap()[..4]), (ticket, &b"abc\0"[..]));
+    }
+
+    #[test]
+    fn a_removed_run_and_a_replaced_checkpoint_do_not_stay_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut disk = RealDisk::open(dir.path()).unwrap().deferring_reads();
+        for name in ["00000001.run", "checkpoint-1.note"] {
+            disk.create(name, 8).unwrap();
+            disk.read(name, 0, 8).unwrap();
+        }
+        drop(disk.take_read_jobs());
+        disk.index_files().unwrap().remove("00000001.run").unwrap();
+        let saved = vec![("checkpoint-1.note".to_owned(), vec![1])];
+        disk.trim_handle(saved, Vec::new()).make().unwrap();
+        let of_process = fs::read_dir("/proc/self/fd").unwrap();
+        let open = of_process.filter_map(|fd| fs::read_link(fd.ok()?.path()).ok());
+        let is_removed = |path: &PathBuf| path.starts_with(dir.path()) && !path.exists();
+        assert_eq!(Vec::from_iter(open.filter(is_removed)), Vec::<PathBuf>::new());
     }
 
     #[test]

@@ -32,6 +32,7 @@
 
 use std::collections::BTreeMap;
 
+use super::damage::read_file;
 use super::record::Records;
 use super::removed::{RemovedRun, RemovedSegments};
 use crate::fields::{Malformed, Reader, WriteFields};
@@ -83,8 +84,14 @@ impl Checkpoint {
         let there = disk.list()?;
         let (mut found, mut damaged) = (Vec::new(), None);
         for file in NAMES.map(note_file).into_iter().filter(|file| there.contains(file)) {
-            let len = disk.len(&file)?;
-            let bytes = disk.read_now(&file, 0, u32::try_from(len).unwrap_or(u32::MAX))?;
+            let mut bytes = vec![0; disk.len(&file)?.min(u32::MAX.into()) as usize];
+            match read_file(disk, &file, &mut bytes) {
+                Err(unreadable @ StoreError::Damaged { .. }) => {
+                    damaged = Some(unreadable);
+                    continue;
+                }
+                read => read?,
+            }
             match MetaFiles::unseal(&bytes).map(|document| Self::decode(&file, document)) {
                 Ok(checkpoint) => found.push(checkpoint?),
                 Err(why) => {

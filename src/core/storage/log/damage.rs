@@ -1,4 +1,4 @@
-//! Describes a corrupt batch, so that the operator knows which data are lost.
+//! Describes a corrupt batch or an unreadable sector, so that the operator knows which data are lost.
 //!
 //! Invariant: these descriptions are only reported, and the store never relies on them. Not here:
 //! detecting damage (`recover`).
@@ -10,6 +10,38 @@ use super::batch::{BatchError, HEADER_BYTES, Header};
 use super::record::{Record, Records, Stored, is_intact};
 use crate::key::Key;
 use crate::ring::Slot;
+use crate::storage::files::disk::is_bad_sector;
+use crate::storage::{Disk, StoreError};
+
+/// The unit in which a file is read after a read error. The page cache reads no less.
+pub(in crate::storage) const SECTOR_BYTES: usize = 4 << 10;
+
+/// Fills `bytes` from the start of a file of the log. A sector that cannot be read is damage.
+///
+/// Unlike wrong bytes, it is never taken for a torn write: the disk may be able to read it later, and
+/// the tail repair would erase acknowledged writes.
+pub(in crate::storage) fn read_file<D: Disk>(
+    disk: &mut D,
+    file: &str,
+    bytes: &mut [u8],
+) -> Result<(), StoreError> {
+    match disk.fill(file, 0, bytes) {
+        Err(error) if is_bad_sector(&error) => {}
+        read => return Ok(read?),
+    }
+    // This finds the sector, and is a second attempt in case the error has passed.
+    for (index, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
+        let offset = (index * SECTOR_BYTES) as u64;
+        match disk.fill(file, offset, sector) {
+            Err(error) if is_bad_sector(&error) => {
+                let why = format!("the disk cannot read it: {error}; nothing was changed");
+                return Err(StoreError::Damaged { file: file.to_owned(), offset, why });
+            }
+            read => read?,
+        }
+    }
+    Ok(())
+}
 
 /// Describes why a batch is missing.
 pub(in crate::storage) fn describe(no_batch: &BatchError) -> String {

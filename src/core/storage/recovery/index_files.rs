@@ -13,6 +13,7 @@ use crate::storage::files::names::{MANIFEST_FILE, run_number};
 use crate::storage::index::slots::Index;
 use crate::storage::index::stored::Stored;
 use crate::storage::log::checkpoint::Checkpoint;
+use crate::storage::log::damage::read_file;
 use crate::storage::log::segment::Segments;
 use crate::storage::runs::merge::first_to_merge;
 use crate::storage::{Disk, IndexFiles, IndexOptions, Options, StoreError};
@@ -62,7 +63,7 @@ pub(super) fn resume<D: Disk>(
     let mut bytes = Vec::new();
     for file in &log.segments.all()[log.segments.before(place.segment).len()..] {
         bytes.resize(file.len as usize, 0);
-        log.disk.fill(&file.name, 0, &mut bytes)?;
+        read_file(log.disk, &file.name, &mut bytes)?;
         let read = reading.segment(file.number, &file.name, &bytes);
         if reading.indexed.is_some() {
             break;

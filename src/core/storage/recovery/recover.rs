@@ -32,6 +32,7 @@ use crate::rules::{Rule, holds};
 use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;
+use crate::storage::log::damage::read_file;
 use crate::storage::log::segment::Segments;
 use crate::storage::{Batch, Disk, MakeHandle, Options, StoreError, lacks_room};
 
@@ -211,7 +212,7 @@ pub(super) fn read_all<D: Disk>(
             // Records must be applied in log order, so the waiting key files come first.
             reading.replay.key_files(std::mem::take(&mut waiting))?;
             bytes.resize(file.len as usize, 0);
-            disk.fill(&file.name, 0, &mut bytes)?;
+            read_file(disk, &file.name, &mut bytes)?;
             reading.segment(file.number, &file.name, &bytes)?;
         }
         reading.replay.key_files(waiting)?;

@@ -36,6 +36,7 @@ use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, segment_number};
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
 use crate::storage::log::checkpoint::Checkpoint;
+use crate::storage::log::damage::SECTOR_BYTES;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
 use crate::storage::log::removed::RemovedRun;
 use crate::storage::{
@@ -44,8 +45,6 @@ use crate::storage::{
 };
 use crate::types::Subkey;
 
-/// The size of the chunks in which a segment is read. An unreadable chunk is skipped.
-const STEP_BYTES: u32 = 64 << 10;
 /// The number of entries that are written in one batch.
 const ENTRIES_PER_BATCH: usize = 1024;
 /// The approximate memory of an entry during a salvage, besides its key's bytes.
@@ -189,17 +188,16 @@ fn read<D: Disk>(
     Ok(pieces)
 }
 
-/// A segment's bytes, with zeros where the disk cannot read them.
+/// A segment's bytes, with wrong ones where the disk cannot read them.
 fn read_skipping_errors<D: Disk>(disk: &mut D, segment: u32) -> Result<Vec<u8>, StoreError> {
     let name = file_name(segment);
-    let len = disk.len(&name)?;
-    let mut bytes = Vec::with_capacity(len as usize);
-    while (bytes.len() as u64) < len {
-        let (at, left) = (bytes.len() as u64, len - bytes.len() as u64);
-        let step = left.min(u64::from(STEP_BYTES)) as u32;
-        match disk.read_now(&name, at, step) {
-            Ok(read) => bytes.extend(read),
-            Err(_) => bytes.resize(bytes.len() + step as usize, 0),
+    let mut bytes = vec![0; disk.len(&name)? as usize];
+    if disk.fill(&name, 0, &mut bytes).is_err() {
+        for (index, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
+            if disk.fill(&name, (index * SECTOR_BYTES) as u64, sector).is_err() {
+                // Zeros would pass for the unused end of the segment, and not count as a gap.
+                sector.fill(u8::MAX);
+            }
         }
     }
     Ok(bytes)

@@ -87,7 +87,7 @@ impl<D: Disk> Store<D> {
     fn append(&mut self) -> io::Result<Option<SyncJob<D::Sync>>> {
         let (mut written, mut upto) = (0, self.synced);
         let last = self.staging.last_closed();
-        while self.segments.last() < last && self.segment_error.is_none() {
+        while self.segments.last() < last && self.segment_error.is_none() && self.may_block {
             // Writes have outrun the thread that preallocates segments, so create the segment here.
             match self.next_segment().make() {
                 Ok(()) => self.segments.on_created(),
@@ -129,6 +129,19 @@ impl<D: Disk> Store<D> {
         self.staging.written(written);
         let handles = self.segments.sync_handles(&mut self.disk)?;
         Ok(Some(SyncJob { upto, handles }))
+    }
+
+    /// Sets whether [`Store::flush`] creates a segment that is missing, which takes several fsyncs. If
+    /// not, the data stay staged until a [`Store::segment_job`] has created it.
+    pub fn set_may_block(&mut self, may_block: bool) {
+        self.may_block = may_block;
+    }
+
+    /// Whether staged data wait for a segment that the disk has room for.
+    pub fn awaits_segment(&self) -> bool {
+        self.unwritten()
+            && self.segments.last() < self.staging.last_closed()
+            && self.segment_error.is_none()
     }
 
     /// Whether any staged data are not appended yet.

@@ -200,7 +200,6 @@ impl<D: Disk> Store<D> {
         let runs = stored.runs().iter().map(|run| run.name).collect();
         let obsolete = stored.obsolete.take();
         stored.needs_manifest.set(false);
-        self.disk.close(&obsolete);
         self.index.begin_cut(true);
         self.cuts.stage = Stage::Copying(Box::new(Surroundings { place, runs, obsolete }));
         self.cuts.replayed_bytes = 0;

@@ -116,6 +116,8 @@ pub struct Store<D: Disk> {
     poisoned: Option<String>,
     /// Whether a [`SegmentJob`](crate::storage::SegmentJob) is running on another thread.
     job_in_flight: bool,
+    /// Whether an append creates a missing segment itself.
+    may_block: bool,
     /// The reason why the last attempt to create the next segment failed.
     segment_error: Option<String>,
     /// The reason why new values are refused although there is room: the remaining space is kept
@@ -176,6 +178,7 @@ impl<D: Disk> Store<D> {
             synced: recovered.synced,
             poisoned: None,
             job_in_flight: false,
+            may_block: true,
             segment_error: None,
             low_space: None,
             must_check_space: true,

@@ -13,6 +13,7 @@ use crate::causality::{Dot, Entry};
 use crate::key::Key;
 use crate::ring::Slot;
 use crate::rules::{Rule, holds};
+use crate::storage::files::disk::is_bad_sector;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record;
 use crate::storage::{Body, Disk, HintHead, HintId, Store, ValuePointer, VictimSegments};
@@ -25,24 +26,27 @@ const REWRITE_COST: u64 = 256;
 const MAX_KEYS_PER_SCAN: usize = 1024;
 /// The same for the deletes of a slot's delete log, all of which may have to be moved.
 const MAX_DELETES_PER_SCAN: usize = 64;
-/// After this many failed reads a value counts as lost on this node, because otherwise it would
-/// block compaction and the log would grow without bound. Other replicas repair it before then, if
-/// they have it.
+/// After this many failed reads in a segment, its unreadable values count as lost on this node, because
+/// otherwise they would block compaction and the log would grow without bound.
 const MAX_READ_ATTEMPTS: u32 = 10;
+/// The same if the disk says that the bytes are lost. They are then moved like wrong bytes, and other
+/// replicas repair them.
+const MAX_BAD_SECTOR_ATTEMPTS: u32 = 2;
 
-/// The value whose read failed last, and the number of consecutive failures.
+/// The segment in which a read failed last, and the number of failures there. A bad sector spoils many
+/// values, and they must not take their attempts one after the other.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct Unreadable {
-    pointer: Option<ValuePointer>,
+    segment: u32,
     tries: u32,
 }
 
 impl Unreadable {
     /// Counts a failed read. Returns whether the value should be given up.
-    fn failed(&mut self, pointer: ValuePointer) -> bool {
-        let before = if self.pointer == Some(pointer) { self.tries } else { 0 };
-        *self = Unreadable { pointer: Some(pointer), tries: before + 1 };
-        self.tries >= MAX_READ_ATTEMPTS
+    fn failed(&mut self, segment: u32, why: &std::io::Error) -> bool {
+        let before = if self.segment == segment { self.tries } else { 0 };
+        *self = Unreadable { segment, tries: before + 1 };
+        self.tries >= if is_bad_sector(why) { MAX_BAD_SECTOR_ATTEMPTS } else { MAX_READ_ATTEMPTS }
     }
 }
 
@@ -283,7 +287,9 @@ impl<D: Disk> Store<D> {
             Ok(bytes) => bytes,
             // Give up and move zeros, which fail their checksum. The value then reads as corrupt,
             // and not as absent.
-            Err(_) if self.unreadable.failed(pointer) => vec![0; pointer.len as usize],
+            Err(why) if self.unreadable.failed(pointer.segment, &why) => {
+                vec![0; pointer.len as usize]
+            }
             Err(why) => {
                 let cannot = UnmovableValue { slot, key: key.clone(), corrupt_hint: None, why };
                 return Err(Stop::Unreadable(Box::new(cannot)));
