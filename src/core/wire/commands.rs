@@ -408,6 +408,18 @@ impl Commands {
         }
     }
 
+    /// Whether the commands may remove any number of members, which the coordinator does in steps. A
+    /// serial operation does not go in steps.
+    pub fn may_take_many_steps(&self) -> bool {
+        let removes = |command: &Command| {
+            matches!(
+                command,
+                Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. }
+            )
+        };
+        !self.is_serial && self.commands.iter().any(removes)
+    }
+
     /// Whether any command may change the key.
     pub fn writes(&self) -> bool {
         self.commands.iter().any(Command::writes)

@@ -217,11 +217,7 @@ fn request_of(
 
 /// The request for these commands, with the connection's write level.
 pub(super) fn request_with(settings: &Settings, key: Key, commands: Commands) -> Request {
-    let removes = commands.commands.iter().any(|it| {
-        matches!(it, Command::Delete | Command::DeleteSeen { .. } | Command::RemoveRange { .. })
-    });
-    // A serial operation does not go in steps.
-    let takes_long = removes && !commands.is_serial;
+    let takes_long = commands.may_take_many_steps();
     // What a snapshot shows is deleted later, so it is read where that delete will run.
     let is_routed = commands.commands.iter().any(|it| matches!(it, Command::Snapshot { .. }));
     let mut operation = settings.operation(key, Action::Commands(commands));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::turn::TurnState;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
-use crate::ring::{Slot, Token};
+use crate::ring::{Slot, Token, View};
 use crate::shard::execution::Progress;
 use crate::shard::in_flight::typed::{Survey, Terms, TypedRequest};
 use crate::storage::Position;
@@ -140,9 +140,12 @@ impl Group {
     }
 
     /// Whether the survey goes on with the replicas that it can reach. A sloppy write needs no
-    /// quorum of replicas, so neither does its survey, unless that stands for a read.
-    pub(super) fn makes_do(&self) -> bool {
-        let is_sloppy = self.terms.write.is_some_and(|(_, strict)| !strict);
+    /// quorum of replicas, so neither does its survey, unless that stands for a read. A write is
+    /// strict anyway if all members are replicas.
+    pub(super) fn makes_do(&self, view: Option<&View>) -> bool {
+        let has_fallbacks =
+            view.is_some_and(|it| it.ring.members.len() > it.ring.replica_set(self.slot()).len());
+        let is_sloppy = has_fallbacks && self.terms.write.is_some_and(|(_, strict)| !strict);
         self.terms.options.available || is_sloppy && !self.terms.is_read_and_write
     }
 }

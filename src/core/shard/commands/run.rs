@@ -417,7 +417,7 @@ impl<D: Disk> Coordinator<'_, D> {
                 }
                 // The local copy is catching up and cannot tell what the key has, but it can write.
                 let goes_on = group.terms.write.is_some()
-                    && group.makes_do()
+                    && group.makes_do(self.core.view.as_ref())
                     && reason.code() == FailureCode::LevelNotMet;
                 if !goes_on {
                     return self.fail_group(id, group, &reason);

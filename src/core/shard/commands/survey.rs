@@ -25,7 +25,17 @@ pub(super) const TIMER_GRACE: Duration = Duration::from_secs(1);
 impl<D: Disk> Coordinator<'_, D> {
     /// Takes on a request for a key of which this node is a replica. A plain read or a renewal has
     /// its `survey` already.
-    pub(in crate::shard) fn begin_typed(&mut self, request: TypedRequest, survey: Option<Survey>) {
+    pub(in crate::shard) fn begin_typed(
+        &mut self,
+        mut request: TypedRequest,
+        survey: Option<Survey>,
+    ) {
+        // Such a request has a long timeout for its steps, which go on past any deadline once they have
+        // begun. It must not wait that long for replicas that are silent.
+        if request.commands.may_take_many_steps() {
+            let usual = self.core.now.elapsed + self.core.config.timeout_default;
+            request.deadline = request.deadline.min(usual);
+        }
         let token = Token::of(&request.key);
         let bytes = (request.key.as_bytes().len() + request.commands.size()) as u64;
         if request.is_serial() {
@@ -85,7 +95,10 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         let (level, options) = match group.asks_majority {
             true => (Level::Quorum, Options::NONE.with_available(true)),
-            false => (group.terms.read, group.terms.options.with_available(group.makes_do())),
+            false => {
+                let makes_do = group.makes_do(self.core.view.as_ref());
+                (group.terms.read, group.terms.options.with_available(makes_do))
+            }
         };
         // A request that has begun goes on past its deadline.
         let has_begun = group.jobs.front().is_some_and(|job| job.has_begun);
