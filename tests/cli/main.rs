@@ -35,6 +35,7 @@ mod secret;
 mod seeds;
 mod silent;
 mod stable;
+mod stalls;
 mod starting;
 #[path = "../tools/mod.rs"]
 mod tools;

@@ -58,6 +58,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="RingdoveRingsDiffer", cluster="b"}', value: 1}
 
+  - name: an impaired member raises one alert with its cause, however many nodes report it
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_member_problem{job="ringdove", instance="a1", member="a3", code="hung-disk"}', values: 1x30}
+      - {series: 'ringdove_member_problem{job="ringdove", instance="a2", member="a3", code="hung-disk"}', values: 1x30}
+      - {series: 'ringdove_member_problem{job="ringdove", instance="a1", member="a4", code="stopped"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, member, code) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveMemberImpaired", member="a3", code="hung-disk"}', value: 1}
+
   - name: each problem of a node raises one alert
     interval: 1m
     input_series:

@@ -55,6 +55,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes, because its disk is full or failed: `ringdove doctor`."
+      # The other members report it, so this fires even if the member itself cannot be scraped.
+      - alert: RingdoveMemberImpaired
+        expr: |
+          max by (job, cluster, member, code) (
+            ringdove_member_problem{code=~"(slow|hung|failing)-disk|stalled.*|link-down|no-data-connection"}
+          ) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.job }} runs, but cannot do its work: {{ $labels.code }}. `ringdove doctor` names the remedy."
       # The sums over shards are absent during a stall, so the rules that use them are silent.
       - alert: RingdoveShardStalled
         expr: ringdove_shards_stalled > 0

@@ -18,6 +18,10 @@ pub(super) struct Availability {
     pub unavailable: u32,
     /// How many members answer but are read-only.
     pub unable: u32,
+    /// How many members answer, but say that they do not store writes in time.
+    pub stalled: u32,
+    /// Whether the lanes to some member carry nothing. It then counts as not answering.
+    pub has_stalled_lanes: bool,
     /// Whether a member has no memory for new keys.
     pub keys_full: bool,
     /// How many partitions have fewer replicas than they should, in all or in some zone.
@@ -37,7 +41,8 @@ impl Availability {
     /// Computes the availability. A member that is `recovering` answers, but counts for no read.
     pub fn of(members: &Membership, recovering: &BTreeMap<MemberNumber, RecoveryState>) -> Self {
         let is_up = |number: &MemberNumber| {
-            *number == members.me || members.others.get(number).is_some_and(|known| known.usable())
+            let is_usable = members.others.get(number).is_some_and(|known| known.usable());
+            *number == members.me || is_usable && !members.has_stalled_lane(*number)
         };
         let able = |number: &&MemberNumber| is_up(number) && members.takes_writes(**number);
         let ring = &members.ring;
@@ -53,6 +58,8 @@ impl Availability {
             degraded: 0,
             unavailable: 0,
             unable: members.read_only().count() as u32,
+            stalled: members.by_age.iter().filter_map(|it| members.stall_of(*it)).count() as u32,
+            has_stalled_lanes: members.by_age.iter().any(|it| members.has_stalled_lane(*it)),
             keys_full: recovering.values().any(|it| it.full_key_memory.is_some()),
             short: 0,
             wanted: (!ring.counts_by_zone()).then(|| ring.wanted()),
@@ -77,9 +84,11 @@ impl Availability {
                 availability.unavailable += 1;
             }
             let able = partition.row.iter().filter(|it| counts(it) && able(it));
+            availability.unwritable += u32::from(able.clone().count() < quorum && up >= quorum);
+            // A stalled replica may still serve, but cannot be relied on if another one fails.
+            let able = able.filter(|it| members.stall_of(**it).is_none());
             let without = able.clone().filter(|it| settling != Some(**it)).count();
             let able = able.count();
-            availability.unwritable += u32::from(able < quorum && up >= quorum);
             let lacks =
                 |(group, wanted): &(_, usize)| ring.count_in(&partition.row, *group) < *wanted;
             availability.short += u32::from(wanted.iter().any(lacks));
@@ -100,6 +109,7 @@ impl Availability {
             Availability { degraded: 1.., .. }
             | Availability { short: 1.., .. }
             | Availability { unable: 1.., .. }
+            | Availability { stalled: 1.., .. }
             | Availability { keys_full: true, .. } => "degraded",
             _ if apart => "degraded",
             Availability { .. } => "healthy",
@@ -112,6 +122,9 @@ impl Availability {
         match self {
             Availability { unavailable: 0, degraded: 0, unable: 1.., .. } => {
                 "Degraded: every key can be read, but not every replica takes writes.".to_owned()
+            }
+            Availability { unavailable: 0, degraded: 0, stalled: 1.., .. } => {
+                "Degraded: all replicas answer, but not all store writes in time.".to_owned()
             }
             Availability { unavailable: 0, degraded: 0, keys_full: true, .. } => {
                 "Degraded: every key can be read and changed, but not every replica takes new keys."
@@ -135,10 +148,18 @@ impl Availability {
             Availability { unavailable: 0, degraded, unable: 1.., .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read; some replicas are read-only."
             ),
+            Availability { unavailable: 0, degraded, stalled: 1.., .. } => format!(
+                "Degraded: {degraded} of {all} partitions miss a replica, and not all others store writes in time."
+            ),
             Availability { unavailable: 0, degraded, .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read and written; down nodes will \
                  catch up."
             ),
+            Availability { unavailable, local_quorums: None, has_stalled_lanes: true, .. } => {
+                format!(
+                    "Unavailable: {unavailable} of {all} partitions have no quorum of replicas that this node can send data to."
+                )
+            }
             Availability { unavailable, local_quorums: Some(zone), .. } => format!(
                 "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Local requests in zone {zone} have \
                  one for every key. Start the members that are down."
@@ -165,6 +186,9 @@ impl Availability {
             (0, _, 1) => "Only one copy is kept (copies = 1): if a member fails, its data is unavailable.".to_owned(),
             (0, 2, _) | (0, _, 2) => "Tolerates no failure at quorum: two replicas need each other. Three replicas tolerate one."
                 .to_owned(),
+            (0, ..) if self.stalled > 0 || self.has_stalled_lanes => {
+                "Tolerates no more failures at quorum while replicas are stalled.".to_owned()
+            }
             (0, ..) if self.degraded > 0 => {
                 "Tolerates no more failures at quorum. Start the members that are down.".to_owned()
             }

@@ -12,7 +12,7 @@ use crate::ring::steps::{Report, SettingChange, Verdict};
 use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, Hello};
-use crate::wire::gossip::DiskState;
+use crate::wire::gossip::{DiskState, StallCause};
 use crate::wire::{ChangeOutcome, ChangeSet, FailureReason, ProposedChange};
 
 /// The secrets that protect a node.
@@ -90,6 +90,10 @@ pub enum Event {
     Advertised(SocketAddr),
     /// All data lanes to this member are open (`true`), or one of them broke (`false`).
     Lane(MemberNumber, bool),
+    /// This member has answered an [`Effect::CheckLane`].
+    LaneChecked(MemberNumber),
+    /// This node does not store writes in time. The event is repeated for as long as that lasts.
+    Stalled(StallCause),
     /// This node's control connection delivered a message from another node.
     Told(NodeId, Box<ControlMessage>),
     /// This shard has finished a step of a partition's change. The node has finished it once all
@@ -136,6 +140,9 @@ pub enum Effect {
     Publish(View),
     /// Keep data lanes open to exactly these members at these addresses, reconnecting for ever.
     Dial(Vec<Route>),
+    /// Send this member a request of more than a packet's worth, and report its answer as
+    /// [`Event::LaneChecked`]. Checks with the same number take the same lane.
+    CheckLane(MemberNumber, u64),
     /// Ask every shard to fence these actor IDs, and report each answer as [`Event::Refused`].
     Refuse(Vec<Actor>),
     /// Answer the client under this number.

@@ -136,6 +136,7 @@ impl Control {
                 Problem::CannotLead { name, addr }.of_member(*number)
             }));
         }
+        found.extend(members.by_age.iter().filter_map(|number| diagnosis.stall(*number)));
         found.extend(notices_of_members(members));
         found.extend(clocks::problems(members));
         let behind = self.core.recovering.iter().filter(|(_, it)| it.slots == 0 && it.behind > 0);

@@ -205,6 +205,16 @@ impl Control {
                     members.lane(member, open, self.core.me.now);
                 }
             }
+            Event::LaneChecked(member) => {
+                if let Phase::Member(members) = &mut self.core.phase {
+                    members.on_lane_checked(self.core.me.now, member);
+                }
+            }
+            Event::Stalled(cause) => {
+                if let Phase::Member(members) = &mut self.core.phase {
+                    members.on_own_stall(self.core.me.now, cause, &mut self.core.effects);
+                }
+            }
             Event::Reported(shard, report) => {
                 self.driver.on_shard_report(&mut self.core, shard, report)
             }

@@ -45,13 +45,13 @@ impl Control {
 }
 
 fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bool) -> RosterEntry {
-    let has_disk_space = members.takes_writes(number);
+    let stores_writes = members.takes_writes(number) && !members.is_stalled(number);
     let Some(known) = members.others.get(&number) else {
         return RosterEntry {
             number,
             addr: members.local.addr,
             is_up: true,
-            takes_writes: has_disk_space && members.keys_full_until.is_none(),
+            takes_writes: stores_writes && members.keys_full_until.is_none(),
             serves_redis: !members.local.redis_off,
         };
     };
@@ -62,8 +62,8 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
     RosterEntry {
         number,
         addr: known.addr,
-        is_up: known.usable(),
-        takes_writes: has_disk_space && !known.keys_full && !is_worse_off,
+        is_up: known.usable() && !members.has_stalled_lane(number),
+        takes_writes: stores_writes && !known.keys_full && !is_worse_off,
         serves_redis: tells && !known.redis_off,
     }
 }

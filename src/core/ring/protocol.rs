@@ -41,6 +41,8 @@ pub enum Feature {
     /// Every member checks the cluster name and the address of a joining node, and takes datagrams
     /// over TCP. Members that can do so begin before the switch.
     Discovery,
+    /// A member that restarts takes the coordination of its keys back in order.
+    Handover,
 }
 
 impl Feature {
@@ -58,6 +60,7 @@ impl Feature {
         Feature::Transactions,
         Feature::Activity,
         Feature::Discovery,
+        Feature::Handover,
     ];
 
     /// The protocol of the newest feature.
@@ -77,7 +80,7 @@ impl Feature {
             | Feature::History
             | Feature::Transactions
             | Feature::Activity => 8,
-            Feature::Discovery => 9,
+            Feature::Discovery | Feature::Handover => 9,
         }
     }
 
@@ -104,6 +107,7 @@ impl Feature {
             Feature::Transactions => "Serial buckets are refused, and so is PUBLISH in a script.",
             Feature::Activity => "`ringdove top` and PUBSUB are refused.",
             Feature::Discovery => "Older members need UDP, and admit nodes of any cluster name.",
+            Feature::Handover => "When a member restarts, INCR can repeat a number.",
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct RosterEntry {
     pub addr: SocketAddr,
     /// Whether this node reaches the member.
     pub is_up: bool,
-    /// Whether the member takes all writes: it has room on its disks and for new keys, and does
+    /// Whether the member takes all writes: it is not stalled, has room on its disks and for new keys, and does
     /// not lack a quorum that this node has.
     pub takes_writes: bool,
     /// Whether the member is known to answer the Redis protocol with its Sentinel and Cluster

@@ -77,7 +77,8 @@ mod tests {
         let peers = up.iter().map(|number| (MemberNumber(*number), peer)).collect();
         let ring = Arc::new(Ring { partitions, ..ring });
         let unserved =
-            View { me: MemberNumber(1), ring, rolled_back: false, peers }.unserved(&policy);
+            View { me: MemberNumber(1), ring, rolled_back: false, is_avoided: false, peers }
+                .unserved(&policy);
         (unserved.reads == 0, unserved.writes == 0)
     }
 

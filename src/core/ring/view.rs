@@ -15,7 +15,8 @@ use super::{MemberNumber, Ring, Slot};
 pub enum Liveness {
     /// The member answers heartbeats, and its data lanes are open.
     Up,
-    /// The member does not answer at present, or its data lanes are closed.
+    /// The member does not answer at present, or its data lanes are closed, or it is stalled and
+    /// requests can do without it.
     Down,
 }
 
@@ -38,6 +39,8 @@ pub struct View {
     /// Whether a member remembers more of this node's logs than they hold, so that durable data is
     /// missing.
     pub rolled_back: bool,
+    /// Whether this node does not store writes in time, so that the other members do without it.
+    pub is_avoided: bool,
     /// Every other member. One that is missing has never answered, and is down.
     pub peers: BTreeMap<MemberNumber, Peer>,
 }

@@ -283,7 +283,7 @@ impl<D: Disk> Shard<D> {
             let Some(preferred) = preference.preferred(view) else { return false };
             if !view.is_up(preferred)
                 || core.slow_peers.probed_at(preferred).is_some()
-                || core.slow_peers.is_stopping(preferred)
+                || core.slow_peers.is_in_handover(preferred)
             {
                 return false;
             }

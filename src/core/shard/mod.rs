@@ -113,7 +113,7 @@ use commands::Coordinator;
 use compactor::Compactor;
 use expiry::{DeadlineScan, Removals};
 use feed::Feeds;
-use forward::{Drains, Forwards, Router};
+use forward::{Forwards, Handovers, Router};
 use gather::Gathers;
 use get::Gets;
 use handoff::OutgoingSlots;
@@ -150,7 +150,7 @@ pub struct Shard<D: Disk> {
     /// Routed requests of clients that cannot be sent yet.
     router: Router,
     /// The notices that this node or a peer is stopping.
-    drains: Drains,
+    handovers: Handovers,
     /// Questions that were put to all members.
     gathers: Gathers,
     /// Pages of key lists that are being collected.
@@ -195,7 +195,7 @@ impl<D: Disk> Shard<D> {
             gets: Gets::default(),
             forwards: Forwards::default(),
             router: Router::default(),
-            drains: Drains::default(),
+            handovers: Handovers::default(),
             gathers: Gathers::default(),
             lists: Lists::default(),
             hints: Hints::of(&store),
@@ -240,15 +240,21 @@ impl<D: Disk> Shard<D> {
         self.core.scripts = Some(engine);
     }
 
-    /// Asks the peers to route their commands elsewhere, because the node is stopping. The next
+    /// Asks the peers to send no more commands, because the node is stopping. The next
     /// event returns the effects.
     pub fn begin_drain(&mut self) {
-        self.drains.begin(&mut self.core);
+        self.handovers.begin_stop(&mut self.core);
+    }
+
+    /// Leaves this node's keys to the next replicas until all peers have handed them back, because the
+    /// node has restarted. Call it before the first event.
+    pub fn begin_return(&mut self) {
+        self.handovers.begin_return(&mut self.core);
     }
 
     /// Whether all peers have followed [`Shard::begin_drain`], and have their answers.
     pub fn is_drained(&self) -> bool {
-        self.drains.is_drained()
+        self.handovers.is_acknowledged()
     }
 
     /// The frames that [`Shard::try_fast_path`] and [`Shard::handle`] have encoded. The caller
@@ -299,7 +305,7 @@ impl<D: Disk> Shard<D> {
             sweep,
             self.router.next_deadline(),
             self.transactions.next_deadline(&self.core),
-            self.drains.next_deadline(),
+            self.handovers.next_deadline(&self.core),
             self.next_fast_path_timer(),
             self.next_wait_timer(),
             round,

@@ -178,7 +178,7 @@ impl<D: Disk> Shard<D> {
                     self.forwards.on_answer(&mut self.core, head.request, forward, from, response);
                 } else if matches!(response, Response::Failure(FailureReason::Stopping)) {
                     self.move_all_to_slow_path();
-                    self.drains.on_notice(&mut self.core, &self.forwards, from, head);
+                    self.handovers.on_notice(&mut self.core, &self.forwards, from, head);
                 } else {
                     self.on_wait_response(from, head.request, response);
                 }
@@ -376,7 +376,7 @@ impl<D: Disk> Shard<D> {
         self.move_all_to_slow_path();
         self.core.relays.forget(member);
         self.core.slow_peers.on_lane_lost(member);
-        self.drains.on_lane_lost(member);
+        self.handovers.on_lane_lost(member);
         // The member may come back with another disk.
         self.anti_entropy.folding.forget_reports_of(member);
         for id in self.waiting() {
@@ -388,7 +388,7 @@ impl<D: Disk> Shard<D> {
 
     /// Tells the request with this ID that the member will not answer it.
     pub(super) fn on_peer_lost(&mut self, from: MemberNumber, id: u64) {
-        self.drains.on_acknowledged(id);
+        self.handovers.on_acknowledged(id);
         let (core, hints) = (&mut self.core, &mut self.hints);
         if let Some(put) = self.puts.waiting.take(id) {
             self.puts.on_peer_lost(core, id, put, from);
@@ -488,7 +488,7 @@ impl<D: Disk> Shard<D> {
         self.on_wait_timers();
         self.transactions.on_timers(&mut self.core);
         self.router.retry(&mut self.core, &mut self.forwards);
-        self.drains.acknowledge(&mut self.core, &self.forwards);
+        self.handovers.tick(&mut self.core, &self.forwards);
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
         self.anti_entropy_tick();

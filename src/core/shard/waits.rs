@@ -47,6 +47,7 @@ impl<D: Disk> Shard<D> {
             WaitMessage::ReadJournal(read) => self.feeds.on_read(&mut self.core, from, head, read),
             WaitMessage::JournalPage(page) => self.feeds.on_page(&mut self.core, from, head, page),
             WaitMessage::EndWait => {
+                self.handovers.on_release(&mut self.core, from, head.request);
                 self.feeds.end_read(&mut self.core, from, head.request);
                 self.end_wait(ReplyTo::Member(from, head.request));
             }

@@ -187,6 +187,50 @@ impl TryFrom<u8> for DiskState {
     }
 }
 
+/// Why a member does not store writes in time, although it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "u8", from = "u8")]
+#[non_exhaustive]
+pub enum StallCause {
+    /// A cause that a later release knows.
+    Other,
+    /// A disk operation has taken seconds.
+    SlowDisk,
+    /// A disk operation shows no sign of ending.
+    HungDisk,
+    /// A test write to the idle disk has failed.
+    FailingDisk,
+    /// A round of a shard has taken seconds.
+    Shard,
+}
+
+impl StallCause {
+    /// The cause in words, to follow the member's name.
+    pub fn words(self) -> &'static str {
+        match self {
+            StallCause::Other => "does not store writes in time",
+            StallCause::SlowDisk => "has a slow disk: operations take more than 2.5 s",
+            StallCause::HungDisk => "has a disk that hangs: an operation took more than 10 s",
+            StallCause::FailingDisk => "has a disk that fails a test write",
+            StallCause::Shard => "has a stalled shard: it served nothing for more than 5 s",
+        }
+    }
+}
+
+impl From<StallCause> for u8 {
+    fn from(cause: StallCause) -> u8 {
+        cause as u8
+    }
+}
+
+impl From<u8> for StallCause {
+    fn from(number: u8) -> Self {
+        use StallCause::{FailingDisk, HungDisk, Other, Shard, SlowDisk};
+        let all = [Other, SlowDisk, HungDisk, FailingDisk, Shard];
+        all.get(usize::from(number)).copied().unwrap_or(Other)
+    }
+}
+
 /// Further facts about a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "PackedDetails", from = "PackedDetails")]
@@ -439,7 +483,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    132 + 9 * log.len() + codes
+    135 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -470,6 +514,9 @@ pub struct Heartbeat {
     /// Whether the sender has no memory for new keys. Earlier releases do not send this.
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
     pub keys_full: bool,
+    /// Why the sender does not store writes in time, if it does not. Earlier releases do not send this.
+    #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
+    pub stall: Option<StallCause>,
     /// The sender's protocols. This field and the next have short names, because nearly every
     /// heartbeat has them.
     #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]

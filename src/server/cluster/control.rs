@@ -21,11 +21,12 @@ use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::resp::Topology;
-use crate::ring::{MemberNumber, Roster, View};
+use crate::ring::{MemberNumber, Roster, Token, View};
 use crate::rt;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
+use crate::server::drivers::lane_checks::key_of_check;
 use crate::server::network::lanes::lane_count;
 use crate::server::network::listen::canonical;
 use crate::server::queues::control_mailbox::{
@@ -309,6 +310,8 @@ impl ControlLoop {
                     self.step(Event::Lane(member, false)).await;
                 }
             }
+            ControlEvent::LaneChecked(member) => self.step(Event::LaneChecked(member)).await,
+            ControlEvent::Stalled(cause) => self.step(Event::Stalled(cause)).await,
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
                 self.control_links.opened(&self.context, from, protocol, stream);
             }
@@ -411,6 +414,12 @@ impl ControlLoop {
                 let waited_for = waited_for.filter(|member| closed(*member));
                 events.extend(waited_for.map(|member| Event::Lane(member, false)));
                 self.dialler.keep(&self.context, routes);
+            }
+            Effect::CheckLane(member, number) => {
+                let key = key_of_check(number);
+                let shard = Token::of(&key).slot().shard(self.context.shards);
+                self.context.drivers[usize::from(shard)]
+                    .complete(Completion::CheckLane(member, key));
             }
             Effect::Refuse(actors) => fence_on_all_shards(&self.context.drivers, &actors),
             Effect::Answer(waits, outcome) => {

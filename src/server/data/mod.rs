@@ -21,3 +21,4 @@ pub(super) mod revoked;
 pub(super) mod segment_worker;
 pub(super) mod standalone;
 pub(super) mod syncer;
+pub(super) mod watchdog;

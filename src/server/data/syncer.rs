@@ -12,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use super::watchdog::Progress;
 use crate::server::metrics::counters::Counters;
 use crate::storage::{Batch, SyncHandle, SyncJob};
 
@@ -41,6 +42,12 @@ impl SyncMode {
             SyncMode::Os => OS_WRITEBACK_INTERVAL,
         }
     }
+}
+
+/// Who learns of each fsync.
+pub(in crate::server) struct Observers {
+    pub(in crate::server) counters: Arc<Counters>,
+    pub(in crate::server) progress: Arc<Progress>,
 }
 
 /// The driver's handle to the syncer thread.
@@ -84,13 +91,13 @@ impl<S: SyncHandle> Syncer<S> {
     pub(in crate::server) fn start(
         name: String,
         mode: SyncMode,
-        counters: Arc<Counters>,
+        observers: Observers,
         done: impl Fn(Result<Batch, String>) + Send + 'static,
     ) -> io::Result<Self> {
         let state = Mutex::new(State { waiting: None, urgent: false, end: None });
         let queue = Arc::new(JobQueue { state, changed: Condvar::new() });
         let shared = Arc::clone(&queue);
-        let work = move || work(&shared, mode.interval(), &counters, done);
+        let work = move || work(&shared, mode.interval(), &observers, done);
         let thread = std::thread::Builder::new().name(name).spawn(work)?;
         Ok(Syncer { queue, thread })
     }
@@ -150,13 +157,14 @@ fn merge<S: SyncHandle>(mut waiting: SyncJob<S>, job: SyncJob<S>) -> SyncJob<S> 
 fn work<S: SyncHandle>(
     queue: &JobQueue<S>,
     interval: Duration,
-    counters: &Counters,
+    observers: &Observers,
     done: impl Fn(Result<Batch, String>),
 ) {
     let mut last = Instant::now();
     while let Some(job) = next(queue, last + interval) {
         last = Instant::now();
-        counters.syncs.add(job.handles.len() as u64);
+        observers.counters.syncs.add(job.handles.len() as u64);
+        let _operation = observers.progress.begin_operation();
         if let Err(error) = job.run() {
             // A failed fsync is never retried, because the state of the file is unknown after it.
             return done(Err(error.to_string()));
@@ -223,8 +231,8 @@ mod tests {
         fn new(mode: SyncMode) -> Self {
             let (told, done) = unbounded();
             let tell = move |synced| told.send(synced).unwrap();
-            let counters = Arc::new(Counters::default());
-            let syncer = Syncer::start("s".to_owned(), mode, counters, tell).unwrap();
+            let observers = Observers { counters: Arc::default(), progress: Progress::new(1) };
+            let syncer = Syncer::start("s".to_owned(), mode, observers, tell).unwrap();
             // The channel has no capacity, so an fsync begins only when the test receives.
             Bench { syncer, begun: bounded(0), end: unbounded(), done }
         }

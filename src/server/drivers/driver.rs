@@ -125,9 +125,12 @@ impl<D: Disk> Driver<D> {
     ) -> io::Result<Self> {
         let shards = config.shards;
         store.keep_tail(TAIL_BYTES);
+        store.set_may_block(false);
         let log = LogAppender::start(context.clone(), store.end())?;
         let mailbox = context.drivers[usize::from(context.number)].clone();
+        let progress = Arc::clone(&context.progress);
         let read = move |job: ReadJob| {
+            let _operation = progress.begin_operation();
             let (ticket, result) = job.run();
             mailbox.complete(Completion::Read(ticket, result));
         };
@@ -181,11 +184,18 @@ impl<D: Disk> Driver<D> {
             if let Some(delay) = self.context.links.delay(self.context.advertise) {
                 std::thread::sleep(delay);
             }
+            self.context.progress.toggle_round(self.context.number);
             self.round(&events)?;
+            self.context.progress.toggle_round(self.context.number);
             if let Some(end) = self.end {
                 break end;
             }
         };
+        if end == End::Orderly && self.shard.store().awaits_segment() {
+            self.shard.store_mut().set_may_block(true);
+            self.log.append(&mut self.shard);
+            self.log.record_log_end(&self.shard)?;
+        }
         self.log.end(end == End::Orderly);
         self.index.end(self.shard.store_mut());
         if end == End::Orderly {
@@ -335,6 +345,7 @@ impl<D: Disk> Driver<D> {
                 self.must_append_again = is_last && self.shard.store().unwritten();
             }
             self.log.log_space_change(&self.shard, self.now.elapsed);
+            self.log.watch_segment_wait(&self.shard);
         }
         self.log.request_urgent_fsync(&self.shard);
     }
@@ -408,6 +419,7 @@ impl<D: Disk> Driver<D> {
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
             Completion::Topology(topology) => self.on_topology(topology),
+            Completion::CheckLane(member, key) => self.check_lane(member, &key),
             Completion::Publish(publish) => self.on_queued_message(&publish),
             Completion::SecretsChanged => self.close_unauthorised(),
             Completion::Lane(lane) => self.on_new_lane(lane),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
+use super::lane_checks::CHECK_REQUEST;
 use crate::ring::MemberNumber;
 use crate::server::actor_gc::retirement_notices;
 use crate::server::network::lanes::Direction;
@@ -75,6 +76,7 @@ impl<D: Disk> Driver<D> {
             Role::Lane(lane) => {
                 let member = lane.member;
                 let taken = !lane.is_abandoned
+                    && header.request != CHECK_REQUEST
                     && self.link_allows(at, member, Direction::From)
                     && self.try_fast_path(Sender::Member(member), header, frame);
                 if taken {

@@ -15,7 +15,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::server::data::segment_worker::SegmentWorker;
-use crate::server::data::syncer::{SyncMode, Syncer};
+use crate::server::data::syncer::{Observers, SyncMode, Syncer};
+use crate::server::data::watchdog::DiskOperation;
 use crate::server::queues::inbox::Completion;
 use crate::server::state::driver_context::DriverContext;
 use crate::shard::Shard;
@@ -45,6 +46,8 @@ pub(in crate::server) struct LogAppender<D: Disk> {
     /// The end of the log when the last key file was written. If it has not moved, the next one
     /// need not wait.
     key_file_end: Option<LogEnd>,
+    /// The wait of staged data for their segment, which is as long as a disk operation to the watchdog.
+    segment_wait: Option<DiskOperation>,
 }
 
 impl<D: Disk> LogAppender<D> {
@@ -66,8 +69,11 @@ impl<D: Disk> LogAppender<D> {
                 mailbox.complete(Completion::SyncFailed(why));
             }
         };
-        let counters = Arc::clone(&context.counters);
-        let syncer = Syncer::start(format!("sync-{number}"), context.sync, counters, done)?;
+        let observers = Observers {
+            counters: Arc::clone(&context.counters),
+            progress: Arc::clone(&context.progress),
+        };
+        let syncer = Syncer::start(format!("sync-{number}"), context.sync, observers, done)?;
         let mailbox = context.drivers[usize::from(number)].clone();
         let done = move |made| mailbox.complete(Completion::Segment(made));
         let segment_worker = SegmentWorker::start(format!("segments-{number}"), done)?;
@@ -82,6 +88,7 @@ impl<D: Disk> LogAppender<D> {
             reported_disk,
             next_key_file_at,
             key_file_end,
+            segment_wait: None,
         })
     }
 
@@ -138,6 +145,15 @@ impl<D: Disk> LogAppender<D> {
             (Some(_), Some(_)) | (None, None) => {}
         }
         self.retry_at = stuck.map(|_| now + APPEND_RETRY_DELAY);
+    }
+
+    /// Lets the watchdog see for how long staged data have waited for their segment.
+    pub(in crate::server) fn watch_segment_wait(&mut self, shard: &Shard<D>) {
+        if !shard.store().awaits_segment() {
+            self.segment_wait = None;
+        } else if self.segment_wait.is_none() {
+            self.segment_wait = Some(self.context.progress.begin_operation());
+        }
     }
 
     /// Requests an immediate fsync if something other than an acknowledgement waits for durability.
@@ -254,6 +270,8 @@ impl<D: Disk> LogAppender<D> {
                 );
             }
         }
+        // Under a heavy load some data may always be waiting, but not the same.
+        self.segment_wait = None;
         shard.store_mut().on_segment(made);
     }
 }

@@ -11,12 +11,13 @@ use bytes::BytesMut;
 
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
+use super::lane_checks::CHECK_REQUEST;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::queues::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::storage::Disk;
-use crate::wire::{Frame, Payload, Traffic};
+use crate::wire::{ExchangeRole, Frame, Payload, Traffic};
 
 impl<D: Disk> Driver<D> {
     /// Handles a new view from the control machine.
@@ -27,7 +28,7 @@ impl<D: Disk> Driver<D> {
         // A new ring may list newly revoked tokens.
         self.close_unauthorised();
         for member in newly_down {
-            // The member no longer answers heartbeats. Frames in its old connections may arrive in
+            // The member no longer answers, or is stalled. Frames in its old connections may arrive in
             // an hour or never, and would delay newer frames once it is back, so it gets new
             // connections.
             for at in self.lanes.connections_to(member) {
@@ -209,6 +210,9 @@ impl<D: Disk> Driver<D> {
         }
         if frame.message.spec().traffic == Traffic::ClientsOnly {
             return self.close(at, "a member sent a message that only clients send");
+        }
+        if frame.request == CHECK_REQUEST && frame.message.kind().part() == ExchangeRole::Answers {
+            return self.context.control.lane_checked(member);
         }
         match frame.message {
             // This node may have been frozen, and a write from before must not replace later ones.

@@ -135,6 +135,11 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
     let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
     let worst = gauges.iter().map(|shard| shard.map(|shard| shard.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
+        _ if context.progress.is_disk_hung() => Err("the disk hangs".to_owned()),
+        // A node that is slow stays ready if the others need it, or no node might be.
+        Some(Some(DiskState::Fine)) if context.view().is_some_and(|view| view.is_avoided) => {
+            Err("this node does not store writes in time, and the others do without it".to_owned())
+        }
         Some(Some(DiskState::Fine)) => Ok(()),
         Some(Some(DiskState::Full)) => Err("the disk is full, so writes are refused".to_owned()),
         Some(Some(DiskState::Failed)) => Err("the disk failed, so writes are refused".to_owned()),

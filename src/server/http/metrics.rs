@@ -3,12 +3,13 @@
 //! Invariant: no other node is asked, so a scrape costs the same in a cluster of any size. A value
 //! that is not known has no sample.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future::zip;
 
 use super::health::shard_gauges;
+use crate::control::Severity;
 use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, respond};
@@ -22,8 +23,8 @@ use crate::server::state::context::NodeContext;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::DiskState;
 use crate::wire::{
-    Answer, HintStats, LogStats, MemberInfo, MetricLabel, Question, RequestOutcome, Response,
-    Status,
+    Answer, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question, RequestOutcome,
+    Response, Status,
 };
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so
@@ -46,7 +47,8 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     // timeout.
     let control =
         zip(ask_control(context, Question::Status), ask_control(context, Question::Members));
-    let ((reports, disk), (status, all)) =
+    let control = zip(control, ask_control(context, Question::Doctor));
+    let ((reports, disk), ((status, all), findings)) =
         zip(zip(shard_gauges(context, SHARD_TIMEOUT), measure_disk(context)), control).await;
     shards(&mut page, &reports);
     // The counts that a stalled shard published last may be arbitrarily old.
@@ -62,6 +64,9 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     if let Some(Answer::Members(all)) = all {
         members(&mut page, &all);
         clocks(&mut page, context, &all);
+    }
+    if let Some(Answer::Doctor(findings)) = findings {
+        member_problems(&mut page, &findings);
     }
     notices(&mut page, context);
     credential_files(&mut page, context);
@@ -337,6 +342,18 @@ fn members(page: &mut Page, members: &[MemberInfo]) {
         .collect();
     let samples: Vec<_> = heard.iter().map(|(labels, value)| (&labels[..], *value)).collect();
     page.gauge("ringdove_member_heard_seconds", "Seconds since a member was heard.", &samples);
+}
+
+/// The problems of single members that need an operator.
+fn member_problems(page: &mut Page, findings: &[Finding]) {
+    let bad = findings.iter().filter(|finding| finding.grade == Severity::Bad.name());
+    let labels = BTreeSet::from_iter(bad.filter_map(|finding| match finding.members.as_slice() {
+        [member] => Some([("member", member.as_str()), ("code", finding.code.as_str())]),
+        _ => None,
+    }));
+    let samples = Vec::from_iter(labels.iter().map(|labels| (&labels[..], 1_u32)));
+    let help = "Problems of members as this node sees them, by their code in `ringdove doctor`.";
+    page.gauge("ringdove_member_problem", help, &samples);
 }
 
 /// How far the clock of each member is from this node's.

@@ -34,6 +34,8 @@ use super::data::config::{NodeConfig, StartError};
 use super::data::data_directory::{DataDirectory, StartParameters};
 use super::data::growth::LogGrowth;
 use super::data::options::NodeOptions;
+use super::data::syncer::SyncMode;
+use super::data::watchdog::{self, Progress, WatchdogHandle, Watched};
 use super::listener::accept;
 use super::metrics::counters::{Counters, Metrics};
 use super::network::listen::listen;
@@ -52,7 +54,7 @@ pub(crate) use own_status::OwnStatus;
 use peers::Peers;
 use salvage::report_kept;
 use startup::{Startup, log_ends};
-use threads::{ThreadGuard, spawn_drivers};
+use threads::{Run, ThreadGuard, spawn_drivers};
 
 /// How long requests in flight have to finish once the node is told to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -89,6 +91,7 @@ struct Running {
     drivers: Vec<JoinHandle<()>>,
     control: JoinHandle<()>,
     accepting: rt::Task<()>,
+    watchdog: WatchdogHandle,
     directory: Arc<DataDirectory>,
     /// The last durable batch of each shard's log.
     positions: Vec<Arc<AtomicU64>>,
@@ -204,6 +207,7 @@ impl Node {
             } else {
                 Duration::ZERO
             }),
+            progress: Progress::new(directory.shards),
             clock: Clock::start(),
             clock_offsets: Mutex::default(),
             identity: Mutex::new(Identity { id, ring: None, view: None, addr: advertise }),
@@ -211,8 +215,16 @@ impl Node {
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
         let (failing, failed) = async_channel::unbounded();
-        let drivers =
-            spawn_drivers(&context, (actor_nonce, restore_file), &config, prepared, &failing)?;
+        let watched = Watched {
+            progress: &context.progress,
+            data: &config.data,
+            positions: &positions,
+            writes_wait_for_fsync: config.sync == SyncMode::Always,
+        };
+        let mailbox = context.control.clone();
+        let watchdog = watchdog::start(watched, move |cause| mailbox.stalled(cause))?;
+        let run = Run { actor_nonce, restore_file, is_return: was_member };
+        let drivers = spawn_drivers(&context, run, &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,
             inbox: control_inbox,
@@ -239,7 +251,7 @@ impl Node {
         let secrets = async move { watched.secrets.watch().await };
         // The background tasks share one handle, so that a stop cancels all of them at once.
         let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets));
-        let running = Some(Running { drivers, control, accepting, directory, positions });
+        let running = Some(Running { drivers, control, accepting, watchdog, directory, positions });
         Ok(Node {
             context,
             #[cfg(feature = "cli")]
@@ -362,13 +374,14 @@ impl Node {
     }
 
     fn end(&mut self, orderly: bool) {
-        let Some(Running { drivers, control, accepting, directory, positions }) =
+        let Some(Running { drivers, control, accepting, watchdog, directory, positions }) =
             self.running.take()
         else {
             return;
         };
         self.context.closed.store(true, Ordering::Release);
         rt::block_on(accepting.cancel());
+        drop(watchdog);
         // Requests drain while the drivers and the control thread still run, because they need
         // both.
         if orderly {

@@ -39,10 +39,18 @@ impl Drop for ThreadGuard {
     }
 }
 
+/// What the drivers must know about this run of the node.
+pub(super) struct Run {
+    pub(super) actor_nonce: u64,
+    pub(super) restore_file: Option<RestoreFile>,
+    /// Whether the node was a member before, so that other members have coordinated its keys meanwhile.
+    pub(super) is_return: bool,
+}
+
 /// Starts the drivers' threads.
 pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
-    (actor_nonce, restore_file): (u64, Option<RestoreFile>),
+    Run { actor_nonce, restore_file, is_return }: Run,
     config: &NodeConfig,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
@@ -65,6 +73,7 @@ pub(super) fn spawn_drivers(
             sync: config.sync,
             clock: context.clock.clone(),
             stamps: stamps.clone(),
+            progress: Arc::clone(&context.progress),
             counters: one.counters,
             synced_position: one.position,
             restore_file: restore_file.clone(),
@@ -84,7 +93,10 @@ pub(super) fn spawn_drivers(
             key_memory_max: key_memory(config, context.shards),
             ..ShardConfig::default()
         };
-        let driver = Driver::new(driver_context, (one.poll, one.inbox), one.store, shard)?;
+        let mut driver = Driver::new(driver_context, (one.poll, one.inbox), one.store, shard)?;
+        if is_return {
+            driver.shard.begin_return();
+        }
         let what = format!("the driver of shard {number}");
         let guard = ThreadGuard::of(what, failing.clone());
         let run = move || match driver.run() {

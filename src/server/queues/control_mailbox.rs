@@ -13,7 +13,7 @@ use crate::security::Stream;
 use crate::server::requests::validation::ControlRequest;
 use crate::shard::event::Origin;
 use crate::wire::control::ControlMessage;
-use crate::wire::gossip::DiskState;
+use crate::wire::gossip::{DiskState, StallCause};
 use crate::wire::{Question, RecoveryState};
 
 /// The most questions that may be queued.
@@ -56,6 +56,8 @@ pub(in crate::server) struct PendingQuestion {
 pub(in crate::server) enum ControlEvent {
     LaneOpened { member: MemberNumber, number: u16, shards: u16 },
     LaneLost { member: MemberNumber, number: u16 },
+    LaneChecked(MemberNumber),
+    Stalled(StallCause),
     ControlLinkOpened { from: NodeId, protocol: u16, stream: Stream },
     DatagramLinkOpened(Stream),
     AddressChanged(SocketAddr),
@@ -117,6 +119,16 @@ impl ControlMailbox {
     /// Reports that a lane to a member has broken.
     pub(in crate::server) fn lane_lost(&self, member: MemberNumber, number: u16) {
         self.send_event(ControlEvent::LaneLost { member, number });
+    }
+
+    /// Reports that a member has answered the check of a lane.
+    pub(in crate::server) fn lane_checked(&self, member: MemberNumber) {
+        self.send_event(ControlEvent::LaneChecked(member));
+    }
+
+    /// Reports that this node does not store writes in time.
+    pub(in crate::server) fn stalled(&self, cause: StallCause) {
+        self.send_event(ControlEvent::Stalled(cause));
     }
 
     /// Hands over a control link that another node has dialled, with the protocol that both speak.

@@ -87,6 +87,8 @@ pub(in crate::server) enum Completion {
     Redis(NewClient, u64),
     /// The nodes to name to Redis clients have changed.
     Topology(Option<Arc<Topology>>),
+    /// The lane of this key to this member must be checked.
+    CheckLane(MemberNumber, crate::key::Key),
     /// A message for this driver's subscribers.
     Publish(Box<Publish>),
     /// The active secrets have changed.
@@ -382,7 +384,13 @@ mod tests {
 
     fn view(epoch: u32) -> View {
         let ring = Arc::new(Ring { epoch: Epoch(epoch), ..ring_of([member(1)]) });
-        View { me: MemberNumber(1), ring, rolled_back: false, peers: BTreeMap::new() }
+        View {
+            me: MemberNumber(1),
+            ring,
+            rolled_back: false,
+            is_avoided: false,
+            peers: BTreeMap::new(),
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::clock::Clock;
 use crate::ring::{NodeId, Ring, View};
 use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
+use crate::server::data::watchdog::Progress;
 use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
@@ -64,6 +65,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) is_unreached: AtomicBool,
     /// Whether the node is a cluster of one in the place of a member that has lost its disk.
     pub(in crate::server) is_in_place_of_member: AtomicBool,
+    /// What the watchdog sees of the node's threads.
+    pub(in crate::server) progress: Arc<Progress>,
     /// The node's clock.
     pub(in crate::server) clock: Clock,
     /// Clients wait here right after a start.

@@ -9,6 +9,7 @@ use super::clock::Clock;
 use crate::resp::Scripts;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
+use crate::server::data::watchdog::Progress;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
@@ -39,6 +40,8 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) sync: SyncMode,
     /// The node's clock.
     pub(in crate::server) clock: Clock,
+    /// What the watchdog sees of the node's threads.
+    pub(in crate::server) progress: Arc<Progress>,
     /// This driver's counters.
     pub(in crate::server) counters: Arc<Counters>,
     /// The last durable batch of the shard's log.

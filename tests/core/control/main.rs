@@ -66,6 +66,7 @@ mod reports;
 mod restored;
 mod salvaged;
 mod seeds;
+mod stalls;
 mod traps;
 mod upgrades;
 mod voting;

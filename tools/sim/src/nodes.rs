@@ -72,6 +72,6 @@ impl Nodes {
             (*member, Peer { liveness, shards: shards[self.index_of(*member)] })
         });
         let (me, ring) = (node.number, Arc::clone(&node.ring));
-        View { me, ring, rolled_back: false, peers: peers.collect() }
+        View { me, ring, rolled_back: false, is_avoided: false, peers: peers.collect() }
     }
 }

@@ -74,6 +74,7 @@ impl Nodes {
                 me: MemberNumber(number),
                 ring: Arc::clone(&ring),
                 rolled_back: false,
+                is_avoided: false,
                 peers: others.map(|other| (MemberNumber(other), peer)).collect::<BTreeMap<_, _>>(),
             };
             shard.step(Now::default(), Event::View(view), &mut Vec::new());

@@ -120,6 +120,7 @@ impl Core {
             shards: self.me.config.shards,
             log: self.log.clone(),
             incarnation: 0,
+            stall: None,
             disks: self.worst_disk(),
             announced: (ring.epoch, 0, DiskState::Fine, false),
             version: 1,

@@ -115,7 +115,7 @@ impl Membership {
                 if let Some(known) = self.others.get_mut(&of)
                     && restarted
                 {
-                    (known.doubted, known.unreachable) = (false, false);
+                    known.clear_doubts();
                 }
                 self.note_sign_of_life(of);
             }
@@ -129,10 +129,9 @@ impl Membership {
             MemberState::Down | MemberState::Left => {
                 self.detector.inquiries.remove(&of);
                 if let Some(known) = self.others.get_mut(&of) {
-                    known.doubted = false;
                     // No member reaches it now. The leader would otherwise wait for ever for its
                     // reports to arrive through the others.
-                    known.unreachable = false;
+                    known.clear_doubts();
                 }
             }
         }
@@ -243,7 +242,7 @@ impl Membership {
 
     /// Whether this node must check a suspicion. Only a small committee does, which all members
     /// pick alike, so that the suspect is not flooded with probes.
-    fn must_confirm_suspicion(&self, suspect: MemberNumber) -> bool {
+    pub(super) fn must_confirm_suspicion(&self, suspect: MemberNumber) -> bool {
         let accused = self.others.get(&suspect).is_some_and(|it| it.accusers.contains(&self.me));
         let mine = detector::rendezvous(suspect, self.me);
         let alive =

@@ -246,6 +246,7 @@ impl Membership {
         self.time.update(now, self.local.wall_ms, self.others.len());
         self.expire_probes(now, effects);
         self.expire_disputes(now);
+        self.watch_stalls(now, effects);
         let due =
             self.detector.inquiries.iter().filter(|(_, inquiry)| inquiry.next_deadline() <= now);
         for (of, over) in Vec::from_iter(due.map(|(of, inquiry)| (*of, inquiry.is_late(now)))) {
@@ -303,6 +304,7 @@ impl Membership {
             .chain(self.details_due())
             .chain(self.next_comparison())
             .chain(self.disputes.values().copied())
+            .chain(self.lane_checks.next_deadline())
             .chain(self.publish_due());
         condemned.chain(inquiries).chain(errands).chain(rest).min()
     }
@@ -391,6 +393,7 @@ impl Membership {
         if !known.is_new_probe(beat.seq) {
             return Err(Ignored::Stale);
         }
+        self.changed |= known.stall != beat.stall;
         known.on_heartbeat(beat, now);
         self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
         // The probe shows that its sender runs, even if this node's probes do not reach it.
@@ -413,6 +416,7 @@ impl Membership {
         let (took, timed) = (now.saturating_sub(open.at), open.timed);
         self.detector.pending.remove(&beat.seq);
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
+        self.changed |= known.stall != beat.stall;
         known.on_heartbeat(beat, now);
         // After a pause of this node, the round trip would include the pause.
         if timed {
@@ -430,7 +434,7 @@ impl Membership {
             });
         }
         self.changed |= known.unreachable || known.doubted;
-        (known.unreachable, known.doubted) = (false, false);
+        known.clear_doubts();
         // The flag `rolled_back` is believed only in an ack. A member's own probe may have been
         // meant for an earlier process of this node.
         self.changed |= beat.rolled_back && !self.rolled_back;
@@ -468,6 +472,7 @@ impl Membership {
     /// time. If others suspected this node meanwhile, their first ack says so.
     pub fn paused(&mut self, away: Duration, now: Now) {
         self.detector.shift(away, now);
+        self.lane_checks.forget_unanswered();
         if away >= PROBE_PERIOD * 2 {
             self.detector.worsen_local_health(
                 (away.div_duration_f64(PROBE_PERIOD * 2) as u32).min(MAX_LOCAL_HEALTH / 2),

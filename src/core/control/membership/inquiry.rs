@@ -41,7 +41,7 @@ const MAX_SILENT_ROUNDS: u8 = 3;
 /// After how long without a sign this node stops sending data to a member. That is about two
 /// rounds, and does not grow with poor local health.
 const DOUBT_DELAY: Duration = Duration::from_millis(660);
-/// After how many rounds in which only relays reached it a member is unreachable.
+/// After how many rounds without an ack a member that shows other signs of life is unreachable.
 const MAX_MISSED_ROUNDS: u8 = 6;
 /// The most probes that may be in flight on behalf of other members.
 const MAX_RELAYED_PROBES: usize = 64;
@@ -77,7 +77,6 @@ pub(super) struct Inquiry {
     doubt_at: Now,
     first: bool,
     silent: u8,
-    misses: u8,
     seq: u64,
     /// The factor by which all timeouts are lengthened.
     timeout_multiplier: u32,
@@ -133,7 +132,6 @@ impl Membership {
             doubt_at: now + DOUBT_DELAY,
             first: true,
             silent: 0,
-            misses: 0,
             seq,
             timeout_multiplier: slowness,
         };
@@ -155,11 +153,10 @@ impl Membership {
             inquiry.until = now + rest.mul_f64(0.8).max(MIN_PROBE_TIMEOUT);
             return self.ask_relays(of, effects);
         }
-        inquiry.misses += 1;
         let unheard = inquiry.of_this_round.saturating_sub(inquiry.nacks);
         let (reached, first) = (inquiry.reached, inquiry.first);
         inquiry.silent = if reached { 0 } else { inquiry.silent + 1 };
-        let (silent, misses) = (inquiry.silent, inquiry.misses);
+        let silent = inquiry.silent;
         let reached_by_relay = inquiry.reached_by_relay;
         // The member runs and only the direct path failed, which is evidence of packet loss.
         if reached && first {
@@ -169,7 +166,10 @@ impl Membership {
             self.detector.worsen_local_health(1);
         }
         let Some(known) = self.others.get_mut(&of) else { return };
-        let unreachable = known.unreachable || misses >= MAX_MISSED_ROUNDS;
+        // The count outlasts the inquiry. A member that can send but not be reached refutes every
+        // suspicion, and would otherwise be up again each time.
+        known.missed_rounds = known.missed_rounds.saturating_add(1);
+        let unreachable = known.unreachable || known.missed_rounds >= MAX_MISSED_ROUNDS;
         self.changed |= reached && unreachable != known.unreachable;
         if silent >= MAX_SILENT_ROUNDS {
             self.detector.inquiries.remove(&of);
@@ -206,6 +206,7 @@ impl Membership {
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         if inquiry.doubt_at <= now {
             inquiry.doubt_at = Duration::MAX;
+            self.disputes.remove(&of);
             if let Some(known) = self.others.get_mut(&of) {
                 (known.doubted, self.changed) = (true, true);
             }

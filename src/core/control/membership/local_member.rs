@@ -20,7 +20,7 @@ use crate::ring::{Epoch, MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{
     BODY_BYTES, Claim, ContactInfo, Digest, DiskState, FactVersion, Gossip, GossipHeader,
-    Heartbeat, IndirectProbe, MemberDetails, MemberState, News, NoticeCode, Protocols,
+    Heartbeat, IndirectProbe, MemberDetails, MemberState, News, NoticeCode, Protocols, StallCause,
     heartbeat_bytes,
 };
 
@@ -39,6 +39,8 @@ pub(in crate::control) struct LocalMember {
     pub incarnation: u64,
     /// Whether this node's disks accept writes.
     pub disks: DiskState,
+    /// Why this node does not store writes in time, or did not until a moment ago.
+    pub stall: Option<StallCause>,
     /// The details last gossiped: the ring's epoch and hash, the state of the disks, and whether
     /// this node cannot lead.
     pub announced: (Epoch, u64, DiskState, bool),
@@ -177,6 +179,7 @@ impl Membership {
             redis_off: self.local.redis_off,
             protocols: self.local.protocols,
             keys_full: self.keys_full_until.is_some(),
+            stall: self.local.stall,
             time_ms: 0,
             correction_ms: 0,
             clock_unchecked: false,

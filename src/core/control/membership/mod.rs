@@ -6,9 +6,11 @@
 //! | `remote_member` | what is known of one other member |
 //! | `local_member` | this node's own gossip state, and the datagrams that it sends |
 //! | `claims` | merges and refutes the states alive, suspect, down and left |
-//! | `disputes` | keeps using a member while it refutes an outdated claim |
+//! | `disputes` | keeps using a member while it refutes a doubtful claim |
 //! | `detector` | probes, confirmations and suspicion timeouts |
 //! | `inquiry` | indirect probes of a member that does not answer |
+//! | `lane_checks` | finds data lanes that are open but carry nothing |
+//! | `stalls` | avoids members that answer, but do not store writes in time |
 //! | `rumours` | the queue of updates that must still be gossiped |
 //! | `fingerprints` | hashes of the membership state |
 //! | `reconcile` | anti-entropy of the membership state between two members |
@@ -31,11 +33,13 @@ mod detector;
 mod disputes;
 mod fingerprints;
 mod inquiry;
+mod lane_checks;
 mod local_member;
 mod reconcile;
 mod remote_member;
 mod rumours;
 mod sighting;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -58,6 +62,7 @@ pub use cluster_time::CLOCK_TOLERANCE_MS;
 use cluster_time::ClusterTime;
 use detector::Detector;
 use fingerprints::Fingerprints;
+use lane_checks::LaneChecks;
 pub(super) use local_member::LocalMember;
 use reconcile::Reconciliation;
 pub(super) use remote_member::RemoteMember;
@@ -116,6 +121,11 @@ pub(super) struct Membership {
     pub time: ClusterTime,
     /// Until when this node says that it has no memory for new keys.
     pub keys_full_until: Option<Now>,
+    /// Until when this node counts as stalled.
+    stalled_until: Now,
+    lane_checks: LaneChecks,
+    /// The stalled members that requests do without, which may include this node.
+    avoided: BTreeSet<MemberNumber>,
     detector: Detector,
     /// Members that count as up in spite of their claims, each until some time.
     disputes: BTreeMap<MemberNumber, Now>,
@@ -166,6 +176,9 @@ impl Membership {
             local: voice,
             time: ClusterTime::new(now),
             keys_full_until: None,
+            stalled_until: Duration::ZERO,
+            lane_checks: LaneChecks::default(),
+            avoided: BTreeSet::new(),
             detector: Detector::new(now),
             disputes: BTreeMap::new(),
             rumours: Rumours::default(),

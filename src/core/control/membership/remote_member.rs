@@ -12,7 +12,7 @@ use super::Ignored;
 use crate::ring::{Epoch, Member, MemberNumber, NodeId};
 use crate::wire::gossip::{
     Claim, ContactInfo, Digest, FactVersion, GossipHeader, Heartbeat, MemberDetails, MemberState,
-    NoticeCode, Protocols,
+    NoticeCode, Protocols, StallCause,
 };
 
 /// For how long datagrams from before a member's restart may still arrive after it.
@@ -51,6 +51,8 @@ pub(in crate::control) struct RemoteMember {
     pub doubted: bool,
     /// Whether there are signs that it runs, but it does not answer this node's probes.
     pub unreachable: bool,
+    /// In how many rounds of inquiries it has not answered since its last ack.
+    pub missed_rounds: u8,
     /// Whether a relay reached it in the inquiry that last found it unreachable.
     pub reached_by_relay: bool,
     /// Whether it was up when the view was last published.
@@ -95,6 +97,8 @@ pub(in crate::control) struct RemoteMember {
     pub corrects_clock: bool,
     /// Whether it says that it has no memory for new keys.
     pub keys_full: bool,
+    /// Why it says that it does not store writes in time.
+    pub stall: Option<StallCause>,
 }
 
 impl RemoteMember {
@@ -117,6 +121,7 @@ impl RemoteMember {
             last_hello: None,
             doubted: false,
             unreachable: false,
+            missed_rounds: 0,
             reached_by_relay: false,
             up: false,
             since: now,
@@ -141,6 +146,7 @@ impl RemoteMember {
             clock: None,
             corrects_clock: false,
             keys_full: false,
+            stall: None,
         }
     }
 
@@ -152,6 +158,13 @@ impl RemoteMember {
     pub fn answers(&self) -> bool {
         let alive = self.state() == Some(MemberState::Alive) && self.essentials.is_some();
         alive && !self.doubted && !self.unreachable
+    }
+
+    /// Forgets that this node's probes have gone unanswered.
+    pub fn clear_doubts(&mut self) {
+        self.doubted = false;
+        self.unreachable = false;
+        self.missed_rounds = 0;
     }
 
     /// Whether data may be sent to the member: it answers, and its lanes are not known to be
@@ -220,6 +233,7 @@ impl RemoteMember {
     pub fn note_boot(&mut self, boot: u64, now: Now) {
         if self.boot < boot {
             self.boot = boot;
+            self.stall = None;
             if self.process.is_some_and(|(known, _)| known < boot) {
                 self.restarted_at = now;
             }
@@ -245,6 +259,7 @@ impl RemoteMember {
         (self.secret, self.plain) = (beat.secret, beat.plain);
         self.redis_off = beat.redis_off;
         self.keys_full = beat.keys_full;
+        self.stall = beat.stall;
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {

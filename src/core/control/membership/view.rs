@@ -4,7 +4,7 @@
 //! it answers this node directly, and its data lanes are not known to be broken. So a coordinator
 //! stops picking a silent replica a second or so before all agree that it is down, and a broken
 //! link affects only the two nodes at its ends. A member also stays up for a moment if this node
-//! disputes the claim about it (`disputes`).
+//! disputes the claim about it (`disputes`), and counts as down while it is avoided (`stalls`).
 //!
 //! Invariant: a view is published only when something in it has changed. `detector` and `claims`
 //! decide which members are up.
@@ -30,6 +30,9 @@ impl Membership {
     /// Records whether the data lanes to a member are open, as the server reports it.
     pub fn lane(&mut self, member: MemberNumber, open: bool, now: Now) {
         if let Some(known) = self.others.get_mut(&member) {
+            if open {
+                self.lane_checks.begin(now);
+            }
             if known.lane != Some(open) {
                 (known.lane, known.lane_since) = (Some(open), now);
             }
@@ -98,16 +101,19 @@ impl Membership {
     /// The cluster as this node sees it.
     pub fn view(&self) -> View {
         // A shard cannot address a member before it knows how many shards that member has.
-        let peer = |known: &RemoteMember| {
+        let peer = |number: MemberNumber, known: &RemoteMember| {
             let shards = known.essentials.map(|it| it.shards)?;
-            let liveness = if known.usable() { Opinion::Up } else { Opinion::Down };
+            let is_used = known.usable() && !self.is_avoided(number);
+            let liveness = if is_used { Opinion::Up } else { Opinion::Down };
             Some(Peer { liveness, shards })
         };
-        let peers = self.others.iter().filter_map(|(number, known)| Some((*number, peer(known)?)));
+        let peers =
+            self.others.iter().filter_map(|(number, known)| Some((*number, peer(*number, known)?)));
         View {
             me: self.me,
             ring: std::sync::Arc::clone(&self.ring),
             rolled_back: self.rolled_back,
+            is_avoided: self.is_avoided(self.me),
             peers: peers.collect(),
         }
     }
@@ -139,6 +145,18 @@ impl Membership {
                 effects.push(liveness_log(known, now));
             }
         }
+        let avoided = self.members_to_avoid();
+        for member in avoided.symmetric_difference(&self.avoided).filter(|it| **it != self.me) {
+            let name = self.name_of(*member);
+            effects.push(match avoided.contains(member) {
+                true => Effect::Log(
+                    log::Level::Warn,
+                    format!("{name} is avoided: it does not store writes in time"),
+                ),
+                false => Effect::Log(log::Level::Info, format!("{name} is no longer avoided")),
+            });
+        }
+        self.avoided = avoided;
         let route = |(number, known): (&MemberNumber, &RemoteMember)| Route {
             member: *number,
             id: known.id,
@@ -154,6 +172,7 @@ impl Membership {
         let shown = PublishedView {
             epoch: self.ring.epoch,
             rolled_back: view.rolled_back,
+            is_avoided: view.is_avoided,
             peers: view.peers.clone(),
         };
         if self.published.as_ref() != Some(&shown) {
@@ -215,6 +234,7 @@ impl Membership {
 pub(super) struct PublishedView {
     epoch: Epoch,
     rolled_back: bool,
+    is_avoided: bool,
     peers: BTreeMap<MemberNumber, Peer>,
 }
 

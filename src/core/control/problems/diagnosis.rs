@@ -128,7 +128,8 @@ impl Diagnosis<'_> {
 
     /// Why a member cannot be used, if it cannot.
     pub fn member(&self, number: MemberNumber, known: &RemoteMember) -> Option<Found> {
-        if known.usable() {
+        // The lanes to a stalled member are closed now and then, and that is not its problem.
+        if known.usable() || self.members.is_stalled(number) {
             return None;
         }
         let (name, addr) = (self.name(number), known.addr);
@@ -166,6 +167,20 @@ impl Diagnosis<'_> {
             _ => Problem::Down { name, addr, back },
         };
         Some(problem.of_member(number).since(known.since))
+    }
+
+    /// Why a member that answers does not store writes in time, if it does not.
+    pub fn stall(&self, number: MemberNumber) -> Option<Found> {
+        let is_avoided = self.members.is_avoided(number);
+        let problem = match self.members.stall_of(number) {
+            Some(cause) => Problem::Stalled { name: self.name(number), cause, is_avoided },
+            None if self.members.has_stalled_lane(number) => {
+                let addr = self.members.others.get(&number)?.addr;
+                Problem::LaneStalled { name: self.name(number), addr, is_avoided }
+            }
+            None => return None,
+        };
+        Some(problem.of_member(number))
     }
 
     /// The address that a member advertises and what is wrong with it, if that is why the member counts

@@ -12,7 +12,7 @@ use crate::control::notice::{Notice, Severity};
 use crate::control::register::Fork;
 use crate::ring::{Copies, Epoch, Feature};
 use crate::wire::datagram::JoinRefusal;
-use crate::wire::gossip::DiskState;
+use crate::wire::gossip::{DiskState, StallCause};
 
 /// Something that is wrong, or that takes time. Members are given by their display names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,6 +124,10 @@ pub(in crate::control) enum Problem {
     Unreachable { name: String, addr: SocketAddr },
     /// A member answers heartbeats, but takes no data.
     NoDataConnection { name: String, addr: SocketAddr },
+    /// A member says that it does not store writes in time.
+    Stalled { name: String, cause: StallCause, is_avoided: bool },
+    /// A member answers heartbeats, but not the checks of its data connections.
+    LaneStalled { name: String, addr: SocketAddr, is_avoided: bool },
     /// A member that leaves does not answer.
     LeavingDown { name: String },
     /// A member runs under a new node ID, at this address, and has not been admitted yet.
@@ -275,6 +279,12 @@ impl Problem {
             Problem::LinkDown { .. } => "link-down",
             Problem::Unreachable { .. } => "unreachable",
             Problem::NoDataConnection { .. } => "no-data-connection",
+            Problem::Stalled { cause: StallCause::SlowDisk, .. } => "slow-disk",
+            Problem::Stalled { cause: StallCause::HungDisk, .. } => "hung-disk",
+            Problem::Stalled { cause: StallCause::FailingDisk, .. } => "failing-disk",
+            Problem::Stalled { cause: StallCause::Shard, .. } => "stalled-shard",
+            Problem::Stalled { cause: StallCause::Other, .. } => "stalled",
+            Problem::LaneStalled { .. } => "stalled-connection",
             Problem::LeavingDown { .. } => "leaving-down",
             Problem::AwaitsAdmission { .. } => "awaits-admission",
             Problem::Replaced { .. } => "replaced",
@@ -377,6 +387,8 @@ impl Problem {
             | Problem::Stopped { .. }
             | Problem::LinkDown { .. }
             | Problem::NoDataConnection { .. }
+            | Problem::Stalled { .. }
+            | Problem::LaneStalled { .. }
             | Problem::VotesLost { .. }
             | Problem::CannotLead { .. }
             | Problem::ReadOnly { .. }
@@ -427,6 +439,8 @@ impl Problem {
         matches!(
             self,
             Problem::NoDataConnection { .. }
+                | Problem::Stalled { .. }
+                | Problem::LaneStalled { .. }
                 | Problem::LinkDown { .. }
                 | Problem::UnusableAddress { is_member: true, .. }
                 | Problem::OtherSecret { .. }

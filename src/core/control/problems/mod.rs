@@ -19,6 +19,7 @@ mod messages;
 mod network_messages;
 mod partitions;
 mod recovery_advice;
+mod stall_messages;
 #[cfg(test)]
 mod tests;
 mod zone_messages;

@@ -11,13 +11,14 @@ use crate::control::founding::Waiting;
 use crate::control::notice::Severity;
 use crate::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
 use crate::wire::datagram::{ClusterSize, JoinRefusal};
-use crate::wire::gossip::DiskState;
+use crate::wire::gossip::{DiskState, StallCause};
 
 /// The most words of a fact, an effect and a remedy.
 const WORDS: usize = 20;
 
 fn samples() -> Vec<Problem> {
     let (name, addr): (String, SocketAddr) = ("n3".to_owned(), "[fd00::3]:7400".parse().unwrap());
+    let stalled = |cause, is_avoided| Problem::Stalled { name: name.clone(), cause, is_avoided };
     let (some, none) = (vec![name.clone()], Vec::new());
     let back = |lost| RecoveryAdvice::sample("n3", lost);
     let cluster = |name: &str, members| {
@@ -131,6 +132,12 @@ fn samples() -> Vec<Problem> {
         Problem::LinkDown { name: name.clone(), addr, is_relayed: false },
         Problem::Unreachable { name: name.clone(), addr },
         Problem::NoDataConnection { name: name.clone(), addr },
+        Problem::LaneStalled { name: name.clone(), addr, is_avoided: true },
+        stalled(StallCause::SlowDisk, true),
+        stalled(StallCause::HungDisk, false),
+        stalled(StallCause::FailingDisk, true),
+        stalled(StallCause::Shard, true),
+        stalled(StallCause::Other, true),
         Problem::LeavingDown { name: name.clone() },
         Problem::Replaced { name: name.clone() },
         Problem::CannotLead { name: name.clone(), addr },

@@ -149,6 +149,12 @@ fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
     let up = roster.members.iter().filter(|entry| entry.is_up);
     let peers =
         up.map(|entry| (entry.number, Peer { liveness: Liveness::Up, shards: 1 })).collect();
-    let view = View { me: roster.me, ring: Arc::new(ring.clone()), rolled_back: false, peers };
+    let view = View {
+        me: roster.me,
+        ring: Arc::new(ring.clone()),
+        rolled_back: false,
+        is_avoided: false,
+        peers,
+    };
     view.is_cut_off(DEFAULT_BUCKET)
 }

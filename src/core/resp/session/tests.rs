@@ -217,8 +217,13 @@ fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
 /// that node is a replica, or is not, as requested.
 fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
     let ring = Arc::new(Ring { protocol: feature.protocol(), ..ring_of((1..=4).map(member)) });
-    let view =
-        View { me: ring.members[0].number, ring, rolled_back: false, peers: BTreeMap::new() };
+    let view = View {
+        me: ring.members[0].number,
+        ring,
+        rolled_back: false,
+        is_avoided: false,
+        peers: BTreeMap::new(),
+    };
     let mut model = Model::new();
     model.session.set_view(Some(&view));
     let fits = |key: &String| {

@@ -117,6 +117,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
     pub(super) slow_peers: SlowPeers,
+    /// Whether this node has restarted, and its peers have not handed its keys back yet.
+    pub(super) is_returning: bool,
     pub(super) relays: Relays,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
@@ -187,6 +189,7 @@ impl<D: Disk> Core<D> {
             load_shedder: LoadShedder::default(),
             rejection: RejectionCache::default(),
             slow_peers: SlowPeers::default(),
+            is_returning: false,
             relays: Relays::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),

@@ -36,8 +36,8 @@ pub(in crate::shard) struct SlowPeers {
     lagging: Vec<(MemberNumber, Duration)>,
     /// The peers that have sent nothing since they were probed, each with the time of that probe.
     probed: Vec<(MemberNumber, Duration)>,
-    /// The peers that have said that they are stopping.
-    stopping: Vec<MemberNumber>,
+    /// The members that hand keys over or take them back, each with the ID of its notice.
+    handovers: Vec<(MemberNumber, u64)>,
     /// When each peer may be probed again.
     next_probes: BTreeMap<MemberNumber, Duration>,
 }
@@ -89,21 +89,26 @@ impl SlowPeers {
         self.probed.retain(|(other, _)| *other != member);
     }
 
-    /// Records that a peer is stopping.
-    pub(in crate::shard) fn mark_stopping(&mut self, member: MemberNumber) {
-        self.stopping.push(member);
+    /// Records a member's notice that it is stopping or returning.
+    pub(in crate::shard) fn begin_handover(&mut self, member: MemberNumber, notice: u64) {
+        self.handovers.push((member, notice));
     }
 
-    /// Whether a peer has said on its current connection that it is stopping.
+    /// Records that a member has released the requests that its notice held back.
+    pub(in crate::shard) fn end_handover(&mut self, member: MemberNumber, notice: u64) {
+        self.handovers.retain(|other| *other != (member, notice));
+    }
+
+    /// Whether routed requests for a member must be held back.
     #[inline]
-    pub(in crate::shard) fn is_stopping(&self, member: MemberNumber) -> bool {
-        self.stopping.contains(&member)
+    pub(in crate::shard) fn is_in_handover(&self, member: MemberNumber) -> bool {
+        self.handovers.iter().any(|(other, _)| *other == member)
     }
 
     /// Forgets what only holds for the lost connection to a peer.
     pub(in crate::shard) fn on_lane_lost(&mut self, member: MemberNumber) {
         self.forget_probe(member);
-        self.stopping.retain(|other| *other != member);
+        self.handovers.retain(|(other, _)| *other != member);
     }
 
     /// When a peer was first probed, if it has sent nothing since.

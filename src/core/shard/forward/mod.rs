@@ -12,8 +12,8 @@
 //! When no replica can be reached, this node keeps a sloppy write as hints. It answers a read from
 //! its hints if the read is available or at level one (`ready`).
 
-mod drain;
 mod fast_path;
+mod handover;
 mod other_zone;
 mod preference;
 mod router;
@@ -36,15 +36,15 @@ use super::zones;
 use crate::ring::{MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
-    FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request, Response,
-    SideEffect, WaitMessage, Watched,
+    Commands, FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request,
+    Response, SideEffect, WaitMessage, Watched,
 };
 
 use fast_path::{Buffers, FastForward};
 use other_zone::{answer_from_other_zone, request_for_other_zone};
 use preference::{is_silent, probe};
 
-pub(super) use drain::Drains;
+pub(super) use handover::Handovers;
 pub(super) use preference::{Preference, can_coordinate};
 pub(super) use router::{RoutedRequest, Router};
 
@@ -357,7 +357,14 @@ impl Forwards {
         id: u64,
         mut forward: Forward,
     ) {
-        let over = core.now.elapsed >= forward.deadline;
+        // The timeout of a delete allows for many steps, but a silent replica takes none of them.
+        let is_given_up = |replica: &MemberNumber| {
+            let usual = core.config.timeout_default;
+            core.slow_peers.probed_at(*replica).is_some_and(|at| core.now.elapsed >= at + usual)
+        };
+        let over = core.now.elapsed >= forward.deadline
+            || forward.request.commands().is_some_and(Commands::may_take_many_steps)
+                && forward.pending.iter().all(is_given_up);
         if forward.options.routed && !over {
             let key = forward.request.keyed().expect("a request about a key").key;
             forward.pending.iter().for_each(|replica| probe(core, *replica, key));

@@ -1,7 +1,7 @@
 //! Which replica coordinates a routed request, and which ones follow if that cannot.
 //!
-//! All nodes begin with the ring's order. A node skips a replica that is down, stopping or silent.
-//! A replica that is catching up, read-only or full declines, so that all nodes go on to the same
+//! All nodes begin with the ring's order. A node skips a replica that is down or silent. A replica
+//! that is catching up, read-only, full, stalled or just restarted declines, so that all nodes go on to the same
 //! next one.
 //!
 //! Invariant: load changes no order. A busy replica still sends messages, and is never silent.
@@ -66,17 +66,19 @@ impl Preference {
 #[inline]
 pub(in crate::shard) fn can_coordinate<D: Disk>(core: &Core<D>, slot: Slot, scope: Scope) -> bool {
     // A replica that cannot take pages misses writes, and could not catch up for a command.
-    core.can_accept_pages() && !core.is_catching_up(slot, scope)
+    core.can_accept_pages()
+        && !core.is_catching_up(slot, scope)
+        && !core.is_returning
+        && !core.view.as_ref().is_some_and(|view| view.is_avoided)
 }
 
-/// Whether a replica has left a probe unanswered for too long, or is about to stop.
+/// Whether a replica has left a probe unanswered for too long.
 pub(super) fn is_silent<D: Disk>(core: &Core<D>, replica: MemberNumber) -> bool {
-    core.slow_peers.is_stopping(replica)
-        || core.slow_peers.probed_at(replica).is_some_and(|at| {
-            let is_near = core.view.as_ref().is_some_and(|view| view.is_near(replica));
-            let patience = if is_near { SILENT_AFTER } else { FAR_SILENT_AFTER };
-            at + patience <= core.now.elapsed
-        })
+    core.slow_peers.probed_at(replica).is_some_and(|at| {
+        let is_near = core.view.as_ref().is_some_and(|view| view.is_near(replica));
+        let patience = if is_near { SILENT_AFTER } else { FAR_SILENT_AFTER };
+        at + patience <= core.now.elapsed
+    })
 }
 
 /// Asks a replica for something that needs no fsync, unless that was done just now. Nothing waits

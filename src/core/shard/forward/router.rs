@@ -1,7 +1,7 @@
 //! Sends the routed requests of this node's clients to the replicas that coordinate them.
 //!
-//! A request is held back in two cases. While a probe of its replica is unanswered, sending it
-//! would risk an unknown outcome. And while earlier operations of its connection for the key are in
+//! A request is held back in three cases. While a probe of its replica is unanswered, sending it
+//! would risk an unknown outcome. During a `handover`, the key would have two coordinators. And while earlier operations of its connection for the key are in
 //! flight on another route, it could overtake them.
 //!
 //! Invariant: a request that is held back has had no effect, and keeps its order with the others of
@@ -87,9 +87,17 @@ impl Router {
             return core.refuse(ReplyTo::Client(origin), token, reason);
         }
         // A request with a short timeout cannot wait until a replica counts as silent.
-        let is_impatient = now >= arrived + timeout / core.config.hedge_divisor;
+        let patience = timeout.min(core.config.timeout_default) / core.config.hedge_divisor;
+        let is_impatient = now >= arrived + patience;
         let is_probed = |it: MemberNumber| core.slow_peers.probed_at(it).is_some();
-        let is_skipped = |it: MemberNumber| is_silent(core, it) || is_impatient && is_probed(it);
+        let is_awaited = |it: MemberNumber| is_probed(it) || core.slow_peers.is_in_handover(it);
+        // The wait of a blocked pop has no effect, so it has no outcome or order to protect.
+        let is_wait = routed.request.wait_ms().is_some();
+        let is_skipped = |it: MemberNumber| {
+            is_silent(core, it)
+                || is_impatient && is_awaited(it)
+                || is_wait && core.slow_peers.is_in_handover(it)
+        };
         let view = core.view.as_ref().expect("admitted only with a ring");
         let preference = Preference { slot: token.slot(), scope, options: keyed.options };
         let preferred = preference.preferred(view);
@@ -98,12 +106,10 @@ impl Router {
 
         let first = replicas.first().copied();
         let client_key = ClientKey::of(origin, token);
-        let awaits_probe = first.is_some_and(|it| is_probed(it) && !is_skipped(it));
+        let must_wait = first.is_some_and(|it| is_awaited(it) && !is_skipped(it));
         let would_overtake = self.held_keys.contains(&client_key)
             || core.client_routes.replica_of(client_key).is_some_and(|it| Some(it) != first);
-        // The wait of a blocked pop has no effect, so it has no outcome or order to protect.
-        let is_wait = routed.request.wait_ms().is_some();
-        if !is_wait && (awaits_probe || would_overtake && holds(Rule::RouteInOrder)) {
+        if !is_wait && (must_wait || would_overtake && holds(Rule::RouteInOrder)) {
             return self.hold_back(routed, now);
         }
         // The earlier probe may have been lost, and then nothing might end the silence.

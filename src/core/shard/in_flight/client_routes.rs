@@ -38,7 +38,23 @@ struct Route {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct ClientRoutes(HashMap<ClientKey, Route>);
 
+/// The operations that were in flight at some moment.
+#[derive(Debug)]
+pub(in crate::shard) struct Snapshot(Vec<(ClientKey, u64)>);
+
 impl ClientRoutes {
+    /// The operations that are in flight now.
+    pub(in crate::shard) fn snapshot(&self) -> Snapshot {
+        let of_key = self.0.iter().map(|(key, route)| route.requests.iter().map(|id| (*key, *id)));
+        Snapshot(of_key.flatten().collect())
+    }
+
+    /// Whether any operation of a snapshot is still in flight. The others are removed from it.
+    pub(in crate::shard) fn has_any_of(&self, Snapshot(earlier): &mut Snapshot) -> bool {
+        earlier.retain(|(key, id)| self.0.get(key).is_some_and(|it| it.requests.contains(id)));
+        !earlier.is_empty()
+    }
+
     /// The replica to which a connection's operations for a key have gone, if any is in flight.
     pub(in crate::shard) fn replica_of(&self, key: ClientKey) -> Option<MemberNumber> {
         self.0.get(&key).map(|route| route.replica)

@@ -19,7 +19,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 use ringdove::causality::Actor;
 use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Outcome, Route};
-use ringdove::ring::{NodeId, View};
+use ringdove::ring::{MemberNumber, NodeId, View};
 use ringdove::wire::control::ControlMessage;
 
 use crate::random::SimRng;
@@ -105,6 +105,8 @@ pub(crate) struct Node {
     pub(crate) said: Vec<String>,
     /// Actor IDs that the node's shards were asked to refuse, and have not answered for yet.
     pub(crate) refused: Vec<Actor>,
+    /// The members whose lanes the machine has asked to check, and that have not answered yet.
+    pub(crate) checked_lanes: Vec<MemberNumber>,
     /// The outcomes of requests, by request number.
     pub(crate) answers: BTreeMap<u64, Outcome>,
 }
@@ -192,6 +194,7 @@ impl<W: Observer> Machines<W> {
                 routes: Vec::new(),
                 said: Vec::new(),
                 refused: Vec::new(),
+                checked_lanes: Vec::new(),
                 answers: BTreeMap::new(),
             });
         }
@@ -330,6 +333,7 @@ impl<W: Observer> Machines<W> {
             }
             Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, run_id, seed }),
             Effect::Dial(routes) => node.routes = routes,
+            Effect::CheckLane(member, _) => node.checked_lanes.push(member),
             Effect::Refuse(actors) => node.refused.extend(actors),
             Effect::Answer(waits, outcome) => {
                 let before = node.answers.insert(waits, outcome);

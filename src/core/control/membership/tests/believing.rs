@@ -75,6 +75,8 @@ fn a_member_that_was_just_heard_has_a_second_to_refute_an_unlikely_claim() {
     assert!(!is_up_after(MemberState::Down, false, 4, 1.1));
     assert!(!is_up_after(MemberState::Left, false, 4, 0.1));
     assert!(is_up_after(MemberState::Suspect, true, 4, 0.5), "only another site suspects it");
-    assert!(!is_up_after(MemberState::Suspect, true, 3, 0.1));
-    assert!(!is_up_after(MemberState::Suspect, false, 4, 0.1));
+    for (by_zone, accuser) in [(true, 3), (false, 4)] {
+        assert!(is_up_after(MemberState::Suspect, by_zone, accuser, 0.1), "its probe is not late");
+        assert!(!is_up_after(MemberState::Suspect, by_zone, accuser, 0.8));
+    }
 }

@@ -299,6 +299,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         me: MemberNumber(1),
         ring: Arc::new(ring),
         rolled_back: false,
+        is_avoided: false,
         peers: Default::default(),
     };
     session.set_view(Some(&view(old.clone())));

@@ -329,6 +329,7 @@ impl Cluster {
             me: MemberNumber(node),
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
             rolled_back: false,
+            is_avoided: false,
             peers: others.map(peer).collect(),
         }
     }

@@ -1,0 +1,160 @@
+//! Members that answer heartbeats but cannot do their work are reported, and avoided if they can be.
+
+use ringdove::control::Event;
+use ringdove::ring::MemberNumber;
+use ringdove::wire::gossip::StallCause;
+
+use super::net::{Net, addr, finding, seconds};
+
+/// A cluster whose lanes are open.
+fn cluster(seed: u64, count: usize) -> Net {
+    let mut net = Net::members(seed, count, count);
+    assert!(net.run_until(seconds(30.0), Net::settled));
+    for at in 0..count {
+        for other in (0..count).filter(|other| *other != at) {
+            net.step(at, Event::Lane(member(&net, other), true));
+        }
+    }
+    net
+}
+
+fn member(net: &Net, at: usize) -> MemberNumber {
+    net.nodes[at].view.as_ref().expect("founded").me
+}
+
+/// What is wrong for a while.
+#[derive(Default)]
+struct Faults<'a> {
+    /// The nodes whose watchdogs report a slow disk.
+    slow: &'a [usize],
+    /// The nodes to and from which no large packet passes.
+    behind_black_hole: &'a [usize],
+}
+
+/// Runs the cluster, and plays the part of its servers.
+fn run(net: &mut Net, length_s: u32, faults: &Faults<'_>) {
+    let hidden = Vec::from_iter(faults.behind_black_hole.iter().map(|at| member(net, *at)));
+    for _ in 0..4 * length_s {
+        faults.slow.iter().for_each(|at| net.step(*at, Event::Stalled(StallCause::SlowDisk)));
+        net.run(0.25);
+        for at in 0..net.nodes.len() {
+            for checked in std::mem::take(&mut net.nodes[at].checked_lanes) {
+                if !hidden.contains(&checked) && !faults.behind_black_hole.contains(&at) {
+                    net.step(at, Event::LaneChecked(checked));
+                }
+            }
+        }
+    }
+}
+
+/// Whether the shards of one node send requests to another, or coordinate them if both are the same.
+fn uses(net: &Net, at: usize, other: usize) -> bool {
+    let view = net.nodes[at].view.as_ref().expect("founded");
+    view.is_up(member(net, other)) && !(at == other && view.is_avoided)
+}
+
+fn assert_healthy(net: &Net) {
+    for at in 0..net.nodes.len() {
+        let status = net.machine(at).status_part();
+        assert_eq!((status.health.as_str(), status.survives), ("healthy", 1), "{status:?}");
+        assert!((0..net.nodes.len()).all(|other| uses(net, at, other)));
+    }
+}
+
+#[test]
+fn a_stalled_member_is_named_and_avoided_until_it_has_worked_for_a_while() {
+    for count in [3, 20] {
+        let mut net = cluster(1, count);
+        run(&mut net, 1, &Faults { slow: &[1], ..Faults::default() });
+        for at in 0..count {
+            let status = net.machine(at).status_part();
+            assert_eq!((status.health.as_str(), status.survives), ("degraded", 0), "{status:?}");
+            let found = finding(&net, at, "slow-disk").expect("it is reported");
+            assert_eq!((found.grade.as_str(), found.members), ("bad", vec!["n2".to_owned()]));
+            assert!(!uses(&net, at, 1) && uses(&net, at, 0));
+            let (_, roster) = net.machine(at).roster().expect("a member");
+            let is_named =
+                |it: &&_| matches!(it, ringdove::ring::RosterEntry { takes_writes: true, .. });
+            assert_eq!(roster.members.iter().filter(is_named).count(), count - 1);
+        }
+        run(&mut net, 8, &Faults::default());
+        assert!(!uses(&net, 0, 1), "one quick operation proves nothing");
+        run(&mut net, 4, &Faults::default());
+        assert_healthy(&net);
+    }
+}
+
+#[test]
+fn stalled_members_keep_serving_if_there_is_no_quorum_without_them() {
+    let mut net = cluster(2, 3);
+    run(&mut net, 2, &Faults { slow: &[0, 1, 2], ..Faults::default() });
+    for at in 0..3 {
+        assert!((0..3).all(|other| uses(&net, at, other)));
+        assert_eq!(net.machine(at).status_part().health, "degraded");
+    }
+    let one = Faults { slow: &[1], ..Faults::default() };
+    run(&mut net, 12, &one);
+    assert!(!uses(&net, 0, 1));
+    net.stop(2);
+    net.run(1.0);
+    assert!(uses(&net, 0, 1) && uses(&net, 1, 1), "it is needed again");
+}
+
+#[test]
+fn a_lane_that_drops_large_packets_is_named_and_avoided() {
+    for count in [3, 10] {
+        let mut net = cluster(3, count);
+        run(&mut net, 20, &Faults::default());
+        assert_healthy(&net);
+        let hole = Faults { behind_black_hole: &[2], ..Faults::default() };
+        run(&mut net, if count == 3 { 8 } else { 12 }, &hole);
+        for _ in 0..5 {
+            for at in [0, 1] {
+                let found = finding(&net, at, "stalled-connection").expect("it is reported");
+                assert!(found.members == ["n3"] && found.next.contains("MTU"), "{found:?}");
+                assert_eq!(net.machine(at).status_part().survives, 0);
+                assert!(!uses(&net, at, 2) && uses(&net, at, 1 - at));
+                // TCP gives the connection up, and the small handshake of the next one passes.
+                net.step(at, Event::Lane(member(&net, 2), false));
+                net.step(at, Event::Lane(member(&net, 2), true));
+            }
+            run(&mut net, 10, &hole);
+        }
+        run(&mut net, 20, &Faults::default());
+        assert_healthy(&net);
+    }
+}
+
+#[test]
+fn a_node_whose_own_shard_is_stalled_blames_no_lane() {
+    let mut net = cluster(4, 3);
+    run(&mut net, 10, &Faults { slow: &[0], behind_black_hole: &[0] });
+    assert!((0..3).all(|at| finding(&net, at, "stalled-connection").is_none()));
+}
+
+#[test]
+fn a_member_that_cannot_hear_does_not_make_the_others_drop_each_other() {
+    for (seed, count) in (0..12).zip([3, 3, 5, 6].into_iter().cycle()) {
+        let mut net = Net::members(seed, count, count);
+        assert!(net.run_until(seconds(30.0), Net::settled));
+        net.cut.extend((1..count).map(|other| (other, 0)));
+        let has_dropped = |net: &Net| (1..count).any(|at| (1..count).any(|it| !uses(net, at, it)));
+        assert!(!net.run_until(seconds(30.0), has_dropped), "seed {seed}, {count} members");
+        assert!((1..count).all(|at| !uses(&net, at, 0)), "seed {seed}: the deaf one is down");
+    }
+}
+
+#[test]
+fn a_member_that_is_heard_but_not_reached_stays_down() {
+    for seed in 0..10 {
+        let mut net = Net::cluster(seed, 3);
+        assert!(net.run_until(seconds(30.0), Net::settled));
+        net.stop(2);
+        // It still gets the acks of its own probes, and so refutes every suspicion.
+        net.nodes[2].config.advertise = addr(98);
+        net.start(2);
+        net.run(10.0);
+        let is_used = |net: &Net| (0..2).any(|at| net.seen(at).len() == 3);
+        assert!(!net.run_until(seconds(30.0), is_used), "seed {seed}");
+    }
+}
