@@ -156,7 +156,8 @@ impl Datagrams {
     fn inspect(&mut self, from: SocketAddr, bytes: Vec<u8>) -> Option<Vec<u8>> {
         let hello = match Datagram::decode(&bytes) {
             Ok(Datagram::Hello(hello)) => hello,
-            Ok(Datagram::Ack(beat)) => {
+            // The source of a link that the other node has dialled is not where it was probed.
+            Ok(Datagram::Ack(beat)) if !self.links.is_accepted(from) => {
                 self.links.second_addresses.note_answer(beat.head.from, from);
                 return Some(bytes);
             }
