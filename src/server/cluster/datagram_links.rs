@@ -125,11 +125,6 @@ impl DatagramLinks {
         }
     }
 
-    /// Whether this is the source address of a link that another node has dialled.
-    pub(super) fn is_accepted(&self, from: SocketAddr) -> bool {
-        self.accepted.contains_key(&from)
-    }
-
     /// Dials the addresses that have become silent, and forgets those that need no link.
     pub(super) fn set_silent(&mut self, silent: &BTreeSet<SocketAddr>) {
         let now = Instant::now();

@@ -156,9 +156,8 @@ impl Datagrams {
     fn inspect(&mut self, from: SocketAddr, bytes: Vec<u8>) -> Option<Vec<u8>> {
         let hello = match Datagram::decode(&bytes) {
             Ok(Datagram::Hello(hello)) => hello,
-            // The source of a link that the other node has dialled is not where it was probed.
-            Ok(Datagram::Ack(beat)) if !self.links.is_accepted(from) => {
-                self.links.second_addresses.note_answer(beat.head.from, from);
+            Ok(Datagram::Ack(beat)) => {
+                self.links.second_addresses.note_ack(beat.head.from, beat.seq);
                 return Some(bytes);
             }
             Ok(_) | Err(_) => return Some(bytes),
@@ -174,6 +173,9 @@ impl Datagrams {
 
     /// Sends a datagram. It may be lost.
     pub(in crate::server) async fn send(&mut self, to: SocketAddr, datagram: Vec<u8>) {
+        if let Ok(Datagram::Probe(beat)) = Datagram::decode(&datagram) {
+            self.links.second_addresses.note_probe(beat.head.to, to, beat.seq);
+        }
         if self.cuts.open(self.card.addr, to) && !self.links.send(to, &datagram) {
             let packets = self.envelope.seal(to, datagram);
             self.send_packets(to, packets).await;

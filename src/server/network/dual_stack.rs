@@ -34,8 +34,16 @@ const MAX_NODES: usize = 1024;
 #[derive(Debug, Clone, Default)]
 pub(in crate::server) struct SecondAddresses {
     entries: Arc<Mutex<BTreeMap<NodeId, Entry>>>,
-    /// The address from which each member has last answered a heartbeat.
-    answered_at: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
+    probed: Arc<Mutex<BTreeMap<NodeId, ProbedAddress>>>,
+}
+
+/// The address to which a member's heartbeats are sent.
+#[derive(Debug, Clone, Copy)]
+struct ProbedAddress {
+    addr: SocketAddr,
+    /// The sequence number of the first probe that went there.
+    first_seq: u64,
+    is_answered: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -56,12 +64,23 @@ impl SecondAddresses {
         entries
     }
 
-    /// Notes that a member has answered a heartbeat at an address.
-    pub(in crate::server) fn note_answer(&self, id: NodeId, at: SocketAddr) {
-        let mut answered_at = lock(&self.answered_at);
-        // A member that is dropped here is back with its next answer.
-        if answered_at.insert(id, at).is_none() && answered_at.len() > MAX_NODES {
-            answered_at.pop_first();
+    /// Notes that a member is sent a probe at an address.
+    pub(in crate::server) fn note_probe(&self, id: NodeId, addr: SocketAddr, seq: u64) {
+        let mut probed = lock(&self.probed);
+        if probed.get(&id).is_none_or(|it| it.addr != addr || seq < it.first_seq) {
+            probed.insert(id, ProbedAddress { addr, first_seq: seq, is_answered: false });
+        }
+        // A member that is dropped here is back with its next probe.
+        if probed.len() > MAX_NODES {
+            probed.pop_first();
+        }
+    }
+
+    /// Notes a member's ack. It proves the address to which the probe went, on whichever way it has
+    /// come back: its own source may be a link that the member has dialled.
+    pub(in crate::server) fn note_ack(&self, id: NodeId, seq: u64) {
+        if let Some(probed) = lock(&self.probed).get_mut(&id) {
+            probed.is_answered |= seq >= probed.first_seq;
         }
     }
 
@@ -71,8 +90,9 @@ impl SecondAddresses {
         // A question may have come over TCP, from a port on which nothing listens.
         let second =
             if hello.answer { hello.at } else { SocketAddr::new(from.ip(), advertised.port()) };
+        let has_answered = |it: &ProbedAddress| it.addr == advertised && it.is_answered;
         let is_proven =
-            hello.is_reached || lock(&self.answered_at).get(&hello.card.id) == Some(&advertised);
+            hello.is_reached || lock(&self.probed).get(&hello.card.id).is_some_and(has_answered);
         let is_usable = |addr: SocketAddr| !addr.ip().is_loopback() && unusable(addr).is_none();
         if second.is_ipv4() == advertised.is_ipv4()
             || !is_proven
@@ -173,8 +193,12 @@ mod tests {
         let known = SecondAddresses::default();
         let now = Instant::now();
         let moved = Hello { is_reached: false, ..answer(1, v4, v6) };
-        for (answerer, expected) in [(NodeId(2), None), (moved.card.id, Some(v6))] {
-            known.note_answer(answerer, v4);
+        let id = moved.card.id;
+        known.note_probe(id, addr("192.0.2.9"), 1);
+        known.note_probe(id, v4, 2);
+        known.note_probe(id, v4, 3);
+        for (answerer, seq, expected) in [(NodeId(2), 2, None), (id, 1, None), (id, 2, Some(v6))] {
+            known.note_ack(answerer, seq);
             known.note(v6, &moved, now);
             assert_eq!(known.of(v4, now), expected);
         }

@@ -70,23 +70,29 @@ class Cluster:
             self.platform.publish([])
         for node in self.nodes:
             self.platform.start(node)
+        # The last node's acks then take its own TCP links. They must still prove its new address, which `lose_family` needs.
+        if len(self.nodes[-1].interface.addresses) > 1 and not isinstance(self.platform, Kubernetes):
+            self.block_primary_family("ipproto udp dport 7400")
         time.sleep(DNS_DELAY)
         self.publish_late()
         self.settle()
         self.read()
 
+    def block_primary_family(self, selector: str = "") -> None:
+        """Keeps the last node from sending some packets of that family, or all."""
+        interface = self.nodes[-1].interface
+        ip(f"-n {interface.namespace} {'-6' if ':' in interface.addresses[0] else '-4'} rule add {selector} blackhole")
+
     def lose_family(self) -> None:
         """The primary family of a dual-stack network stops working at one node."""
         cut = self.nodes[-1]
-        rule = f"-n {cut.interface.namespace} {'-6' if ':' in cut.interface.addresses[0] else '-4'} rule"
-        ip(f"{rule} add blackhole")
+        self.block_primary_family()
         for node in self.nodes[0], cut:
             self.wait_for_other_family(node)
             wait_until_healthy(node)
         # The lanes over the lost family have to time out before they are dialled again.
         put = ["ringdove", "put", "other-family", "works", "--write-level", "all"]
         eventually("a write reaches all its replicas", lambda: cut.attempt(*put) is not None)
-        ip(f"{rule} delete blackhole")
 
     def wait_for_other_family(self, node: Container) -> None:
         def is_noted() -> bool:
