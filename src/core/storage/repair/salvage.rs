@@ -38,10 +38,11 @@ use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::SECTOR_BYTES;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
-use crate::storage::log::removed::RemovedRun;
+use crate::storage::log::removed::{RemovedRun, RemovedSegments};
+use crate::storage::log::segment::LEN_MIN;
 use crate::storage::{
-    Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, Options, Store, StoreError,
-    ValuePointer,
+    Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, MakeHandle, Options, Store,
+    StoreError, ValuePointer,
 };
 use crate::types::Subkey;
 
@@ -128,7 +129,7 @@ struct SalvageState {
 /// Reads the intact parts of a log, and writes them as a new log into an empty directory, durably.
 pub fn salvage<D: Disk>(
     from: &mut D,
-    into: D,
+    mut into: D,
     options: Options,
 ) -> Result<SalvageReport, StoreError> {
     // Without a readable checkpoint, clocks and actors are known only as far as the segments name
@@ -138,6 +139,8 @@ pub fn salvage<D: Disk>(
         Err(StoreError::Damaged { .. }) => Checkpoint::default(),
         Err(error) => return Err(error),
     };
+    let last = from.list()?.iter().filter_map(|name| segment_number(name)).max();
+    begin_after(&mut into, last.unwrap_or(0), options)?;
     // The new log gets its index at the next start.
     let index = IndexOptions::IN_MEMORY;
     let (mut store, opened) = Store::open(into, Options { index, ..options })?;
@@ -157,6 +160,18 @@ pub fn salvage<D: Disk>(
             return Ok(salvaged);
         }
     }
+}
+
+/// Makes an empty log whose first segment follows the one with the number `last`. The new log takes the
+/// directory name of the damaged one, and no path must lead first to damage and then to good data.
+fn begin_after<D: Disk>(into: &mut D, last: u32, options: Options) -> Result<(), StoreError> {
+    let empty = LogEnd::default();
+    let run = RemovedRun { from: 1, next: last.saturating_add(1), before: empty, last: empty };
+    // A log without segments has no names to avoid.
+    let Some(removed) = RemovedSegments::of(vec![run]) else { return Ok(()) };
+    into.create(&file_name(run.next), LEN_MIN.min(options.segment_bytes).into())?;
+    let checkpoint = Checkpoint { removed, ..Checkpoint::default() };
+    Ok(into.trim_handle(checkpoint.files(), Vec::new()).make()?)
 }
 
 /// Reads the whole log, and keeps the keys of as many of these slots as fit, but of at least one.
