@@ -126,6 +126,7 @@ impl<D: Disk> Driver<D> {
         let shards = config.shards;
         store.keep_tail(TAIL_BYTES);
         store.set_may_block(false);
+        store.share_disk(shards);
         let log = LogAppender::start(context.clone(), store.end())?;
         let mailbox = context.drivers[usize::from(context.number)].clone();
         let progress = Arc::clone(&context.progress);

@@ -1,9 +1,12 @@
 //! Full disks: staged data wait for space, acknowledged data stay, and the log still opens.
 
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
 use ringdove::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove::key::Key;
 use ringdove::ring::Token;
-use ringdove::storage::{Body, Counters, Disk, MemoryDisk, Options, RealDisk, Store};
+use ringdove::storage::{Body, Counters, Disk, IndexOptions, MemoryDisk, Options, RealDisk, Store};
 
 use crate::oracle::{Writer, state};
 use crate::{SMALL, histories, make_ahead, open, settle};
@@ -106,7 +109,7 @@ fn offer(store: &mut Store<MemoryDisk>, counter: u64) -> bool {
 fn a_disk_that_fills_with_old_data_takes_values_again_by_itself() {
     for seed in histories::some_of(0..20) {
         let disk = MemoryDisk::new(seed);
-        disk.set_capacity((12 + seed % 5) * u64::from(SMALL.segment_bytes));
+        disk.set_capacity((15 + seed % 5) * u64::from(SMALL.segment_bytes));
         let (mut store, _) = open(&disk);
         let (mut counter, mut refused) = (1, 0);
         while counter < 3000 {
@@ -185,6 +188,124 @@ fn a_full_disk_is_emptied_by_deletes() {
             tidy(&mut store);
         }
         assert!(has_room(&store, len), "{mib} MiB: {:?}", (store.low_space(), disk.used()));
+    }
+}
+
+/// A store whose index is on its small disk too, used as a shard uses it.
+struct IndexedStore {
+    disk: MemoryDisk,
+    store: Store<MemoryDisk>,
+    counter: u64,
+}
+
+impl IndexedStore {
+    fn open(disk: MemoryDisk, memory: u64, counter: u64) -> Self {
+        let index = IndexOptions { is_on_disk: true, memory, ..IndexOptions::IN_MEMORY };
+        let options = Options { index, ..Options::with_segments(32 << 10) };
+        let (store, _) = Store::open(disk.clone(), options).expect("it opens");
+        let mut opened = IndexedStore { disk, store, counter };
+        opened.work();
+        opened
+    }
+
+    /// Writes a value of this length, or a delete, unless a shard would refuse that.
+    fn try_write(&mut self, key: &Key, value: Option<usize>) -> bool {
+        let bytes = (512 + key.as_bytes().len()) as u64;
+        let refusal = match value {
+            Some(len) => {
+                let bytes = bytes + len as u64 + self.store.reserve();
+                self.store.low_space().or(self.store.no_room_for(bytes))
+            }
+            None => self.store.no_room_for_deletes().or(self.store.no_room_for(bytes)),
+        };
+        if refusal.is_some() {
+            return false;
+        }
+        self.counter += 1;
+        let dot = Dot::new(Actor::new(1, 1), self.counter);
+        let value = value.map(|len| Value { bytes: vec![b'x'; len].into(), ..Value::default() });
+        let values = value.map(|value| (dot, Body::New(value))).into_iter().collect();
+        let entry = Entry::from_parts(values, DotSet::EMPTY);
+        self.store.stage_entry(Token::of(key).slot(), key, &[dot], &[], entry);
+        true
+    }
+
+    /// Takes one step of all background work.
+    fn work(&mut self) {
+        tidy(&mut self.store);
+        self.store.tend_index(Counters::default);
+        if let Some(job) = self.store.index_job() {
+            self.store.on_index_job(job.run());
+        }
+    }
+
+    /// Lets the background work go on until `succeeds`.
+    fn retry(&mut self, mut succeeds: impl FnMut(&mut Self) -> bool) -> bool {
+        (0..20_000).any(|_| {
+            succeeds(self) || {
+                self.work();
+                false
+            }
+        })
+    }
+}
+
+/// With long keys the index is larger than the log. With short values a tombstone is larger than the
+/// record that it cancels. And deletes that outrun compaction must leave it room.
+#[test]
+fn a_disk_that_the_index_has_helped_to_fill_is_emptied_by_deletes_in_any_order() {
+    for seed in histories::some_of(0..120) {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let (key_len, value_len) =
+            [(40, 10), (1_000, 500), (1_000, 10), (8, 600)][seed as usize % 4];
+        let memory = [32 << 10, 256 << 10, u64::MAX][rng.random_range(0..3)];
+        let capacity = rng.random_range(600 << 10..2 << 20);
+        let disk = MemoryDisk::new(seed);
+        disk.set_capacity(capacity);
+        let mut it = IndexedStore::open(disk, memory, 0);
+        let mut keys = Vec::new();
+        let mut refusals = 0;
+        while refusals < 50 {
+            let name = Vec::from_iter((0..key_len).map(|_| rng.random_range(b'a'..=b'z')));
+            let key = Key::new("default", &name).expect("a key");
+            let is_written = it.try_write(&key, Some(value_len));
+            refusals = if is_written { 0 } else { refusals + 1 };
+            keys.extend(is_written.then_some(key));
+            if !is_written || keys.len() % 4 == 0 {
+                it.work();
+            }
+        }
+        assert!(keys.len() > 40, "seed {seed}: only {} keys fit", keys.len());
+        match seed % 3 {
+            0 => {}
+            1 => keys.reverse(),
+            _ => keys.shuffle(&mut rng),
+        }
+        let deletes_per_step = [1, 10, 1_000][rng.random_range(0..3)];
+        let restart_at = rng.random_range(0..2 * keys.len());
+        for (number, key) in keys.iter().enumerate() {
+            let is_deleted = it.retry(|it| it.try_write(key, None));
+            assert!(
+                is_deleted,
+                "seed {seed}: {number} of {}: {:?}",
+                keys.len(),
+                it.store.low_space()
+            );
+            if number % deletes_per_step == 0 {
+                it.work();
+            }
+            if number == restart_at {
+                settle(&mut it.store);
+                let IndexedStore { disk, store, counter } = it;
+                drop(store);
+                it = IndexedStore::open(disk, memory, counter);
+            }
+        }
+        let takes_values = |it: &mut IndexedStore| {
+            !it.store.is_index_failing() && it.try_write(&keys[0], Some(value_len))
+        };
+        assert!(it.retry(takes_values), "seed {seed}: {:?}", it.store.low_space());
+        assert_eq!(it.store.key_count(), 1, "seed {seed}");
     }
 }
 

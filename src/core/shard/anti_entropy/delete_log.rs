@@ -110,12 +110,13 @@ impl AntiEntropy {
         let Some(TrimPass { mut from, .. }) = self.trim_pass.take_if(|pass| pass.due <= now) else {
             return;
         };
-        // A higher mark is appended to the log. A later round begins anew.
-        if core.store.poisoned().is_some() || !core.disk_has_room() {
-            return;
-        }
         let mut left = TRIM_STEPS * core.config.members_per_step;
         while left > 0 {
+            // A higher mark is appended to the log, also on a full disk, because compaction can then
+            // drop the deletes. Without any room a later round begins anew.
+            if !core.disk_takes_marks() {
+                return;
+            }
             from = from.and_then(|from| core.store.slots_with_deletes_from(from).next());
             let (slot, low) = match (from, core.store.slots_with_deletes_from(Slot::FIRST).next()) {
                 (Some(slot), _) => (slot, self.low_water_mark(core, slot)),

@@ -107,11 +107,18 @@ impl<D: Disk> Core<D> {
         self.store.poisoned().is_none() && self.why_full(self.config.page_bytes, true).is_none()
     }
 
+    /// Whether the disk has room for the low-water mark of a slot.
+    pub(in crate::shard) fn disk_takes_marks(&self) -> bool {
+        self.store.poisoned().is_none() && self.store.no_room_for(RECORD_BYTES).is_none()
+    }
+
     /// Returns why a record with this many bytes of key and values does not fit, or `None` if it
     /// does.
     fn why_full(&self, bytes: u64, brings_values: bool) -> Option<&str> {
         // A nearly full disk needs its remaining space for deletes and for compaction.
-        if brings_values && let Some(why) = self.store.low_space() {
+        if let Some(why) = self.store.low_space()
+            && (brings_values || self.store.no_room_for_deletes().is_some())
+        {
             return Some(why);
         }
         let reserve = if brings_values { self.store.reserve() } else { 0 };

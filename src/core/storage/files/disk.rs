@@ -192,12 +192,19 @@ pub(in crate::storage) enum FileChange {
 
 /// The error for a disk with less free space than it should have.
 pub(in crate::storage) fn nearly_full(free: u64, wanted: u64) -> io::Error {
-    let why = format!(
-        "{} MiB are free, and {} MiB are kept for deletes and compaction",
-        free >> 20,
-        wanted >> 20
-    );
-    io::Error::new(ErrorKind::StorageFull, why)
+    io::Error::new(ErrorKind::StorageFull, NearlyFull { free, wanted })
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} MiB are free, and {} MiB are kept for deletes and compaction", free >> 20, wanted >> 20)]
+struct NearlyFull {
+    free: u64,
+    wanted: u64,
+}
+
+/// The free bytes of the disk, if this error is [`nearly_full`].
+pub(in crate::storage) fn free_bytes_in(error: &io::Error) -> Option<u64> {
+    Some(error.get_ref()?.downcast_ref::<NearlyFull>()?.free)
 }
 
 /// The error for a file that cannot be created because one of another length has its name.

@@ -110,6 +110,13 @@ pub(in crate::storage) struct Cut {
 }
 
 impl Cut {
+    /// About the size of its run and its manifest.
+    pub(in crate::storage) fn bytes(&self) -> u64 {
+        let slots = self.slots.values().map(|slot| slot.state.len() + slot.rows.len());
+        let names = self.names.iter().map(|chunk| chunk.byte_len());
+        slots.chain(names).chain(self.state.as_ref().map(Vec::len)).sum::<usize>() as u64
+    }
+
     /// Writes the changes as a run, if there are any. Blocks.
     pub(in crate::storage) fn write_run(
         &self,

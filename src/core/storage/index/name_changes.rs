@@ -39,6 +39,11 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
+    /// The total length of the names.
+    pub(super) fn byte_len(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Sorts the changes by name, and keeps the last of each name.
     fn sort(&mut self) {
         if std::mem::replace(&mut self.is_sorted, true) {

@@ -385,6 +385,11 @@ impl Index {
         self.slot(slot).map(|slot| &slot.keys)
     }
 
+    /// How many slots were ever written to.
+    pub(in crate::storage) fn touched_count(&self) -> u64 {
+        self.touched.len() as u64
+    }
+
     /// The slots that have a clock, ascending.
     pub(in crate::storage) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
         let has_clock =

@@ -65,6 +65,11 @@ impl SpaceUsage {
         self.garbage_bytes
     }
 
+    /// The bytes of the tombstones in all segments.
+    pub(in crate::storage) fn tombstones(&self) -> u64 {
+        self.segments.iter().map(|one| one.tombstones).sum()
+    }
+
     /// The garbage and the tombstones of one segment.
     pub(in crate::storage) fn of_segment(&self, segment: u32) -> SegmentUsage {
         self.find(segment).map(|at| self.segments[at]).unwrap_or_default()

@@ -69,6 +69,8 @@ pub(in crate::storage) struct Stored {
     pub(in crate::storage) obsolete: RefCell<Vec<FileName>>,
     /// Whether the runs differ from those of the last manifest.
     pub(in crate::storage) needs_manifest: Cell<bool>,
+    /// The free space that the runs which recovery writes must leave to the log.
+    pub(in crate::storage) kept_for_log: u64,
     /// `None` during recovery.
     pub(in crate::storage) rebuild: Option<Rebuild>,
     /// Why a read has ended early during recovery.
@@ -78,6 +80,15 @@ pub(in crate::storage) struct Stored {
     /// The last token that was found to have no rows.
     absent: Cell<Option<Token>>,
     pub(in crate::storage) stats: RefCell<IndexStats>,
+}
+
+/// Removes files that the index no longer needs. Blocks.
+pub(in crate::storage) fn remove_all(files: &dyn IndexFiles, names: &[FileName]) {
+    for name in names {
+        if let Err(error) = files.remove(name) {
+            log::warn!("cannot remove {name}, which the index no longer needs: {error}");
+        }
+    }
 }
 
 impl Stored {
@@ -97,6 +108,7 @@ impl Stored {
             last_number: last_number.into(),
             obsolete: RefCell::default(),
             needs_manifest: false.into(),
+            kept_for_log: 0,
             rebuild: None,
             failure: None.into(),
             blocks: RefCell::default(),
@@ -162,11 +174,7 @@ impl Stored {
 
     /// Removes the obsolete files now. No valid manifest may name them. Blocks.
     pub(in crate::storage) fn remove_obsolete(&self) {
-        for name in self.obsolete.take() {
-            if let Err(error) = self.files.remove(&name) {
-                log::warn!("cannot remove {name}, which the index no longer needs: {error}");
-            }
-        }
+        remove_all(&*self.files, &self.obsolete.take());
     }
 
     /// Calls `with` for the runs that may have rows in a span, newest first.

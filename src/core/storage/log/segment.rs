@@ -29,8 +29,12 @@ const LOG_DIVISOR: u64 = 16;
 /// The length of segment `number` in a log of `log_bytes`, limited to `max`.
 fn next_len(number: u32, log_bytes: u64, max: u32) -> u32 {
     let least = if number <= 2 { LEN_MIN } else { LEN_COMMON };
-    let share = (log_bytes / LOG_DIVISOR / 2).next_power_of_two().min(max.into()) as u32;
-    share.max(least).min(max)
+    share_of(log_bytes, max).max(least).min(max)
+}
+
+/// The length that suits a log of `log_bytes`, limited to `max`.
+fn share_of(log_bytes: u64, max: u32) -> u32 {
+    (log_bytes / LOG_DIVISOR / 2).next_power_of_two().min(max.into()) as u32
 }
 
 /// One segment's file.
@@ -193,23 +197,16 @@ impl Segments {
         made.or_else(|| self.next_len.filter(|_| segment == self.last() + 1))
     }
 
-    /// The space that new values must leave free on the disk, for deletes and for emptying old
-    /// segments.
-    pub(in crate::storage) fn kept_free(&self, max: u32) -> u64 {
-        self.emptied_at_once(max) + u64::from(next_len(self.last() + 1, self.bytes(), max))
-    }
-
-    /// The space that even deletes must leave free. Compaction rewrites live data before it frees
-    /// anything, and this is enough to compact the oldest segment, which then makes room for the
-    /// others.
-    pub(in crate::storage) fn kept_to_empty(&self, max: u32) -> u64 {
-        u64::from(LEN_MIN.min(max)) + self.files.first().map_or(0, |file| u64::from(file.len))
+    /// The length of the next segment if the disk has room.
+    pub(in crate::storage) fn usual_len(&self, max: u32) -> u64 {
+        next_len(self.last() + 1, self.bytes(), max).into()
     }
 
     /// The total size of the victims of one compaction pass when the disk is full.
     pub(in crate::storage) fn emptied_at_once(&self, max: u32) -> u64 {
+        let longest = self.files.iter().map(|file| file.len.min(max)).max().unwrap_or(0);
         let first = self.files.first().map_or(0, |file| file.len);
-        next_len(self.last() + 1, self.bytes(), max).max(first).into()
+        share_of(self.bytes(), max).max(longest).max(first).into()
     }
 
     /// Returns the name and length of the next segment, and chooses the length if that was not done

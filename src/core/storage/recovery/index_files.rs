@@ -95,6 +95,7 @@ impl Index {
         let cut = self.continue_cut(usize::MAX).expect("it has copied all slots");
         let stored = self.stored.as_ref().expect("only an index with runs spills");
         stored.needs_manifest.set(true);
+        stored.files.check_room(cut.bytes() + stored.kept_for_log)?;
         let run = cut.write_run(&*stored.files, stored.plan(cut.number, 0, cut.rows))?;
         self.on_cut_written(cut.number, run);
         self.drop_outdated_removals(usize::MAX);
@@ -107,7 +108,7 @@ impl Index {
         let stored = self.stored.as_mut().expect("only an index with runs merges");
         while let Some(first) = first_to_merge(&stored.runs(), self.counts.rows()) {
             let merge = stored.merge_from(first);
-            let merged = merge.run(&*stored.files, &AtomicBool::new(false))?;
+            let merged = merge.run(&*stored.files, 0, &AtomicBool::new(false))?;
             stored.replace(&merge.inputs, merged);
             stored.remove_obsolete();
         }

@@ -73,7 +73,7 @@ fn replay(lost: &Stored) -> Result<Stored, StoreError> {
         // The store knows nothing of the cuts and the floors of this replay.
         let mut merge = stored.merge_from(0);
         merge.plan.id.cut = lost.cut;
-        let merged = merge.run(&*stored.files, &AtomicBool::new(false))?;
+        let merged = merge.run(&*stored.files, 0, &AtomicBool::new(false))?;
         stored.replace(&merge.inputs, merged);
         stored.remove_obsolete();
     }

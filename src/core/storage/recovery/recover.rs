@@ -153,7 +153,10 @@ fn read_log<D: Disk>(
     let Log { disk, segments, start } = log;
     let mut index = Index::new(options.index);
     if let Some(files) = disk.index_files().filter(|_| options.index.is_on_disk) {
-        let stored = without_runs(Arc::clone(&files), options.index)?;
+        // A compaction pass needs room for the data of its victims, and at most twice that for the rest.
+        let kept_for_log = 3 * segments.emptied_at_once(options.segment_bytes);
+        let mut stored = without_runs(Arc::clone(&files), options.index)?;
+        stored.kept_for_log = kept_for_log;
         let has_files = !stored.obsolete.borrow().is_empty();
         // Runs alone are left by a crash before the first manifest.
         let has_manifest = stored.obsolete.borrow().iter().any(|name| name == MANIFEST_FILE);
@@ -166,6 +169,7 @@ fn read_log<D: Disk>(
         let mut stored = without_runs(files, options.index)?;
         stored.stats.get_mut().rebuilds = has_manifest.into();
         stored.needs_manifest.set(has_files);
+        stored.kept_for_log = kept_for_log;
         index.stored = Some(stored);
     }
     let mut reading = LogReader::after(start, index, options.last_actor_nonce)?;

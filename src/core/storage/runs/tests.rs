@@ -72,7 +72,7 @@ proptest! {
         }
 
         let merge = Merge { inputs: runs, has_oldest: true, floors: Floors::new(), plan: plan(9, 27) };
-        let merged = Arc::new(merge.run(&disk, &AtomicBool::new(false)).unwrap());
+        let merged = Arc::new(merge.run(&disk, 0, &AtomicBool::new(false)).unwrap());
         all.retain(|_, value| value.is_some());
         prop_assert_eq!(read(&[merged], &[], Token(u64::MAX)).unwrap(), all);
     }

@@ -1,14 +1,103 @@
 //! Whether the disk has room for a write, and the space that is kept for deletes and compaction.
 //!
+//! Everything that frees space takes some first: a delete writes a tombstone, compaction copies live
+//! data and saves a checkpoint, and a merge copies the index. So as the disk fills, its users stop in
+//! this order:
+//!
+//! 1. New values leave room for a second copy of the index, and for all that follows.
+//! 2. The index and the deletes leave room for one compaction pass of each shard.
+//! 3. Compaction may use all space, because it gives more back.
+//!
 //! Not here: measuring the free space (`file_jobs`).
 
 use super::Store;
 use crate::storage::Disk;
+use crate::storage::log::segment::LEN_MIN;
 
 /// Space that is reserved for deletes and similar records when the disk is full.
 const RESERVE_BYTES: u64 = 1 << 20;
+/// The least that a checkpoint or a manifest is assumed to take for each slot that is in use.
+const SLOT_BYTES: u64 = 48;
+
+/// What is known of the space on a disk.
+#[derive(Debug)]
+pub(super) struct Capacity {
+    /// How many shards share the disk. Each keeps room for all, because they fill it together.
+    shards: u64,
+    /// The size of the last checkpoint that this process has saved.
+    pub(super) checkpoint_bytes: u64,
+    /// The unsaved changes of the index at the last check of the free space.
+    pub(super) unsaved_bytes: u64,
+    /// The free bytes at the last check, if new values had no room then.
+    pub(super) free_bytes: Option<u64>,
+    /// Whether those were too few for a compaction pass.
+    pub(super) lacks_room_for_pass: bool,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Capacity {
+            shards: 1,
+            checkpoint_bytes: 0,
+            unsaved_bytes: 0,
+            free_bytes: None,
+            lacks_room_for_pass: false,
+        }
+    }
+}
 
 impl<D: Disk> Store<D> {
+    /// Declares that this many shards keep their logs on the same disk.
+    pub fn share_disk(&mut self, shards: u16) {
+        self.capacity.shards = shards.into();
+    }
+
+    /// About the size of one copy of the checkpoint.
+    pub(super) fn checkpoint_bytes(&self) -> u64 {
+        self.capacity.checkpoint_bytes.max(self.index.touched_count() * SLOT_BYTES)
+    }
+
+    /// The space that a pass takes besides the live data of its victims: the unused rest of a segment,
+    /// and both copies of the checkpoint.
+    pub(super) fn pass_overhead(&self) -> u64 {
+        u64::from(LEN_MIN.min(self.segment_bytes)) + 2 * self.checkpoint_bytes()
+    }
+
+    /// The space in which all shards can compact their longest segments.
+    pub(super) fn kept_for_passes(&self) -> u64 {
+        let victims = self.segments.emptied_at_once(self.segment_bytes);
+        let copied = victims.min(self.index.space().live());
+        self.capacity.shards * (copied + self.pass_overhead())
+    }
+
+    /// The space that new values must leave free.
+    pub(super) fn kept_free(&self) -> u64 {
+        // The changes that no run has yet will be written, and then copied by a merge.
+        let index = self.kept_for_merge() + (self.capacity.shards + 1) * self.unsaved_bytes();
+        self.kept_for_passes() + self.segments.usual_len(self.segment_bytes) + index
+    }
+
+    /// The space that deletes must leave free even if there is nothing to compact yet. It is enough to
+    /// compact the oldest segment, which then makes room for the others.
+    pub(super) fn kept_to_empty(&self) -> u64 {
+        self.pass_overhead() + self.segments.all().first().map_or(0, |file| u64::from(file.len))
+    }
+
+    /// Records the free bytes that a check has found, if they were too few for new values.
+    pub(super) fn note_free_bytes(&mut self, free: Option<u64>) {
+        self.capacity.free_bytes = free;
+        self.capacity.lacks_room_for_pass = free.is_some_and(|it| it < self.kept_for_passes());
+    }
+
+    /// The reason why deletes must wait, although the log's segments may have room: compaction needs that
+    /// room, and will free at least their tombstones.
+    pub fn no_room_for_deletes(&self) -> Option<&str> {
+        let must_wait = self.capacity.lacks_room_for_pass
+            && self.index.space().tombstones() > self.reserve() / 2
+            && self.is_compacting();
+        self.low_space().filter(|_| must_wait)
+    }
+
     /// The reason why there is no room for `bytes` more, or `None` if there is room. Data that are
     /// staged anyway wait in memory until there is room.
     pub fn no_room_for(&self, bytes: u64) -> Option<&str> {

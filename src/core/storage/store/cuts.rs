@@ -7,7 +7,7 @@
 //! Meanwhile a second thread may merge runs. Its inputs are removed after the next manifest.
 //!
 //! Invariant: one cut and one merge are in flight at most. No request depends on either: while they
-//! fail, the changes stay in memory. Not here: what a cut contains (`index::cut`).
+//! fail, the changes stay in memory. A cut leaves room for the merge that drops its tombstones. Not here: what a cut contains (`index::cut`).
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use crate::rules::{Rule, holds};
 use crate::storage::index::manifest::LogPlace;
 use crate::storage::recovery::index_files::without_runs;
 use crate::storage::recovery::rebuild::rebuild;
-use crate::storage::runs::merge::first_to_merge;
-use crate::storage::{Counters, Disk, IndexStats, StoreError, VictimSegments};
+use crate::storage::runs::merge::{first_to_merge, has_waste, merged_bytes};
+use crate::storage::{Counters, Disk, IndexStats, StoreError, VictimSegments, lacks_room};
 
 /// A cut begins when this many entries have changed, or the cache's size divided by the divisor.
 const CHANGED_ENTRIES_MAX: u64 = 1 << 20;
@@ -61,6 +61,10 @@ pub(super) struct Cuts {
     /// Whether a merge was looked for since the runs last changed.
     has_sought_merge: bool,
     is_merging: bool,
+    /// The space that a merge has been given, until its inputs are removed.
+    merge_bytes: u64,
+    /// How many rows the runs need, as of the last cut that this process has written.
+    saved_rows: Option<u64>,
     cancel: Arc<AtomicBool>,
 }
 
@@ -114,6 +118,24 @@ impl<D: Disk> Store<D> {
         self.cuts.is_failing
     }
 
+    /// About the space that cuts will take for the changes that no run has.
+    pub(super) fn unsaved_bytes(&self) -> u64 {
+        let unsaved = &self.index.unsaved;
+        if self.has_index_on_disk() { unsaved.bytes + unsaved.bytes_in_cuts } else { 0 }
+    }
+
+    /// The free space that a merge of all runs needs, if they need this many rows.
+    fn room_to_merge(&self, rows: u64) -> u64 {
+        let runs = self.index.stored.as_ref().map(|stored| stored.runs()).unwrap_or_default();
+        merged_bytes(&runs, rows).saturating_sub(self.cuts.merge_bytes)
+    }
+
+    /// The free space that is kept for a merge of all runs, and for the next manifest.
+    pub(super) fn kept_for_merge(&self) -> u64 {
+        let manifest = if self.has_index_on_disk() { self.checkpoint_bytes() } else { 0 };
+        self.room_to_merge(self.index.counts.rows()) + manifest
+    }
+
     /// The bytes of the log since the last cut began.
     fn bytes_since_cut(&self) -> u64 {
         self.cuts.replayed_bytes + self.staging.added - self.cuts.staged_bytes
@@ -153,6 +175,8 @@ impl<D: Disk> Store<D> {
             || self.bytes_since_cut() >= self.index.options.replay_bytes
             || stored.needs_manifest.get()
             || holds_up_removal
+            // Space is kept for these changes, although many may have cancelled each other.
+            || self.low_space.is_some() && unsaved.bytes > self.reserve()
     }
 
     /// Whether the index is exactly the result of the log as it is written. A start recognises the
@@ -201,7 +225,8 @@ impl<D: Disk> Store<D> {
         let obsolete = stored.obsolete.take();
         stored.needs_manifest.set(false);
         self.index.begin_cut(true);
-        self.cuts.stage = Stage::Copying(Box::new(Surroundings { place, runs, obsolete }));
+        let rows = self.index.counts.rows();
+        self.cuts.stage = Stage::Copying(Box::new(Surroundings { place, runs, obsolete, rows }));
         self.cuts.replayed_bytes = 0;
         self.cuts.staged_bytes = self.staging.added;
     }
@@ -236,7 +261,9 @@ impl<D: Disk> Store<D> {
         }
         let flush = Arc::clone(flush);
         self.cuts.stage = Stage::Writing;
-        Some(Work::Flush(flush))
+        let spare = self.kept_for_passes() + self.room_to_merge(flush.surroundings.rows);
+        let merged = self.index.stored.as_ref()?.obsolete.borrow().clone();
+        Some(Work::Flush { flush, spare, merged })
     }
 
     fn merge_work(&mut self) -> Option<Work> {
@@ -244,18 +271,31 @@ impl<D: Disk> Store<D> {
             return None;
         }
         let stored = self.index.stored.as_ref()?;
-        let merge = stored.merge_from(first_to_merge(&stored.runs(), self.index.counts.rows())?);
+        let runs = stored.runs();
+        let rows = self.cuts.saved_rows.unwrap_or(self.index.counts.rows());
+        // A cut that finds no room may wait for the space of rows that are no longer needed.
+        let first = match self.cuts.is_failing && has_waste(&runs, rows) {
+            true => 0,
+            false => first_to_merge(&runs, rows)?,
+        };
+        let merge = stored.merge_from(first);
+        let bytes = merged_bytes(&merge.inputs, if first == 0 { rows } else { u64::MAX });
         self.cuts.is_merging = true;
-        let spare = self.segments.kept_free(self.segment_bytes);
-        Some(Work::Merge { merge, spare, cancel: Arc::clone(&self.cuts.cancel) })
+        self.cuts.merge_bytes += bytes;
+        let spare = self.kept_for_passes();
+        Some(Work::Merge { merge, bytes, spare, cancel: Arc::clone(&self.cuts.cancel) })
     }
 
     /// Handles the outcome of a job for the index.
     pub fn on_index_job(&mut self, IndexJobResult { work, run }: IndexJobResult) {
         let stored = self.index.stored.as_mut().expect("only an index with runs has jobs");
         match (work, run) {
-            (Work::Flush(flush), Ok(run)) => {
+            (Work::Flush { flush, .. }, Ok(run)) => {
                 stored.covered = flush.surroundings.place.end.batch;
+                if !self.cuts.is_merging && stored.obsolete.get_mut().is_empty() {
+                    self.cuts.merge_bytes = 0;
+                }
+                self.cuts.saved_rows = Some(flush.surroundings.rows);
                 self.index.on_cut_written(flush.cut.number, run);
                 self.cuts.stage = Stage::Idle;
                 self.cuts.manifest_segment = flush.surroundings.place.segment;
@@ -263,11 +303,16 @@ impl<D: Disk> Store<D> {
                 self.cuts.has_sought_merge = self.cuts.is_merging;
                 self.must_check_space = true;
             }
-            (Work::Flush(flush), Err(_)) => {
+            (Work::Flush { flush, .. }, Err(error)) => {
+                if lacks_room(&error) && !self.cuts.is_merging {
+                    // The job has removed the inputs of earlier merges.
+                    self.cuts.merge_bytes = 0;
+                    self.cuts.has_sought_merge = false;
+                }
                 self.cuts.stage = Stage::Copied(flush);
                 self.cuts.is_failing = true;
             }
-            (Work::Merge { merge, .. }, merged) => {
+            (Work::Merge { merge, bytes, .. }, merged) => {
                 self.cuts.is_merging = false;
                 match merged {
                     Ok(run) => {
@@ -275,6 +320,7 @@ impl<D: Disk> Store<D> {
                         self.cuts.has_sought_merge = false;
                     }
                     Err(error) => {
+                        self.cuts.merge_bytes = self.cuts.merge_bytes.saturating_sub(bytes);
                         // The file may have got its name in spite of the error.
                         stored.obsolete.get_mut().push(merge.plan.file_name());
                         let is_current =

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::Store;
 use super::compact::{Compaction, Removal};
 use super::jobs::JobKind;
+use crate::storage::files::disk::free_bytes_in;
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::segment::{LEN_MIN, SegmentFile};
 use crate::storage::{Disk, SegmentJob, SegmentJobResult, lacks_room};
@@ -22,8 +23,9 @@ impl<D: Disk> Store<D> {
             return None;
         }
         // Check the free space first, or a fast bulk load would fill the disk before any check
-        // runs.
-        if self.must_check_space {
+        // runs. The space that the index will need may grow faster than the log.
+        let has_index_grown = self.unsaved_bytes() > self.capacity.unsaved_bytes + self.reserve();
+        if self.must_check_space || has_index_grown {
             return Some(self.space_check_job());
         }
         let wanted = self.staging.wants_segment(&self.segments);
@@ -68,8 +70,8 @@ impl<D: Disk> Store<D> {
         // to compact the oldest segment, and new values must leave more.
         let spare = match (&self.compaction, &self.low_space) {
             (Compaction::Moving(..), _) => 0,
-            (_, Some(_)) => self.segments.kept_to_empty(most),
-            (_, None) => self.segments.kept_free(most),
+            (_, Some(_)) => self.kept_to_empty(),
+            (_, None) => self.kept_free(),
         };
         // Batches that are already staged have their final positions, so the segment must hold
         // them.
@@ -83,6 +85,7 @@ impl<D: Disk> Store<D> {
     pub(super) fn on_segment_failure(&mut self, error: &io::Error) {
         let why = error.to_string();
         if lacks_room(error) {
+            self.note_free_bytes(free_bytes_in(error).or(Some(0)));
             self.segments.shorten_next(self.staging.len_of(self.segments.last() + 1));
             self.low_space.get_or_insert_with(|| why.clone());
         }
@@ -93,7 +96,8 @@ impl<D: Disk> Store<D> {
     /// repeatedly while space is low.
     fn space_check_job(&mut self) -> SegmentJob<D::Make> {
         (self.job_in_flight, self.must_check_space) = (true, false);
-        let handle = self.disk.room_handle(self.segments.kept_free(self.segment_bytes));
+        self.capacity.unsaved_bytes = self.unsaved_bytes();
+        let handle = self.disk.room_handle(self.kept_free());
         SegmentJob { change: JobKind::CheckSpace, handle }
     }
 
@@ -127,6 +131,7 @@ impl<D: Disk> Store<D> {
                 let needs_segment = needs_segment && self.staging.wants_segment(&self.segments);
                 return needs_segment.then(|| self.make_job());
             };
+            self.capacity.checkpoint_bytes = saved.first().map_or(0, |(_, it)| it.len() as u64);
             (JobKind::Remove, self.disk.trim_handle(saved, gone))
         };
         self.job_in_flight = true;
@@ -148,6 +153,7 @@ impl<D: Disk> Store<D> {
                 self.must_check_space = true;
             }
             (JobKind::CheckSpace, result) => {
+                self.note_free_bytes(result.as_ref().err().and_then(free_bytes_in));
                 self.low_space = result.err().map(|why| why.to_string())
             }
             // The compaction keeps its state, so the removal is tried again.

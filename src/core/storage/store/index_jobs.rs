@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 
 use crate::storage::index::cut::Cut;
 use crate::storage::index::manifest::LogPlace;
+use crate::storage::index::stored::remove_all;
 use crate::storage::runs::merge::Merge;
 use crate::storage::runs::run::{Run, RunName, RunPlan};
 use crate::storage::{FileName, IndexFiles};
@@ -21,6 +22,8 @@ pub(super) struct Surroundings {
     pub(super) runs: Vec<RunName>,
     /// The files that only earlier manifests name.
     pub(super) obsolete: Vec<FileName>,
+    /// How many rows the index needs.
+    pub(super) rows: u64,
 }
 
 /// A complete cut that has yet to be written.
@@ -32,29 +35,34 @@ pub(super) struct Flush {
 }
 
 impl Flush {
-    fn run(&self, files: &dyn IndexFiles) -> io::Result<Option<Run>> {
-        let Surroundings { place, runs, obsolete } = &self.surroundings;
+    fn run(
+        &self,
+        files: &dyn IndexFiles,
+        spare: u64,
+        merged: &[FileName],
+    ) -> io::Result<Option<Run>> {
+        let Surroundings { place, runs, obsolete, .. } = &self.surroundings;
+        let bytes = self.cut.bytes() + spare;
+        if files.check_room(bytes).is_err() {
+            // This spoils the manifest until the next one is written, but a rebuild only costs time.
+            remove_all(files, obsolete);
+            remove_all(files, merged);
+            files.check_room(bytes)?;
+        }
         let run = self.cut.write_run(files, self.plan)?;
         let runs = Vec::from_iter(runs.iter().copied().chain(run.as_ref().map(|it| it.name)));
         self.cut.write_manifest(files, place, &runs)?;
-        for name in obsolete {
-            if let Err(error) = files.remove(name) {
-                log::warn!("cannot remove {name}, which the index no longer needs: {error}");
-            }
-        }
+        remove_all(files, obsolete);
         Ok(run)
     }
 }
 
 #[derive(Debug)]
 pub(super) enum Work {
-    Flush(Arc<Flush>),
-    /// It must leave `spare` bytes of the disk to the log.
-    Merge {
-        merge: Merge,
-        spare: u64,
-        cancel: Arc<AtomicBool>,
-    },
+    /// It must leave `spare` bytes of the disk free, and may remove the `merged` runs for that.
+    Flush { flush: Arc<Flush>, spare: u64, merged: Vec<FileName> },
+    /// It writes about `bytes`, and must leave `spare` bytes of the disk to the log.
+    Merge { merge: Merge, bytes: u64, spare: u64, cancel: Arc<AtomicBool> },
 }
 
 /// Writes a cut, or merges runs. It can run on any thread, and one job of each kind at a time.
@@ -76,10 +84,10 @@ impl IndexJob {
     pub fn run(self) -> IndexJobResult {
         let files = &*self.files;
         let run = match &self.work {
-            Work::Flush(flush) => flush.run(files),
-            Work::Merge { merge, spare, cancel } => {
-                let bytes: u64 = merge.inputs.iter().map(|run| run.bytes()).sum();
-                files.check_room(bytes + spare).and_then(|()| merge.run(files, cancel)).map(Some)
+            Work::Flush { flush, spare, merged } => flush.run(files, *spare, merged),
+            Work::Merge { merge, bytes, spare, cancel } => {
+                let room = files.check_room(bytes + spare);
+                room.and_then(|()| merge.run(files, *spare, cancel)).map(Some)
             }
         };
         IndexJobResult { work: self.work, run }

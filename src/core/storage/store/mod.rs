@@ -123,6 +123,7 @@ pub struct Store<D: Disk> {
     /// The reason why new values are refused although there is room: the remaining space is kept
     /// for deletes and compaction.
     low_space: Option<String>,
+    capacity: capacity::Capacity,
     /// Whether the free space must be checked, because segments were created or removed.
     must_check_space: bool,
     /// Whether the writing of key files is paused.
@@ -181,6 +182,7 @@ impl<D: Disk> Store<D> {
             may_block: true,
             segment_error: None,
             low_space: None,
+            capacity: capacity::Capacity::default(),
             must_check_space: true,
             key_files_paused: false,
             append_blocked: None,

@@ -68,7 +68,7 @@ impl<D: Disk> Store<D> {
 
     /// Whether there is enough garbage to start a pass.
     pub(super) fn needs_compaction(&self) -> bool {
-        let spare = if self.segment_error.is_some() {
+        let spare = if self.segment_error.is_some() || self.capacity.lacks_room_for_pass {
             // Even deletes are blocked until space is freed, so a little garbage is worth a pass.
             let at_once = self.segments.emptied_at_once(self.segment_bytes);
             (self.segments.bytes() / GARBAGE_DIVISOR_WHEN_FULL).min(at_once / 4)

@@ -64,17 +64,17 @@ impl<D: Disk> Store<D> {
         // order.
         let blocked: u64 =
             sealed.iter().map(|file| garbage(file) - self.reclaimable_bytes(file)).sum();
-        if blocked * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(garbage).sum() || self.is_stalled()
-        {
+        let is_blocked = blocked * BLOCKED_GARBAGE_DIVISOR > sealed.iter().map(garbage).sum();
+        let oldest = &sealed[0];
+        let room = self.room_for_victims();
+        let live = |file: &SegmentFile| u64::from(file.len).saturating_sub(garbage(file));
+        if (is_blocked || self.is_stalled()) && live(oldest) <= room {
             return VictimSegments(
                 self.one_pass(sealed.iter().map(|file| (file, per_mille(garbage(file), file)))),
             );
         }
-        let oldest = &sealed[0];
-        // A full disk has room only for as much live data as the oldest segment can hold.
         let fits = |file: &SegmentFile| {
-            !self.lacks_space()
-                || u64::from(file.len) <= self.reclaimable_bytes(file) + u64::from(oldest.len)
+            u64::from(file.len).saturating_sub(self.reclaimable_bytes(file)) <= room
         };
         // The oldest segment is always a candidate, so the ranking is never empty.
         let can_go =
@@ -101,6 +101,11 @@ impl<D: Disk> Store<D> {
         VictimSegments(victims)
     }
 
+    /// How many bytes a pass can copy before it frees any.
+    fn room_for_victims(&self) -> u64 {
+        self.capacity.free_bytes.map_or(u64::MAX, |free| free.saturating_sub(self.pass_overhead()))
+    }
+
     /// The bytes by which the log shrinks if only this segment is compacted.
     fn reclaimable_bytes(&self, file: &SegmentFile) -> u64 {
         let unused = self.index.space().of_segment(file.number);
@@ -119,7 +124,7 @@ impl<D: Disk> Store<D> {
     fn one_pass<'a>(&self, ranked: impl Iterator<Item = (&'a SegmentFile, u64)>) -> Vec<u32> {
         let (log, longest) = (self.segments.bytes(), self.segment_bytes);
         let most = if self.lacks_space() {
-            self.segments.emptied_at_once(longest)
+            self.segments.emptied_at_once(longest).min(self.room_for_victims())
         } else {
             MAX_PASS_BYTES
         };
