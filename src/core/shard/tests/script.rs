@@ -16,7 +16,7 @@
 //!                                  sends commands, waits a moment, and shows only the answer
 //!                                  with `begin`, no time passes
 //!                                  with `plain`, they stand for a plain read and write
-//!                                  all of these take [local] [available]
+//!                                  all of these take [local] [available] [timeout=MS]
 //!                                  a key such as "tagged:b/k" is in that bucket
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
@@ -261,7 +261,7 @@ impl ScriptRunner {
             operation: args.number("op")?.unwrap_or(0).into(),
             again: args.has("again"),
             writer: "ann".into(),
-            timeout_ms: 3_000,
+            timeout_ms: args.number("timeout")?.unwrap_or(3_000).try_into()?,
             forwarded: false,
         })
     }
