@@ -475,11 +475,25 @@ pub enum Rule {
     AskPrimary,
     /// The replicas finish the transactions that their nodes have left.
     SweepIntents,
+    /// Requests do without a member that does not store writes in time.
+    AvoidStalled,
+    /// A stalled member stays in use if there is no quorum without it.
+    SlowIsNotDown,
+    /// A member counts as stalled until it has worked for a while.
+    RecoverSlowly,
+    /// A lane that carries no large message counts as stalled.
+    CheckLanes,
+    /// A node keeps using a member that answers it, whatever others claim.
+    HearingOutranksRumour,
+    /// A node that stops waits until its peers send it no more commands.
+    HandOver,
+    /// A node that returns coordinates nothing until its peers have handed its keys back.
+    HandBack,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 212] = [
+    pub const ALL: [Rule; 219] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -692,6 +706,13 @@ impl Rule {
         Rule::CommitInDoubt,
         Rule::AskPrimary,
         Rule::SweepIntents,
+        Rule::AvoidStalled,
+        Rule::SlowIsNotDown,
+        Rule::RecoverSlowly,
+        Rule::CheckLanes,
+        Rule::HearingOutranksRumour,
+        Rule::HandOver,
+        Rule::HandBack,
     ];
 }
 

@@ -59,7 +59,7 @@ groups:
       - alert: RingdoveMemberImpaired
         expr: |
           max by (job, cluster, member, code) (
-            ringdove_member_problem{code=~"(slow|hung|failing)-disk|stalled.*|link-down|no-data-connection"}
+            ringdove_member_problem{code=~"(slow|hung|failing)-disk|stalled.*|link-down|broken-link|no-data-connection"}
           ) > 0
         for: 1m
         labels: {severity: critical}

@@ -85,7 +85,14 @@ impl World {
         let mut ring = ring_of(NAMES.into_iter().zip(1..).map(named));
         ring.partitions.iter_mut().for_each(|at| at.row = (0..REPLICAS).map(number).collect());
         let (ring, peers) = (Arc::new(ring), BTreeMap::new());
-        let view = View { me: number(0), ring, rolled_back: false, is_avoided: false, peers };
+        let view = View {
+            me: number(0),
+            ring,
+            rolled_back: false,
+            is_avoided: false,
+            late: Vec::new(),
+            peers,
+        };
         let answer = |(at, replica): (usize, &Replica)| {
             let glimpse = |_, value: Value| ValuePreview::of(&value);
             let hint = |(owed_to, delta): &(usize, Delta<Value>)| {

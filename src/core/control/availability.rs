@@ -18,7 +18,7 @@ pub(super) struct Availability {
     pub unavailable: u32,
     /// How many members answer but are read-only.
     pub unable: u32,
-    /// How many members answer, but say that they do not store writes in time.
+    /// How many members answer, but say that they do not store writes in time, or cannot reach another.
     pub stalled: u32,
     /// Whether the lanes to some member carry nothing. It then counts as not answering.
     pub has_stalled_lanes: bool,
@@ -52,13 +52,16 @@ impl Availability {
         let has_quorums = |zone: &&str| {
             ring.partitions.iter().all(|at| has_local_quorum(ring, at, zone, is_ready))
         };
+        let is_unreliable = |number: MemberNumber| {
+            members.stall_of(number).is_some() || members.broken_link_of(number).is_some()
+        };
         let wanted = wanted_by_group(ring);
         let mut availability = Availability {
             whole: 0,
             degraded: 0,
             unavailable: 0,
             unable: members.read_only().count() as u32,
-            stalled: members.by_age.iter().filter_map(|it| members.stall_of(*it)).count() as u32,
+            stalled: members.by_age.iter().filter(|it| is_unreliable(**it)).count() as u32,
             has_stalled_lanes: members.by_age.iter().any(|it| members.has_stalled_lane(*it)),
             keys_full: recovering.values().any(|it| it.full_key_memory.is_some()),
             short: 0,
@@ -86,7 +89,7 @@ impl Availability {
             let able = partition.row.iter().filter(|it| counts(it) && able(it));
             availability.unwritable += u32::from(able.clone().count() < quorum && up >= quorum);
             // A stalled replica may still serve, but cannot be relied on if another one fails.
-            let able = able.filter(|it| members.stall_of(**it).is_none());
+            let able = able.filter(|it| !is_unreliable(**it));
             let without = able.clone().filter(|it| settling != Some(**it)).count();
             let able = able.count();
             let lacks =

@@ -94,6 +94,8 @@ pub enum Event {
     LaneChecked(MemberNumber),
     /// This node does not store writes in time. The event is repeated for as long as that lasts.
     Stalled(StallCause),
+    /// An operation of this node's disk was slow a short while ago. Repeated at each tick of the watchdog.
+    DiskWasSlow,
     /// This node's control connection delivered a message from another node.
     Told(NodeId, Box<ControlMessage>),
     /// This shard has finished a step of a partition's change. The node has finished it once all

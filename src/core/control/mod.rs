@@ -80,6 +80,7 @@ mod step_times;
 mod succession;
 mod unreadable;
 mod upgrade;
+mod watchdog;
 mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,7 @@ pub use problems::SECURE;
 pub use proposal::Proposal;
 pub use roll_call::RollCall;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
+pub use watchdog::{Activity, Watchdog};
 
 /// An event that comes this much later than the next tick was due shows that this node was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
@@ -213,6 +215,11 @@ impl Control {
             Event::Stalled(cause) => {
                 if let Phase::Member(members) = &mut self.core.phase {
                     members.on_own_stall(self.core.me.now, cause, &mut self.core.effects);
+                }
+            }
+            Event::DiskWasSlow => {
+                if let Phase::Member(members) = &mut self.core.phase {
+                    members.on_slow_disk(self.core.me.now, &mut self.core.effects);
                 }
             }
             Event::Reported(shard, report) => {

@@ -76,9 +76,15 @@ mod tests {
         let peer = Peer { liveness: Liveness::Up, shards: 1 };
         let peers = up.iter().map(|number| (MemberNumber(*number), peer)).collect();
         let ring = Arc::new(Ring { partitions, ..ring });
-        let unserved =
-            View { me: MemberNumber(1), ring, rolled_back: false, is_avoided: false, peers }
-                .unserved(&policy);
+        let unserved = View {
+            me: MemberNumber(1),
+            ring,
+            rolled_back: false,
+            is_avoided: false,
+            late: Vec::new(),
+            peers,
+        }
+        .unserved(&policy);
         (unserved.reads == 0, unserved.writes == 0)
     }
 

@@ -41,6 +41,9 @@ pub struct View {
     pub rolled_back: bool,
     /// Whether this node does not store writes in time, so that the other members do without it.
     pub is_avoided: bool,
+    /// The members whose lanes have carried no large message for a few seconds. They may be up, but
+    /// coordinate only what no other replica can.
+    pub late: Vec<MemberNumber>,
     /// Every other member. One that is missing has never answered, and is down.
     pub peers: BTreeMap<MemberNumber, Peer>,
 }

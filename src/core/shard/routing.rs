@@ -292,6 +292,7 @@ impl<D: Disk> Shard<D> {
         // Only the slow path can continue a request under another replica set.
         self.move_all_to_slow_path();
         self.core.replicas = ReplicaTable::of(&view);
+        self.core.slow_peers.set_late_lanes(&view.late, self.core.now.elapsed);
         self.update_retired_actors(&view);
         let before = self.core.view.replace(view.clone());
         self.core.start_recovery_if_needed();

@@ -209,7 +209,7 @@ impl StallCause {
     pub fn words(self) -> &'static str {
         match self {
             StallCause::Other => "does not store writes in time",
-            StallCause::SlowDisk => "has a slow disk: operations take more than 2.5 s",
+            StallCause::SlowDisk => "has a slow disk: operations take seconds",
             StallCause::HungDisk => "has a disk that hangs: an operation took more than 10 s",
             StallCause::FailingDisk => "has a disk that fails a test write",
             StallCause::Shard => "has a stalled shard: it served nothing for more than 5 s",
@@ -483,7 +483,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    135 + 9 * log.len() + codes
+    143 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -517,6 +517,12 @@ pub struct Heartbeat {
     /// Why the sender does not store writes in time, if it does not. Earlier releases do not send this.
     #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
     pub stall: Option<StallCause>,
+    /// Whether an operation of the sender's disk was slow in the last 15 s. Earlier releases do not send this.
+    #[serde(rename = "w", default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_was_slow: bool,
+    /// A member that runs, but to which the sender cannot send data. Earlier releases do not send this.
+    #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
+    pub cut_off_from: Option<MemberNumber>,
     /// The sender's protocols. This field and the next have short names, because nearly every
     /// heartbeat has them.
     #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]

@@ -21,12 +21,11 @@ use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
 use crate::control::{Ask, Control, Effect, Event, Outcome};
 use crate::resp::Topology;
-use crate::ring::{MemberNumber, Roster, Token, View};
+use crate::ring::{MemberNumber, Roster, View};
 use crate::rt;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
-use crate::server::drivers::lane_checks::key_of_check;
 use crate::server::network::lanes::lane_count;
 use crate::server::network::listen::canonical;
 use crate::server::queues::control_mailbox::{
@@ -38,8 +37,8 @@ use crate::server::state::context::NodeContext;
 use crate::shard::event::Origin;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{
-    Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LogStats,
-    PolicyList, Question, Response,
+    Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LaneCheck,
+    LogStats, PolicyList, Question, Response,
 };
 
 /// The most plans that are computed at the same time.
@@ -311,6 +310,7 @@ impl ControlLoop {
                 }
             }
             ControlEvent::LaneChecked(member) => self.step(Event::LaneChecked(member)).await,
+            ControlEvent::DiskWasSlow => self.step(Event::DiskWasSlow).await,
             ControlEvent::Stalled(cause) => self.step(Event::Stalled(cause)).await,
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
                 self.control_links.opened(&self.context, from, protocol, stream);
@@ -416,10 +416,10 @@ impl ControlLoop {
                 self.dialler.keep(&self.context, routes);
             }
             Effect::CheckLane(member, number) => {
-                let key = key_of_check(number);
-                let shard = Token::of(&key).slot().shard(self.context.shards);
+                let check = LaneCheck::new(number);
+                let shard = check.slot().shard(self.context.shards);
                 self.context.drivers[usize::from(shard)]
-                    .complete(Completion::CheckLane(member, key));
+                    .complete(Completion::CheckLane(member, check));
             }
             Effect::Refuse(actors) => fence_on_all_shards(&self.context.drivers, &actors),
             Effect::Answer(waits, outcome) => {

@@ -1,12 +1,9 @@
-//! Finds that a disk operation, or a round of a shard, takes too long. It has a thread of its own, which
-//! touches no disk. A second thread writes to the disk while nothing else does.
+//! Shows the [`Watchdog`] what a node's threads are doing. That has a thread of its own, which touches no
+//! disk. A second thread writes to the disk while nothing else does.
 //!
-//! Ages are counted in the watchdog's own ticks and not by the clock. So a process that was paused as a
-//! whole finds no stall when it resumes.
-//!
-//! Not here: what follows from a stall (`control`).
+//! Not here: what counts as a stall, and what follows from one (`control`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs::File;
 use std::io;
@@ -18,24 +15,10 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
+use crate::control::{Activity, Watchdog};
+use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::storage::lacks_room;
 use crate::wire::gossip::StallCause;
-
-const TICK: Duration = Duration::from_millis(250);
-/// An operation is slow after half of the default timeout of a request, because a write may have to wait
-/// for the fsync in progress and then for its own.
-const SLOW_TICKS: usize = 10;
-/// The disk is slow if this many of the last [`RECENT_TICKS`] have found a slow operation. So one operation
-/// of 4 s is forgiven, and two are not.
-const SLOW_TICKS_MIN: usize = 8;
-const RECENT_TICKS: u64 = 60;
-/// A shard has stalled once its round has outlasted the default timeout. A shorter one may be a large
-/// request, which would end as unknown if its node were avoided.
-const ROUND_TICKS: usize = 20;
-/// A disk hangs after 10 s.
-const HUNG_TICKS: usize = 40;
-/// How often the disk is probed while no shard syncs its log.
-const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What the threads of a node are doing.
 #[derive(Debug)]
@@ -102,69 +85,21 @@ impl Progress {
         count.store(count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
+    fn activity(&self) -> Activity {
+        let counts = self.rounds.iter().map(|Rounds(count)| count.load(Ordering::Relaxed));
+        let operations = self.operations();
+        Activity {
+            operations_begun: operations.begun,
+            oldest_operation: operations.in_flight.first().copied(),
+            rounds: counts.map(|count| (count % 2 == 1).then_some(count)).collect(),
+            is_probe_failing: self.is_probe_failing.load(Ordering::Relaxed),
+        }
+    }
+
     /// Whether a disk operation has been in flight for so long that it may never end.
     #[cfg(feature = "http")]
     pub(in crate::server) fn is_disk_hung(&self) -> bool {
         self.is_disk_hung.load(Ordering::Relaxed)
-    }
-}
-
-/// What the watchdog has seen at its last ticks.
-#[derive(Debug)]
-struct Watchdog {
-    progress: Arc<Progress>,
-    /// An fsync that covers many seconds of writes may take long on a good disk, so only then can it be slow.
-    writes_wait_for_fsync: bool,
-    ticks: u64,
-    /// The recent ticks that have found a slow operation.
-    slow_ticks: VecDeque<u64>,
-    /// How many operations had begun at each tick, the latest first.
-    begun: VecDeque<u64>,
-    /// Each shard's count of rounds, and for how many ticks it has been the same.
-    rounds: Vec<(u64, usize)>,
-}
-
-impl Watchdog {
-    fn new(progress: Arc<Progress>, writes_wait_for_fsync: bool) -> Self {
-        let rounds = vec![(0, 0); progress.rounds.len()];
-        Watchdog {
-            progress,
-            writes_wait_for_fsync,
-            ticks: 0,
-            slow_ticks: VecDeque::new(),
-            begun: VecDeque::new(),
-            rounds,
-        }
-    }
-
-    fn tick(&mut self) -> Option<StallCause> {
-        let operations = self.progress.operations();
-        let oldest = operations.in_flight.first().copied();
-        self.begun.truncate(HUNG_TICKS);
-        self.begun.push_front(operations.begun);
-        drop(operations);
-        let has_lasted =
-            |ticks| oldest.zip(self.begun.get(ticks)).is_some_and(|(it, begun)| it < *begun);
-        for ((last, ticks), Rounds(count)) in self.rounds.iter_mut().zip(&self.progress.rounds) {
-            let count = count.load(Ordering::Relaxed);
-            *ticks = if count == *last && count % 2 == 1 { *ticks + 1 } else { 0 };
-            *last = count;
-        }
-        self.ticks += 1;
-        let is_slow = self.writes_wait_for_fsync && has_lasted(SLOW_TICKS);
-        self.slow_ticks.extend(is_slow.then_some(self.ticks));
-        self.slow_ticks.retain(|tick| self.ticks < tick + RECENT_TICKS);
-        self.progress.is_disk_hung.store(has_lasted(HUNG_TICKS), Ordering::Relaxed);
-        // The disk comes first, because a shard also stalls when its appends do.
-        if has_lasted(HUNG_TICKS) {
-            Some(StallCause::HungDisk)
-        } else if is_slow && self.slow_ticks.len() >= SLOW_TICKS_MIN {
-            Some(StallCause::SlowDisk)
-        } else if self.progress.is_probe_failing.load(Ordering::Relaxed) {
-            Some(StallCause::FailingDisk)
-        } else {
-            self.rounds.iter().any(|(_, ticks)| *ticks >= ROUND_TICKS).then_some(StallCause::Shard)
-        }
     }
 }
 
@@ -184,15 +119,21 @@ pub(in crate::server) struct WatchdogHandle {
     _running: Sender<Infallible>,
 }
 
-/// Starts the watchdog. It calls `report` at each tick at which the node is stalled.
+/// Starts the watchdog. It reports what it finds at each tick.
 pub(in crate::server) fn start(
     watched: Watched<'_>,
-    report: impl Fn(StallCause) + Send + 'static,
+    control: ControlMailbox,
 ) -> io::Result<WatchdogHandle> {
     let (running, stopped) = bounded(0);
-    let mut watchdog = Watchdog::new(Arc::clone(watched.progress), watched.writes_wait_for_fsync);
-    repeat("watchdog", TICK, stopped.clone(), move || {
-        watchdog.tick().into_iter().for_each(&report)
+    let mut watchdog = Watchdog::new(watched.writes_wait_for_fsync);
+    let progress = Arc::clone(watched.progress);
+    repeat("watchdog", Watchdog::TICK, stopped.clone(), move || {
+        let stall = watchdog.tick(&progress.activity());
+        progress.is_disk_hung.store(stall == Some(StallCause::HungDisk), Ordering::Relaxed);
+        if watchdog.was_disk_slow() {
+            control.disk_was_slow();
+        }
+        stall.into_iter().for_each(|cause| control.stalled(cause));
     })?;
     // The lock file exists in every data directory, and nothing reads its contents.
     let file = File::options().write(true).open(watched.data.join("lock"))?;
@@ -200,7 +141,7 @@ pub(in crate::server) fn start(
     let positions = watched.positions.to_vec();
     let synced = move || positions.iter().map(|it| it.load(Ordering::Relaxed)).sum::<u64>();
     let mut last_synced = synced();
-    repeat("disk-probe", PROBE_INTERVAL, stopped, move || {
+    repeat("disk-probe", Watchdog::PROBE_INTERVAL, stopped, move || {
         let is_idle = std::mem::replace(&mut last_synced, synced()) == last_synced;
         let failure = is_idle.then(|| probe(&progress, &file).err()).flatten();
         // The shards report a full disk.
@@ -233,65 +174,4 @@ fn repeat(
         }
     };
     std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What the watchdog says after this many more ticks.
-    fn after(watchdog: &mut Watchdog, ticks: usize) -> Option<StallCause> {
-        (0..ticks).map(|_| watchdog.tick()).last().flatten()
-    }
-
-    #[test]
-    fn the_oldest_disk_operation_counts_however_many_others_end() {
-        let progress = Progress::new(1);
-        let mut watchdog = Watchdog::new(Arc::clone(&progress), true);
-        let stuck = progress.begin_operation();
-        for _ in 0..SLOW_TICKS + SLOW_TICKS_MIN - 1 {
-            drop(progress.begin_operation());
-            assert_eq!(watchdog.tick(), None);
-        }
-        assert_eq!(watchdog.tick(), Some(StallCause::SlowDisk));
-        assert_eq!(after(&mut watchdog, HUNG_TICKS - SLOW_TICKS), Some(StallCause::HungDisk));
-        drop(stuck);
-        assert_eq!(watchdog.tick(), None);
-    }
-
-    #[test]
-    fn one_slow_operation_is_forgiven_but_not_the_next() {
-        let progress = Progress::new(1);
-        let mut watchdog = Watchdog::new(Arc::clone(&progress), true);
-        let mut fsync_of_4_s = |pause| {
-            after(&mut watchdog, pause);
-            let _operation = progress.begin_operation();
-            after(&mut watchdog, 16)
-        };
-        assert_eq!([0, 12, 60].map(&mut fsync_of_4_s), [None, Some(StallCause::SlowDisk), None]);
-    }
-
-    #[test]
-    fn a_disk_or_a_shard_that_is_always_busy_or_always_idle_is_not_stalled() {
-        let progress = Progress::new(2);
-        let mut watchdog = Watchdog::new(Arc::clone(&progress), true);
-        for _ in 0..2 * HUNG_TICKS {
-            let _operation = progress.begin_operation();
-            progress.toggle_round(0);
-            assert_eq!(watchdog.tick(), None);
-            progress.toggle_round(0);
-        }
-        progress.toggle_round(1);
-        assert_eq!(after(&mut watchdog, ROUND_TICKS), None);
-        assert_eq!(watchdog.tick(), Some(StallCause::Shard));
-    }
-
-    #[test]
-    fn a_long_fsync_for_which_no_write_waits_counts_only_once_it_hangs() {
-        let progress = Progress::new(1);
-        let mut watchdog = Watchdog::new(Arc::clone(&progress), false);
-        let _stuck = progress.begin_operation();
-        assert_eq!(after(&mut watchdog, HUNG_TICKS), None);
-        assert_eq!(watchdog.tick(), Some(StallCause::HungDisk));
-    }
 }

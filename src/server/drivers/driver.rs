@@ -420,7 +420,7 @@ impl<D: Disk> Driver<D> {
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
             Completion::Topology(topology) => self.on_topology(topology),
-            Completion::CheckLane(member, key) => self.check_lane(member, &key),
+            Completion::CheckLane(member, check) => self.check_lane(member, check),
             Completion::Publish(publish) => self.on_queued_message(&publish),
             Completion::SecretsChanged => self.close_unauthorised(),
             Completion::Lane(lane) => self.on_new_lane(lane),

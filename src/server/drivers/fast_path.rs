@@ -10,7 +10,6 @@ use bytes::Bytes;
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
-use super::lane_checks::CHECK_REQUEST;
 use crate::ring::MemberNumber;
 use crate::server::actor_gc::retirement_notices;
 use crate::server::network::lanes::Direction;
@@ -20,7 +19,7 @@ use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::shard::event::{Effect, Event, Origin};
 use crate::shard::{Sender, To};
 use crate::storage::Disk;
-use crate::wire::{self, Content, Frame, Header, HeaderSpec, Request, RequestOutcome};
+use crate::wire::{self, Content, Frame, Header, HeaderSpec, LaneCheck, Request, RequestOutcome};
 
 impl<D: Disk> Driver<D> {
     /// Tries to handle a complete frame on the fast path, and returns whether it did. Its replies
@@ -76,7 +75,7 @@ impl<D: Disk> Driver<D> {
             Role::Lane(lane) => {
                 let member = lane.member;
                 let taken = !lane.is_abandoned
-                    && header.request != CHECK_REQUEST
+                    && header.request != LaneCheck::REQUEST
                     && self.link_allows(at, member, Direction::From)
                     && self.try_fast_path(Sender::Member(member), header, frame);
                 if taken {

@@ -11,13 +11,12 @@ use bytes::BytesMut;
 
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
-use super::lane_checks::CHECK_REQUEST;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::queues::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::storage::Disk;
-use crate::wire::{ExchangeRole, Frame, Payload, Traffic};
+use crate::wire::{Frame, LaneCheck, Payload, Traffic};
 
 impl<D: Disk> Driver<D> {
     /// Handles a new view from the control machine.
@@ -157,6 +156,12 @@ impl<D: Disk> Driver<D> {
         }
     }
 
+    /// Sends a check on a lane of this shard.
+    pub(super) fn check_lane(&mut self, member: MemberNumber, check: LaneCheck) {
+        let Some(epoch) = self.lanes.view().map(|view| view.ring.epoch) else { return };
+        check.frames(epoch).for_each(|frame| self.send(member, frame));
+    }
+
     /// A slot of this shard. In a frame that is about no key, it only chooses the lane.
     pub(super) fn own_slot(&self) -> Slot {
         let is_own = |slot: &Slot| slot.shard(self.shards) == self.context.number;
@@ -211,7 +216,7 @@ impl<D: Disk> Driver<D> {
         if frame.message.spec().traffic == Traffic::ClientsOnly {
             return self.close(at, "a member sent a message that only clients send");
         }
-        if frame.request == CHECK_REQUEST && frame.message.kind().part() == ExchangeRole::Answers {
+        if LaneCheck::is_answered_by(&frame) {
             return self.context.control.lane_checked(member);
         }
         match frame.message {

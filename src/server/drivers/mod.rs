@@ -20,7 +20,6 @@ pub(super) mod frames;
 pub(super) mod gather;
 pub(super) mod in_flight;
 mod index_writer;
-pub(super) mod lane_checks;
 mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;

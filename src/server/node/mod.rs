@@ -221,8 +221,7 @@ impl Node {
             positions: &positions,
             writes_wait_for_fsync: config.sync == SyncMode::Always,
         };
-        let mailbox = context.control.clone();
-        let watchdog = watchdog::start(watched, move |cause| mailbox.stalled(cause))?;
+        let watchdog = watchdog::start(watched, context.control.clone())?;
         let run = Run { actor_nonce, restore_file, is_return: was_member };
         let drivers = spawn_drivers(&context, run, &config, prepared, &failing)?;
         let control_loop = ControlLoop {

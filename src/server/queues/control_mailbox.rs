@@ -54,11 +54,24 @@ pub(in crate::server) struct PendingQuestion {
 /// describe the variants.
 #[derive(Debug)]
 pub(in crate::server) enum ControlEvent {
-    LaneOpened { member: MemberNumber, number: u16, shards: u16 },
-    LaneLost { member: MemberNumber, number: u16 },
+    LaneOpened {
+        member: MemberNumber,
+        number: u16,
+        shards: u16,
+    },
+    LaneLost {
+        member: MemberNumber,
+        number: u16,
+    },
     LaneChecked(MemberNumber),
     Stalled(StallCause),
-    ControlLinkOpened { from: NodeId, protocol: u16, stream: Stream },
+    /// An operation of this node's disk was slow a short while ago.
+    DiskWasSlow,
+    ControlLinkOpened {
+        from: NodeId,
+        protocol: u16,
+        stream: Stream,
+    },
     DatagramLinkOpened(Stream),
     AddressChanged(SocketAddr),
     SeedResolved(String, Vec<SocketAddr>),
@@ -66,7 +79,9 @@ pub(in crate::server) enum ControlEvent {
     ActorsSeen(u16, Vec<Actor>),
     RetirementVotes(u16, Vec<(Actor, Verdict)>),
     DiskStateChanged(u16, DiskState),
-    Stop { orderly: bool },
+    Stop {
+        orderly: bool,
+    },
 }
 
 /// Creates the control machine's queues. Returns the sending end, the receiving end, and the sender
@@ -124,6 +139,11 @@ impl ControlMailbox {
     /// Reports that a member has answered the check of a lane.
     pub(in crate::server) fn lane_checked(&self, member: MemberNumber) {
         self.send_event(ControlEvent::LaneChecked(member));
+    }
+
+    /// Reports that an operation of this node's disk was slow a short while ago.
+    pub(in crate::server) fn disk_was_slow(&self) {
+        self.send_event(ControlEvent::DiskWasSlow);
     }
 
     /// Reports that this node does not store writes in time.

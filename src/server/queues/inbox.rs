@@ -88,7 +88,7 @@ pub(in crate::server) enum Completion {
     /// The nodes to name to Redis clients have changed.
     Topology(Option<Arc<Topology>>),
     /// The lane of this key to this member must be checked.
-    CheckLane(MemberNumber, crate::key::Key),
+    CheckLane(MemberNumber, crate::wire::LaneCheck),
     /// A message for this driver's subscribers.
     Publish(Box<Publish>),
     /// The active secrets have changed.
@@ -389,6 +389,7 @@ mod tests {
             ring,
             rolled_back: false,
             is_avoided: false,
+            late: Vec::new(),
             peers: BTreeMap::new(),
         }
     }

@@ -57,7 +57,7 @@ fn all_agree_soon_that_a_dead_member_is_down() {
     }
 }
 
-/// When a member is suspected, only a few others probe it at once; the rest leave it to them.
+/// When a member is suspected, all others probe it once, and only a few go on to ask relays.
 #[test]
 fn a_few_make_sure_of_a_suspicion() {
     let (count, suspect) = (30, 7);
@@ -69,11 +69,15 @@ fn a_few_make_sure_of_a_suspicion() {
     // No refutation gets through.
     net.cut.extend((0..count).flat_map(|other| [(other, suspect), (suspect, other)]));
     net.observer.probed.clear();
+    net.observer.relayed.clear();
     for to in (0..count).filter(|to| *to != suspect) {
         let from = if to == 0 { 1 } else { 0 };
         tell(&mut net, from, to, vec![claims(suspect, claim)]);
     }
-    let asked = net.observer.probed.keys().filter(|(_, target)| *target == suspect).count();
+    let probed = net.observer.probed.keys().filter(|(_, target)| *target == suspect).count();
+    assert_eq!(probed, count - 1);
+    net.run(0.3);
+    let asked = net.observer.relayed.keys().filter(|(_, target)| *target == suspect).count();
     // Another one may have been due to probe it.
     assert!((5..8).contains(&asked), "{asked} of {count} make sure");
 }

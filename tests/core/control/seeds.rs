@@ -95,6 +95,8 @@ fn a_wiped_node_that_is_its_own_only_seed_returns_to_its_cluster() {
             net.start(0);
             assert!(net.run_until(seconds(60.0), |net| net.nodes[0].view.is_some()));
             assert_eq!(net.ring_of(0).map(|(id, _)| id), Some(cluster));
+            // The ring from before the join is at rest too.
+            assert!(net.run_until(seconds(10.0), |net| net.ring_of(1) == net.ring_of(0)));
             settle(&mut net, 1);
         }
     }

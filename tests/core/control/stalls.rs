@@ -27,6 +27,8 @@ fn member(net: &Net, at: usize) -> MemberNumber {
 struct Faults<'a> {
     /// The nodes whose watchdogs report a slow disk.
     slow: &'a [usize],
+    /// Those whose disks have had a slow operation lately.
+    was_slow: &'a [usize],
     /// The nodes to and from which no large packet passes.
     behind_black_hole: &'a [usize],
 }
@@ -35,10 +37,11 @@ struct Faults<'a> {
 fn run(net: &mut Net, length_s: u32, faults: &Faults<'_>) {
     let hidden = Vec::from_iter(faults.behind_black_hole.iter().map(|at| member(net, *at)));
     for _ in 0..4 * length_s {
+        faults.was_slow.iter().for_each(|at| net.step(*at, Event::DiskWasSlow));
         faults.slow.iter().for_each(|at| net.step(*at, Event::Stalled(StallCause::SlowDisk)));
         net.run(0.25);
         for at in 0..net.nodes.len() {
-            for checked in std::mem::take(&mut net.nodes[at].checked_lanes) {
+            for (checked, _) in std::mem::take(&mut net.nodes[at].checked_lanes) {
                 if !hidden.contains(&checked) && !faults.behind_black_hole.contains(&at) {
                     net.step(at, Event::LaneChecked(checked));
                 }
@@ -101,6 +104,20 @@ fn stalled_members_keep_serving_if_there_is_no_quorum_without_them() {
 }
 
 #[test]
+fn neither_the_first_nor_the_last_of_disks_that_are_all_slow_is_avoided() {
+    let mut net = cluster(5, 3);
+    let was_slow = &[0, 1, 2];
+    for (length_s, slow) in [(1, &[][..]), (2, &[0]), (2, &[0, 1, 2]), (12, &[2])] {
+        for _ in 0..length_s {
+            run(&mut net, 1, &Faults { slow, was_slow, ..Faults::default() });
+            assert!((0..3).all(|at| (0..3).all(|other| uses(&net, at, other))), "{slow:?}");
+        }
+    }
+    run(&mut net, 3, &Faults { slow: &[2], ..Faults::default() });
+    assert!(!uses(&net, 0, 2), "the others have recovered");
+}
+
+#[test]
 fn a_lane_that_drops_large_packets_is_named_and_avoided() {
     for count in [3, 10] {
         let mut net = cluster(3, count);
@@ -128,13 +145,13 @@ fn a_lane_that_drops_large_packets_is_named_and_avoided() {
 #[test]
 fn a_node_whose_own_shard_is_stalled_blames_no_lane() {
     let mut net = cluster(4, 3);
-    run(&mut net, 10, &Faults { slow: &[0], behind_black_hole: &[0] });
+    run(&mut net, 10, &Faults { slow: &[0], behind_black_hole: &[0], ..Faults::default() });
     assert!((0..3).all(|at| finding(&net, at, "stalled-connection").is_none()));
 }
 
 #[test]
 fn a_member_that_cannot_hear_does_not_make_the_others_drop_each_other() {
-    for (seed, count) in (0..12).zip([3, 3, 5, 6].into_iter().cycle()) {
+    for (seed, count) in (0..12).zip([3, 5, 8, 20].into_iter().cycle()) {
         let mut net = Net::members(seed, count, count);
         assert!(net.run_until(seconds(30.0), Net::settled));
         net.cut.extend((1..count).map(|other| (other, 0)));

@@ -330,6 +330,17 @@ const TRANSACTIONS: &[Rule] = &[
     Rule::SweepIntents,
 ];
 
+/// The rules that need whole nodes, each with the last digit of the seeds that have its trouble.
+const WHOLE: &[(Rule, u64)] = &[
+    (Rule::AvoidStalled, 0),
+    (Rule::SlowIsNotDown, 4),
+    (Rule::RecoverSlowly, 0),
+    (Rule::CheckLanes, 3),
+    (Rule::HearingOutranksRumour, 1),
+    (Rule::HandOver, 2),
+    (Rule::HandBack, 2),
+];
+
 /// The rules of watches and of the feed.
 const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
 
@@ -403,6 +414,10 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
     }
     if discovery::RULES.contains(&rule) {
         return discovery::run(seed, broken).1;
+    }
+    if let Some((_, digit)) = WHOLE.iter().find(|(other, _)| *other == rule) {
+        let options = Options { broken, profile: Profile::Whole, ..Options::default() };
+        return run(seed * 10 + digit, options).violations;
     }
     let profile = match seed % 2 {
         _ if ACTOR_GC.contains(&rule) => Profile::Closings,

@@ -234,6 +234,12 @@ counts! {
     mixed_reads "reads of several types",
     /// Calls that were rejected because their key had only other types.
     wrong_types "calls of a wrong type",
+    /// Answers of `status` that had to report the trouble of an episode.
+    troubles_reported "reports of trouble in time",
+    /// Calls at healthy nodes that had to succeed quickly beside a sick one.
+    shielded_calls "calls beside a sick node",
+    /// Graceful restarts, beside calls that had to keep a serial order.
+    handovers "graceful restarts",
     /// Cuts of an index that were written.
     index_cuts "cuts of an index",
     /// Merges of runs that were completed.

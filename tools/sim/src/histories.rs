@@ -162,6 +162,13 @@ fn snapshots_show_what_a_read_at_their_time_could_have_shown() {
 }
 
 #[test]
+fn whole_nodes_report_a_sick_one_and_shield_their_clients_from_it() {
+    let counts = clean(0..600, profile(Profile::Whole)).counts;
+    let done = [counts.troubles_reported, counts.shielded_calls, counts.handovers];
+    assert!(done.iter().all(|count| *count > 0), "vacuous: {done:?} reports, calls, restarts");
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     clean(3_000_000..3_000_300, profile(Profile::Crashes));
 }

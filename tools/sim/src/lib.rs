@@ -3,7 +3,7 @@
 //!
 //! The state machines are the real ones: [`ringdove::shard::Shard`] over
 //! [`ringdove::storage::Store`], with every frame passed through the real codec. Everything around
-//! them is simulated: time, links, disks, the failure detector and the clients. Each seed draws its
+//! them is simulated: time, links, disks, the clients, and in most profiles the failure detector. Each seed draws its
 //! own mix of cluster size, workload and faults. When the faults end, the cluster must become
 //! quiet, and then the checkers examine the clients' history and the disks. This is deterministic
 //! simulation testing, as in FoundationDB (Zhou et al. 2021).

@@ -46,6 +46,8 @@ pub(crate) struct Network {
     pub(crate) between_zones: Duration,
     /// The directed links that lose replicated writes, and carry all other frames.
     pub(crate) missing_writes: BTreeSet<(usize, usize)>,
+    /// The node whose links drop large packets. A large frame then holds up all that follow it.
+    pub(crate) black_hole: Option<usize>,
 }
 
 fn pair(a: usize, b: usize) -> (usize, usize) {
@@ -64,6 +66,7 @@ impl Network {
             zones: vec![""; nodes],
             between_zones: Duration::ZERO,
             missing_writes: BTreeSet::new(),
+            black_hole: None,
         }
     }
 

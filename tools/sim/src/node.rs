@@ -38,6 +38,14 @@ pub(crate) struct Node {
     pub(crate) peer_is_up: BTreeMap<MemberNumber, bool>,
     /// Members that the failure detector wrongly considers down, and until when.
     pub(crate) false_down: BTreeMap<MemberNumber, Duration>,
+    /// Whether the failure detector says that requests do without this node itself.
+    pub(crate) is_avoided: bool,
+    /// The members whose lanes it finds late.
+    pub(crate) late: Vec<MemberNumber>,
+    /// The delay of the node's fsyncs, if its disk is slow or hung.
+    pub(crate) disk_delay: Option<DiskDelay>,
+    /// In a run with whole nodes, when each fsync of the node has ended or will end.
+    pub(crate) fsync_ends: Vec<Duration>,
     /// The skew of the node's wall clock, in milliseconds.
     pub(crate) wall_skew_ms: i64,
     /// The factor by which the node's disk calls and outgoing frames are slowed down.
@@ -77,6 +85,13 @@ pub(crate) struct Node {
     pub(crate) will_learn: bool,
     /// Whether the node's disks were ever rolled back.
     pub(crate) ever_restored: bool,
+}
+
+/// The time that is added to each fsync, until the disk works again.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DiskDelay {
+    pub(crate) each: Duration,
+    pub(crate) until: Duration,
 }
 
 /// An old copy of a node's disks.
@@ -170,6 +185,10 @@ impl Node {
             process: None,
             peer_is_up: BTreeMap::new(),
             false_down: BTreeMap::new(),
+            is_avoided: false,
+            late: Vec::new(),
+            disk_delay: None,
+            fsync_ends: Vec::new(),
             wall_skew_ms: 0,
             slowdown: 1,
             unnoticed_until: Duration::ZERO,

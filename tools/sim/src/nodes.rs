@@ -72,6 +72,13 @@ impl Nodes {
             (*member, Peer { liveness, shards: shards[self.index_of(*member)] })
         });
         let (me, ring) = (node.number, Arc::clone(&node.ring));
-        View { me, ring, rolled_back: false, is_avoided: false, peers: peers.collect() }
+        View {
+            me,
+            ring,
+            rolled_back: false,
+            is_avoided: node.is_avoided,
+            late: node.late.clone(),
+            peers: peers.collect(),
+        }
     }
 }

@@ -52,6 +52,13 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::UnsureWaits, 805),
     (Rule::FoundingKept, 813),
     (Rule::FileRemembers, 477),
+    (Rule::AvoidStalled, 0),
+    (Rule::SlowIsNotDown, 0),
+    (Rule::RecoverSlowly, 0),
+    (Rule::CheckLanes, 0),
+    (Rule::HearingOutranksRumour, 0),
+    (Rule::HandOver, 0),
+    (Rule::HandBack, 0),
 ];
 
 #[test]

@@ -22,6 +22,7 @@ use ringdove::wire::{Content, Frame, encode};
 
 use crate::calls::TypedKey;
 use crate::history::RunKey;
+use crate::machines;
 use crate::mix::{KEYS_PER_SLOT_MAX, Mix, Workload};
 use crate::network::Network;
 use crate::node::{Node, WALL_START_MS};
@@ -98,7 +99,10 @@ pub(crate) fn member(
         number,
         id: NodeId(u128::from(number.0) << 96),
         name: format!("n{}", place + 1),
-        addr: ([127, 0, 0, 1], 7401 + place as u16).into(),
+        addr: match mix.trouble {
+            Some(_) => machines::addr(place),
+            None => ([127, 0, 0, 1], 7401 + place as u16).into(),
+        },
         zone: mix.zones[place].to_owned(),
         weight,
         since,

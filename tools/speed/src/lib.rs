@@ -75,6 +75,7 @@ impl Nodes {
                 ring: Arc::clone(&ring),
                 rolled_back: false,
                 is_avoided: false,
+                late: Vec::new(),
                 peers: others.map(|other| (MemberNumber(other), peer)).collect::<BTreeMap<_, _>>(),
             };
             shard.step(Now::default(), Event::View(view), &mut Vec::new());

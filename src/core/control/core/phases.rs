@@ -121,6 +121,8 @@ impl Core {
             log: self.log.clone(),
             incarnation: 0,
             stall: None,
+            disk_was_slow: false,
+            cut_off_from: None,
             disks: self.worst_disk(),
             announced: (ring.epoch, 0, DiskState::Fine, false),
             version: 1,

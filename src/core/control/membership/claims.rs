@@ -118,6 +118,10 @@ impl Membership {
                     known.clear_doubts();
                 }
                 self.note_sign_of_life(of);
+                // An inquiry from before the network recovered would soon find it unreachable.
+                if self.others.get(&of).is_some_and(|known| known.missed_rounds > 0) {
+                    self.call(now, of, effects);
+                }
             }
             MemberState::Suspect => {
                 // Every member runs the suspicion timer, so that it does not depend on the accuser.

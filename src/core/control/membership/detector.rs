@@ -3,7 +3,7 @@
 //! This is SWIM (Das, Gupta, Motivala 2002) with Lifeguard's local health awareness (Dadgar,
 //! Phillips, Currey 2018). In every period one member is probed, in a shuffled order. If it does
 //! not answer in time, indirect probes follow (`inquiry`), and it may become *suspect*. Then
-//! [`COMMITTEE_SIZE`] members, which all nodes pick alike, probe it at once. The more of them
+//! [`COMMITTEE_SIZE`] members, which all nodes pick alike, inquire into it at once. The more of them
 //! confirm the suspicion, the sooner the member is declared *down*.
 //!
 //! In clusters of up to [`SMALL_CLUSTER_SIZE`] members, all are probed in every
@@ -393,7 +393,7 @@ impl Membership {
         if !known.is_new_probe(beat.seq) {
             return Err(Ignored::Stale);
         }
-        self.changed |= known.stall != beat.stall;
+        self.changed |= known.stall != beat.stall || known.disk_was_slow != beat.disk_was_slow;
         known.on_heartbeat(beat, now);
         self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
         // The probe shows that its sender runs, even if this node's probes do not reach it.
@@ -416,7 +416,7 @@ impl Membership {
         let (took, timed) = (now.saturating_sub(open.at), open.timed);
         self.detector.pending.remove(&beat.seq);
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
-        self.changed |= known.stall != beat.stall;
+        self.changed |= known.stall != beat.stall || known.disk_was_slow != beat.disk_was_slow;
         known.on_heartbeat(beat, now);
         // After a pause of this node, the round trip would include the pause.
         if timed {
@@ -472,7 +472,7 @@ impl Membership {
     /// time. If others suspected this node meanwhile, their first ack says so.
     pub fn paused(&mut self, away: Duration, now: Now) {
         self.detector.shift(away, now);
-        self.lane_checks.forget_unanswered();
+        self.changed |= self.lane_checks.forget_unanswered();
         if away >= PROBE_PERIOD * 2 {
             self.detector.worsen_local_health(
                 (away.div_duration_f64(PROBE_PERIOD * 2) as u32).min(MAX_LOCAL_HEALTH / 2),

@@ -16,12 +16,13 @@ use super::super::{Effect, Now};
 use super::Membership;
 use super::detector::MIN_SUSPICION_TIMEOUT;
 use crate::ring::MemberNumber;
+use crate::rules::{Rule, holds};
 use crate::wire::gossip::{Claim, MemberState};
 
 /// How long a member has to refute a disputed claim.
 const DISPUTE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same if nothing speaks against a suspicion yet, and this node probes the member to confirm it. The
-/// time delays the detection of every real failure.
+/// The same if nothing speaks against a suspicion yet, and one probe decides. The time delays the
+/// detection of every real failure.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(200);
 /// A member that has failed has been silent for at least this long when it is first suspected.
 const MIN_SILENCE_OF_SUSPECT: Duration = Duration::from_secs(1);
@@ -43,7 +44,7 @@ impl Membership {
             dispute.insert(now + timeout);
             // The probe carries the claim, so its ack carries the refutation. A confirmation has a
             // probe of its own.
-            if timeout == DISPUTE_TIMEOUT {
+            if timeout == DISPUTE_TIMEOUT || !self.must_confirm_suspicion(of) {
                 self.probe(now, of, effects);
             }
         }
@@ -66,11 +67,12 @@ impl Membership {
             self.ring.counts_by_zone() && is_near(&of) && !known.accusers.iter().any(is_near);
         match claim.state {
             MemberState::Suspect if known.accusers.contains(&self.me) => None,
+            MemberState::Suspect if !holds(Rule::HearingOutranksRumour) => None,
             MemberState::Suspect if was_heard(MIN_SILENCE_OF_SUSPECT) => Some(DISPUTE_TIMEOUT),
             MemberState::Suspect if is_from_other_site && was_heard(MIN_SUSPICION_TIMEOUT) => {
                 Some(DISPUTE_TIMEOUT)
             }
-            MemberState::Suspect => self.must_confirm_suspicion(of).then_some(CONFIRMATION_TIMEOUT),
+            MemberState::Suspect => Some(CONFIRMATION_TIMEOUT),
             // A member that really failed has been silent for longer when it is declared down.
             MemberState::Down => was_heard(MIN_SUSPICION_TIMEOUT).then_some(DISPUTE_TIMEOUT),
             MemberState::Alive | MemberState::Left => None,

@@ -151,7 +151,7 @@ impl Membership {
             let late = inquiry.until.saturating_sub(inquiry.began);
             let rest = (FIRST_ROUND * inquiry.timeout_multiplier).saturating_sub(late);
             inquiry.until = now + rest.mul_f64(0.8).max(MIN_PROBE_TIMEOUT);
-            return self.ask_relays(of, effects);
+            return self.ask_relays(now, of, effects);
         }
         let unheard = inquiry.of_this_round.saturating_sub(inquiry.nacks);
         let (reached, first) = (inquiry.reached, inquiry.first);
@@ -214,22 +214,21 @@ impl Membership {
     }
 
     fn start_retry_round(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
-        let relays = self.others.len().saturating_sub(1).min(RELAYS);
-        let mut seq = self.probe(now, of, effects);
-        // A small cluster has few relays. Extra direct probes make up for them against packet loss.
-        for _ in relays..RELAYS {
-            seq = self.probe(now, of, effects);
-        }
+        let seq = self.probe(now, of, effects);
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         if inquiry.doubt_at == Duration::MAX {
             inquiry.doubt_at = now + DOUBT_DELAY;
         }
         (inquiry.began, inquiry.until) = (now, now + RETRY_ROUND * inquiry.timeout_multiplier);
         (inquiry.seq, inquiry.nacks, inquiry.reached, inquiry.first) = (seq, 0, false, false);
-        self.ask_relays(of, effects);
+        self.ask_relays(now, of, effects);
     }
 
-    fn ask_relays(&mut self, target: MemberNumber, effects: &mut Vec<Effect>) {
+    fn ask_relays(&mut self, now: Now, target: MemberNumber, effects: &mut Vec<Effect>) {
+        // A small cluster has few relays. Extra direct probes make up for them against packet loss.
+        for _ in self.others.len().saturating_sub(1)..RELAYS {
+            self.probe(now, target, effects);
+        }
         let Some(inquiry) = self.detector.inquiries.get(&target) else { return };
         let relays = self.pick_relays(target, &inquiry.relays.clone());
         let Some(inquiry) = self.detector.inquiries.get_mut(&target) else { return };

@@ -19,9 +19,12 @@ use crate::ring::MemberNumber;
 
 /// The time between two checks of this node, and between the repetitions of one that has no answer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A lane has stalled if a check has no answer for this long. By then requests have timed out on it, and
-/// a stalled shard at either end has been reported as that.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(6);
+/// A lane is late if a check has no answer after this many repetitions, which take 2.5 s. New commands
+/// then go to other coordinators, but the requests in flight may still succeed.
+const LATE_REPETITIONS: u32 = 5;
+/// It has stalled after 6 s. By then requests have timed out on it, and a stalled shard at either end has
+/// been reported as that.
+const STALL_REPETITIONS: u32 = 12;
 
 /// The checks of the lanes to all members.
 #[derive(Debug, Default)]
@@ -30,16 +33,23 @@ pub(super) struct LaneChecks {
     next: Option<Now>,
     last_checked: Option<MemberNumber>,
     last_number: u64,
-    /// The checks without an answer, each with the time at which it was first sent.
     unanswered: BTreeMap<MemberNumber, Check>,
-    /// The checks that were late, each with the last time at which it was.
-    stalled: BTreeMap<MemberNumber, Check>,
+    stalled: BTreeMap<MemberNumber, StalledLane>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Check {
     /// The number of the check, which chooses one of the member's lanes.
     number: u64,
+    /// How often it has been sent on an open lane.
+    sent: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct StalledLane {
+    /// The number of the check that has found it.
+    number: u64,
+    /// The last time at which that check had no answer.
     at: Now,
 }
 
@@ -59,12 +69,21 @@ impl LaneChecks {
         self.stalled.contains_key(&member)
     }
 
-    /// Forgets the checks in flight, because it is this node's fault that their answers are not read.
-    pub fn forget_unanswered(&mut self) {
-        self.unanswered.clear();
+    /// The members whose lanes are late, or have stalled and not answered since.
+    pub fn late(&self) -> impl Iterator<Item = MemberNumber> {
+        let late = self.unanswered.iter().filter(|(_, check)| check.sent > LATE_REPETITIONS);
+        late.map(|(member, _)| *member)
     }
 
-    /// Sends the checks that are due. Returns whether the set of stalled lanes has changed.
+    /// Forgets the checks in flight, because it is this node's fault that their answers are not read.
+    /// Returns whether one was late.
+    pub fn forget_unanswered(&mut self) -> bool {
+        let was_late = self.late().next().is_some();
+        self.unanswered.clear();
+        was_late
+    }
+
+    /// Sends the checks that are due. Returns whether the set of late or stalled lanes has changed.
     pub fn tick(
         &mut self,
         now: Now,
@@ -81,9 +100,11 @@ impl LaneChecks {
                 .get(member)
                 .is_some_and(|it| it.up && it.lane == Some(true) && it.stall.is_none())
         };
-        let before = Vec::from_iter(self.stalled.keys().copied());
+        let before = self.troubled();
         self.stalled.retain(|member, _| others.get(member).is_some_and(|known| known.up));
-        self.unanswered.retain(|member, _| is_checked(member));
+        // A check outlasts its lane. The other end closes that as soon as it has found the stall itself.
+        self.unanswered
+            .retain(|member, _| others.get(member).is_some_and(|it| it.up && it.stall.is_none()));
         let after = self.last_checked.map_or(Bound::Unbounded, Bound::Excluded);
         let in_turn = others.range((after, Bound::Unbounded)).chain(others).map(|(it, _)| *it);
         if let Some(member) = { in_turn }.find(is_checked) {
@@ -91,23 +112,28 @@ impl LaneChecks {
             self.last_number += 1;
             // Only the lane that has stalled can show that it works again.
             let number = self.stalled.get(&member).map_or(self.last_number, |late| late.number);
-            self.unanswered.entry(member).or_insert(Check { number, at: now });
+            self.unanswered.entry(member).or_insert(Check { number, sent: 0 });
         }
-        for (member, check) in &self.unanswered {
-            if now >= check.at + ANSWER_TIMEOUT {
-                self.stalled.insert(*member, Check { at: now, ..*check });
+        for (member, check) in self.unanswered.iter_mut().filter(|(it, _)| is_checked(it)) {
+            if check.sent >= STALL_REPETITIONS {
+                self.stalled.insert(*member, StalledLane { number: check.number, at: now });
             }
+            check.sent = check.sent.saturating_add(1);
             // A check is repeated, because it is lost if its lane is replaced.
             effects.push(Effect::CheckLane(*member, check.number));
         }
-        !self.stalled.keys().eq(&before)
+        self.troubled() != before
     }
 
-    /// Handles the answer to a check. Returns whether it has ended a stall.
+    fn troubled(&self) -> [Vec<MemberNumber>; 2] {
+        [self.late().collect(), self.stalled.keys().copied().collect()]
+    }
+
+    /// Handles the answer to a check. Returns whether its lane is no longer late, or no longer stalled.
     pub fn on_answer(&mut self, now: Now, member: MemberNumber) -> bool {
-        self.unanswered.remove(&member);
+        let was_late = self.unanswered.remove(&member).is_some_and(|it| it.sent > LATE_REPETITIONS);
         let has_recovered =
             self.stalled.get(&member).is_some_and(|it| now >= it.at + RECOVERY_TIME);
-        has_recovered && self.stalled.remove(&member).is_some()
+        has_recovered && self.stalled.remove(&member).is_some() || was_late
     }
 }

@@ -41,6 +41,10 @@ pub(in crate::control) struct LocalMember {
     pub disks: DiskState,
     /// Why this node does not store writes in time, or did not until a moment ago.
     pub stall: Option<StallCause>,
+    /// Whether an operation of this node's disk was slow a short while ago.
+    pub disk_was_slow: bool,
+    /// A member that runs, but to which this node cannot send data.
+    pub cut_off_from: Option<MemberNumber>,
     /// The details last gossiped: the ring's epoch and hash, the state of the disks, and whether
     /// this node cannot lead.
     pub announced: (Epoch, u64, DiskState, bool),
@@ -180,6 +184,8 @@ impl Membership {
             protocols: self.local.protocols,
             keys_full: self.keys_full_until.is_some(),
             stall: self.local.stall,
+            disk_was_slow: self.local.disk_was_slow,
+            cut_off_from: self.local.cut_off_from,
             time_ms: 0,
             correction_ms: 0,
             clock_unchecked: false,

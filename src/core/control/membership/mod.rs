@@ -123,6 +123,8 @@ pub(super) struct Membership {
     pub keys_full_until: Option<Now>,
     /// Until when this node counts as stalled.
     stalled_until: Now,
+    /// Until when it says that its disk was slow.
+    slow_disk_until: Now,
     lane_checks: LaneChecks,
     /// The stalled members that requests do without, which may include this node.
     avoided: BTreeSet<MemberNumber>,
@@ -177,6 +179,7 @@ impl Membership {
             time: ClusterTime::new(now),
             keys_full_until: None,
             stalled_until: Duration::ZERO,
+            slow_disk_until: Duration::ZERO,
             lane_checks: LaneChecks::default(),
             avoided: BTreeSet::new(),
             detector: Detector::new(now),

@@ -99,6 +99,10 @@ pub(in crate::control) struct RemoteMember {
     pub keys_full: bool,
     /// Why it says that it does not store writes in time.
     pub stall: Option<StallCause>,
+    /// Whether it says that an operation of its disk was slow a short while ago.
+    pub disk_was_slow: bool,
+    /// A member to which it says that it cannot send data.
+    pub cut_off_from: Option<MemberNumber>,
 }
 
 impl RemoteMember {
@@ -147,6 +151,8 @@ impl RemoteMember {
             corrects_clock: false,
             keys_full: false,
             stall: None,
+            disk_was_slow: false,
+            cut_off_from: None,
         }
     }
 
@@ -234,6 +240,7 @@ impl RemoteMember {
         if self.boot < boot {
             self.boot = boot;
             self.stall = None;
+            self.cut_off_from = None;
             if self.process.is_some_and(|(known, _)| known < boot) {
                 self.restarted_at = now;
             }
@@ -260,6 +267,8 @@ impl RemoteMember {
         self.redis_off = beat.redis_off;
         self.keys_full = beat.keys_full;
         self.stall = beat.stall;
+        self.disk_was_slow = beat.disk_was_slow;
+        self.cut_off_from = beat.cut_off_from;
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {

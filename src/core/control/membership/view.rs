@@ -114,6 +114,7 @@ impl Membership {
             ring: std::sync::Arc::clone(&self.ring),
             rolled_back: self.rolled_back,
             is_avoided: self.is_avoided(self.me),
+            late: self.late_members(),
             peers: peers.collect(),
         }
     }
@@ -173,6 +174,7 @@ impl Membership {
             epoch: self.ring.epoch,
             rolled_back: view.rolled_back,
             is_avoided: view.is_avoided,
+            late: view.late.clone(),
             peers: view.peers.clone(),
         };
         if self.published.as_ref() != Some(&shown) {
@@ -235,6 +237,7 @@ pub(super) struct PublishedView {
     epoch: Epoch,
     rolled_back: bool,
     is_avoided: bool,
+    late: Vec<MemberNumber>,
     peers: BTreeMap<MemberNumber, Peer>,
 }
 

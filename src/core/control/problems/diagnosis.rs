@@ -178,7 +178,10 @@ impl Diagnosis<'_> {
                 let addr = self.members.others.get(&number)?.addr;
                 Problem::LaneStalled { name: self.name(number), addr, is_avoided }
             }
-            None => return None,
+            None => {
+                let other = self.name(self.members.broken_link_of(number)?);
+                Problem::LinkOfOthers { name: self.name(number), other }
+            }
         };
         Some(problem.of_member(number))
     }

@@ -128,6 +128,8 @@ pub(in crate::control) enum Problem {
     Stalled { name: String, cause: StallCause, is_avoided: bool },
     /// A member answers heartbeats, but not the checks of its data connections.
     LaneStalled { name: String, addr: SocketAddr, is_avoided: bool },
+    /// A member says that it cannot send data to another, and this node reaches both.
+    LinkOfOthers { name: String, other: String },
     /// A member that leaves does not answer.
     LeavingDown { name: String },
     /// A member runs under a new node ID, at this address, and has not been admitted yet.
@@ -285,6 +287,7 @@ impl Problem {
             Problem::Stalled { cause: StallCause::Shard, .. } => "stalled-shard",
             Problem::Stalled { cause: StallCause::Other, .. } => "stalled",
             Problem::LaneStalled { .. } => "stalled-connection",
+            Problem::LinkOfOthers { .. } => "broken-link",
             Problem::LeavingDown { .. } => "leaving-down",
             Problem::AwaitsAdmission { .. } => "awaits-admission",
             Problem::Replaced { .. } => "replaced",
@@ -389,6 +392,7 @@ impl Problem {
             | Problem::NoDataConnection { .. }
             | Problem::Stalled { .. }
             | Problem::LaneStalled { .. }
+            | Problem::LinkOfOthers { .. }
             | Problem::VotesLost { .. }
             | Problem::CannotLead { .. }
             | Problem::ReadOnly { .. }
@@ -441,6 +445,7 @@ impl Problem {
             Problem::NoDataConnection { .. }
                 | Problem::Stalled { .. }
                 | Problem::LaneStalled { .. }
+                | Problem::LinkOfOthers { .. }
                 | Problem::LinkDown { .. }
                 | Problem::UnusableAddress { is_member: true, .. }
                 | Problem::OtherSecret { .. }

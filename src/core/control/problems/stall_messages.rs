@@ -28,6 +28,11 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             effect(*is_avoided),
             format!("Check the MTU, and the firewalls, between this node and {addr}."),
         ],
+        Problem::LinkOfOthers { name, other } => [
+            format!("{name} cannot send data to {other}, although this node reaches both."),
+            "If a third replica fails, their keys have no quorum.".to_owned(),
+            format!("Check the network between them. `ringdove doctor` at {name} has the details."),
+        ],
         _ => return None,
     })
 }

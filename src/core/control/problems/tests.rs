@@ -133,6 +133,7 @@ fn samples() -> Vec<Problem> {
         Problem::Unreachable { name: name.clone(), addr },
         Problem::NoDataConnection { name: name.clone(), addr },
         Problem::LaneStalled { name: name.clone(), addr, is_avoided: true },
+        Problem::LinkOfOthers { name: name.clone(), other: "n9".to_owned() },
         stalled(StallCause::SlowDisk, true),
         stalled(StallCause::HungDisk, false),
         stalled(StallCause::FailingDisk, true),

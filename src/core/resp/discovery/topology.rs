@@ -154,6 +154,7 @@ fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
         ring: Arc::new(ring.clone()),
         rolled_back: false,
         is_avoided: false,
+        late: Vec::new(),
         peers,
     };
     view.is_cut_off(DEFAULT_BUCKET)

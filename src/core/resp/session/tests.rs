@@ -222,6 +222,7 @@ fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
         ring,
         rolled_back: false,
         is_avoided: false,
+        late: Vec::new(),
         peers: BTreeMap::new(),
     };
     let mut model = Model::new();

@@ -25,6 +25,8 @@ const SLOW_AFTER: Duration = Duration::from_millis(3);
 const LAGGING_FOR: Duration = Duration::from_millis(100);
 /// A routed request waits this long before its coordinator is probed. No peer is probed more often.
 pub(in crate::shard) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// A lane that is late has been silent for at least this long.
+const LATE_LANE_SILENCE: Duration = Duration::from_secs(2);
 
 /// The peers that are asked last. There are few, so plain lists are enough.
 #[derive(Debug, Default)]
@@ -36,6 +38,8 @@ pub(in crate::shard) struct SlowPeers {
     lagging: Vec<(MemberNumber, Duration)>,
     /// The peers that have sent nothing since they were probed, each with the time of that probe.
     probed: Vec<(MemberNumber, Duration)>,
+    /// The peers whose lanes drop large messages. They stay silent whatever small ones arrive.
+    late_lanes: Vec<MemberNumber>,
     /// The members that hand keys over or take them back, each with the ID of its notice.
     handovers: Vec<(MemberNumber, u64)>,
     /// When each peer may be probed again.
@@ -86,7 +90,17 @@ impl SlowPeers {
 
     #[cold]
     fn forget_probe(&mut self, member: MemberNumber) {
-        self.probed.retain(|(other, _)| *other != member);
+        if !self.late_lanes.contains(&member) {
+            self.probed.retain(|(other, _)| *other != member);
+        }
+    }
+
+    /// Makes these peers count as silent, in place of those of the last call.
+    pub(in crate::shard) fn set_late_lanes(&mut self, late: &[MemberNumber], now: Duration) {
+        let before = std::mem::replace(&mut self.late_lanes, late.to_vec());
+        self.probed.retain(|(member, _)| before.contains(member) == late.contains(member));
+        let new = late.iter().filter(|member| !before.contains(member));
+        self.probed.extend(new.map(|member| (*member, now.saturating_sub(LATE_LANE_SILENCE))));
     }
 
     /// Records a member's notice that it is stopping or returning.

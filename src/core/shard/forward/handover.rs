@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use super::{Forward, Forwards};
 use crate::ring::{Feature, MemberNumber, Slot, View};
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::client_routes::Snapshot;
 use crate::shard::replies::Head;
@@ -76,7 +77,9 @@ impl Handovers {
     /// Tells all peers that this node is stopping.
     pub(in crate::shard) fn begin_stop<D: Disk>(&mut self, core: &mut Core<D>) {
         self.end_return(core);
-        if let Some(view) = core.view.clone().filter(|it| it.ring.has(Feature::Coordinator)) {
+        if let Some(view) = core.view.clone().filter(|it| it.ring.has(Feature::Coordinator))
+            && holds(Rule::HandOver)
+        {
             self.send_notices(core, &view);
         }
     }
@@ -84,7 +87,7 @@ impl Handovers {
     /// Makes this node decline routed requests until its peers have handed its keys back.
     pub(in crate::shard) fn begin_return<D: Disk>(&mut self, core: &mut Core<D>) {
         self.own_return = Return::AwaitsPeers { until: None };
-        core.is_returning = true;
+        core.is_returning = holds(Rule::HandBack);
     }
 
     fn send_notices<D: Disk>(&mut self, core: &mut Core<D>, view: &View) {

@@ -44,6 +44,14 @@ impl Preference {
         partition.row.iter().copied().min_by_key(rank)
     }
 
+    /// Whether the replica that coordinates in this node's absence is up.
+    pub(super) fn is_substitute_up(self, view: &View) -> bool {
+        let partition = view.ring.partition(self.slot);
+        let rank = |it: &_| (self.is_far(view, *it), partition.coordinator_rank(self.slot, *it));
+        let others = partition.row.iter().copied().filter(|it| *it != view.me);
+        others.min_by_key(rank).is_none_or(|it| view.is_up(it))
+    }
+
     /// Fills `replicas` with those that are up, in the order in which they are asked.
     pub(super) fn order(
         self,

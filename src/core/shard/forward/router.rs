@@ -106,7 +106,9 @@ impl Router {
 
         let first = replicas.first().copied();
         let client_key = ClientKey::of(origin, token);
-        let must_wait = first.is_some_and(|it| is_awaited(it) && !is_skipped(it));
+        // The lanes of a node that returns open one by one, so a replica that seems down may coordinate.
+        let awaits_lane = core.is_returning && !is_impatient && !preference.is_substitute_up(view);
+        let must_wait = awaits_lane || first.is_some_and(|it| is_awaited(it) && !is_skipped(it));
         let would_overtake = self.held_keys.contains(&client_key)
             || core.client_routes.replica_of(client_key).is_some_and(|it| Some(it) != first);
         if !is_wait && (must_wait || would_overtake && holds(Rule::RouteInOrder)) {

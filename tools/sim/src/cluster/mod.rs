@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove::ring::{MemberNumber, Ring, Slot};
-use ringdove::wire::{Content, ExchangeRole, Frame, Payload, SideEffect};
+use ringdove::wire::{Content, ExchangeRole, Frame, Payload, SideEffect, encode};
 
 use crate::calls::Calls;
 use crate::checkers::{SilentRestore, Violation};
@@ -36,6 +36,14 @@ use crate::observer::Observer;
 use crate::random::SimRng;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Brief, Trace, brief};
+
+/// The most bytes in a packet that passes a link with a wrong MTU.
+const SMALL_PACKET_BYTES: usize = 1_200;
+
+fn is_large(frame: &Frame<Payload>) -> bool {
+    let mut bytes = Vec::new();
+    encode(frame, &mut bytes).is_ok() && bytes.len() > SMALL_PACKET_BYTES
+}
 
 /// The simulated cluster, and everything observed about it.
 pub(crate) struct Cluster {
@@ -128,6 +136,9 @@ impl Cluster {
             self.trace
                 .line(self.now, || format!("n{} ✗ n{} missed {}", from + 1, to + 1, brief(&frame)));
             return self.counts.missed_writes += 1;
+        }
+        if self.network.black_hole.is_some_and(|it| it == from || it == to) && is_large(&frame) {
+            self.network.set_open(from, to, false);
         }
         let shard = frame.slot.shard(self.mix.shards[to]);
         let slowdown = self.nodes[from].slowdown;

@@ -96,7 +96,6 @@ impl Cluster {
 
     /// Starts a shard's pending fsync, unless one is in flight.
     pub(crate) fn sync_next(&mut self, node: usize, shard: usize) {
-        let slowdown = self.nodes[node].slowdown;
         let Some(process) = &mut self.nodes[node].process else { return };
         let start = process.start;
         let running = &mut process.shards[shard];
@@ -105,9 +104,19 @@ impl Cluster {
         }
         if let Some(job) = running.unsynced.take() {
             running.syncing = true;
-            let (low, high) = self.mix.disks.sync;
-            let wait = self.disk_rng.micros(low, high) * slowdown;
-            self.schedule_in(wait, SimEvent::Synced { node, start, shard, job });
+            let end = self.begin_fsync(node);
+            self.queue.schedule(end, SimEvent::Synced { node, start, shard, job });
         }
+    }
+
+    /// Returns when an fsync that a node begins now will end.
+    pub(crate) fn begin_fsync(&mut self, node: usize) -> Duration {
+        let node = &mut self.nodes[node];
+        let (low, high) = self.mix.disks.sync;
+        let delay = node.disk_delay.map(|it| it.each.min(it.until.saturating_sub(self.now)));
+        let end =
+            self.now + self.disk_rng.micros(low, high) * node.slowdown + delay.unwrap_or_default();
+        node.fsync_ends.extend(self.mix.trouble.map(|_| end));
+        end
     }
 }

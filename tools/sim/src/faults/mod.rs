@@ -130,7 +130,7 @@ impl Faults {
 }
 
 /// Stops a node's process, and returns its start number. `None` if it is down or stopped already.
-fn stop(cluster: &mut Cluster, node: usize) -> Option<u64> {
+pub(crate) fn stop(cluster: &mut Cluster, node: usize) -> Option<u64> {
     let process = cluster.nodes[node].process.as_mut().filter(|it| it.paused.is_none())?;
     process.paused = Some(VecDeque::new());
     let start = process.start;

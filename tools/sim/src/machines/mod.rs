@@ -105,8 +105,8 @@ pub(crate) struct Node {
     pub(crate) said: Vec<String>,
     /// Actor IDs that the node's shards were asked to refuse, and have not answered for yet.
     pub(crate) refused: Vec<Actor>,
-    /// The members whose lanes the machine has asked to check, and that have not answered yet.
-    pub(crate) checked_lanes: Vec<MemberNumber>,
+    /// The checks of lanes that the machine has asked for, each with its member and its number.
+    pub(crate) checked_lanes: Vec<(MemberNumber, u64)>,
     /// The outcomes of requests, by request number.
     pub(crate) answers: BTreeMap<u64, Outcome>,
 }
@@ -230,6 +230,11 @@ impl<W: Observer> Machines<W> {
         self.observer.wrote(&node.disk);
     }
 
+    /// The time of the next event.
+    pub(crate) fn next_at(&self) -> Option<Duration> {
+        self.queue.first_key_value().map(|((at, _), _)| *at)
+    }
+
     /// Runs for `length`, or until `done` is true. Returns the last value of `done`.
     pub(crate) fn run_until(
         &mut self,
@@ -238,11 +243,11 @@ impl<W: Observer> Machines<W> {
     ) -> bool {
         let end = self.now + length;
         while !done(self) {
-            let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) else {
+            if self.next_at().is_none_or(|at| at > end) {
                 self.now = end;
                 return done(self);
-            };
-            let ((at, _), item) = next.remove_entry();
+            }
+            let ((at, _), item) = self.queue.pop_first().expect("an event is due");
             self.now = self.now.max(at);
             self.dispatch(item);
         }
@@ -333,7 +338,7 @@ impl<W: Observer> Machines<W> {
             }
             Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, run_id, seed }),
             Effect::Dial(routes) => node.routes = routes,
-            Effect::CheckLane(member, _) => node.checked_lanes.push(member),
+            Effect::CheckLane(member, number) => node.checked_lanes.push((member, number)),
             Effect::Refuse(actors) => node.refused.extend(actors),
             Effect::Answer(waits, outcome) => {
                 let before = node.answers.insert(waits, outcome);

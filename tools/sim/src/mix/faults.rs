@@ -169,6 +169,7 @@ pub(super) fn draw_faults(
             | Profile::All
             | Profile::Routed
             | Profile::History
+            | Profile::Whole
             | Profile::Transactions => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),

@@ -15,6 +15,7 @@ mod sites;
 mod stages;
 mod transactions;
 mod watches;
+mod whole;
 mod workload;
 
 use std::time::Duration;
@@ -36,6 +37,7 @@ pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
 pub(crate) use stages::{Change, Stage, Target};
 pub(crate) use transactions::{ACCOUNTS, BankMix, LISTS};
 pub(crate) use watches::WatchMix;
+pub(crate) use whole::Trouble;
 pub(crate) use workload::Workload;
 
 /// Replicas per key in every run.
@@ -92,6 +94,8 @@ pub enum Profile {
     History,
     /// A bank and a queue in a serial or a tagged bucket, under the faults of another profile.
     Transactions,
+    /// Whole nodes, whose real failure detectors meet one slow or hung disk, broken link or restart.
+    Whole,
 }
 
 /// How the network behaves apart from splits.
@@ -149,6 +153,8 @@ pub(crate) struct Mix {
     pub(crate) bank: Option<BankMix>,
     /// The mean time between pauses that are too short for failure detection, if the run has any.
     pub(crate) short_pauses: Option<Duration>,
+    /// The trouble of the run's episode, if it has whole nodes.
+    pub(crate) trouble: Option<Trouble>,
     /// The network during the safety phase.
     pub(crate) conditions: Conditions,
     /// The disks.
@@ -193,6 +199,7 @@ impl Mix {
             Profile::Routed => return Mix::draw_routed(seed, nodes),
             Profile::History => return Mix::draw_with_history(seed, nodes),
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
+            Profile::Whole => return Mix::draw_whole(seed, nodes),
             _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
@@ -233,6 +240,7 @@ impl Mix {
             history: None,
             bank: None,
             short_pauses: None,
+            trouble: None,
         };
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
@@ -326,6 +334,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::All
         | Profile::Routed
         | Profile::History
+        | Profile::Whole
         | Profile::Transactions => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
@@ -352,6 +361,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::All
         | Profile::Routed
         | Profile::History
+        | Profile::Whole
         | Profile::Transactions => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
@@ -413,6 +423,7 @@ impl Conditions {
             | Profile::All
             | Profile::Routed
             | Profile::History
+            | Profile::Whole
             | Profile::Transactions => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,

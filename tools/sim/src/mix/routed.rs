@@ -41,7 +41,7 @@ impl Mix {
     }
 
     /// A healthy cluster in which many clients write the same keys at once, through all nodes.
-    fn draw_exact(seed: u64, nodes: Option<usize>, rng: &mut SimRng) -> Mix {
+    pub(super) fn draw_exact(seed: u64, nodes: Option<usize>, rng: &mut SimRng) -> Mix {
         let variant = rng.pick(&[Variant::Ordinary, Variant::Fractions, Variant::SeveralTypes]);
         let drawn = Mix::draw_with_commands(seed, nodes, variant).commands;
         let mut commands = drawn.expect("it was drawn with commands");

@@ -1,8 +1,8 @@
 //! The event loop of a run, which owns all its parts and dispatches events in virtual time.
 //!
 //! ```text
-//! phases ─▶ stages · zone_cut ─▶ world ─▶ node_faults · rings · actor_gc · processes · watches
-//!                                          · listings
+//! phases ─▶ stages · zone_cut · episode ─▶ world ─▶ node_faults · rings · actor_gc · processes
+//!                                                    · watches · listings · control_plane
 //! ```
 //!
 //! These modules use `faults`, `moves` and `clients`, which in turn use `cluster`.
@@ -13,6 +13,8 @@
 mod actor_gc;
 mod bank;
 mod collections;
+mod control_plane;
+mod episode;
 mod export;
 mod history;
 mod index;
@@ -32,7 +34,7 @@ use std::time::Duration;
 use ringdove::ring::MemberNumber;
 use ringdove::ring::steps::Stage;
 use ringdove::shard::{Effect, Event, FeedPart, Origin};
-use ringdove::wire::{Frame, Payload, Response};
+use ringdove::wire::{Frame, LaneCheck, Payload, Response};
 
 use crate::Options;
 use crate::calls::Calls;
@@ -59,6 +61,7 @@ use crate::random::SimRng;
 use crate::replica_sets::ReplicaSets;
 use crate::trace::{Trace, brief};
 use crate::world::actor_gc::RetirementPlan;
+use crate::world::control_plane::ControlPlane;
 use crate::world::watches::checks::Copies;
 
 /// A run does not take more steps than this: a cluster that never comes to rest is a violation.
@@ -85,6 +88,8 @@ pub(crate) struct World {
     pub(crate) moves: Moves,
     /// Reads with a floor that are not answered yet.
     pub(crate) floors: Floors,
+    /// The real control machines, while they stand in for the modelled failure detectors.
+    control: Option<ControlPlane>,
     actor_nonce_rng: SimRng,
     detector_rng: SimRng,
     index_faults: index::IndexFaults,
@@ -143,6 +148,7 @@ impl World {
             actor_gc: RetirementPlan::new(seed),
             moves: Moves::new(seed),
             floors: Floors::default(),
+            control: cluster.mix.trouble.map(|_| ControlPlane::new(seed, &cluster)),
             actor_nonce_rng: SimRng::new(seed, "lives"),
             detector_rng: SimRng::new(seed, "detectors"),
             index_faults: index::IndexFaults::new(seed),
@@ -159,7 +165,11 @@ impl World {
     /// Handles events until `done`, or until that time.
     pub(crate) fn run_until(&mut self, until: Duration, done: impl Fn(&World) -> bool) {
         while self.cluster.has_no_violation() && !done(self) {
-            match self.cluster.queue.next_at() {
+            let next = self.cluster.queue.next_at();
+            if self.control.is_some() && self.run_control(next.map_or(until, |at| at.min(until))) {
+                continue;
+            }
+            match next {
                 Some(at) if at <= until => {}
                 Some(_) | None => {
                     self.cluster.now = self.cluster.now.max(until);
@@ -292,7 +302,10 @@ impl World {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} → n{} {}", from + 1, to + 1, brief(&frame)));
-        self.step(to, usize::from(shard), Event::Peer(sender, frame));
+        match LaneCheck::is_answered_by(&frame) {
+            true => self.tell_control(to, ringdove::control::Event::LaneChecked(sender)),
+            false => self.step(to, usize::from(shard), Event::Peer(sender, frame)),
+        }
     }
 
     /// Steps every shard of a node.
@@ -457,7 +470,7 @@ impl World {
         let wait = self.cluster.mix.detect_every / 2
             + self.detector_rng.around(self.cluster.mix.detect_every / 2);
         self.cluster.schedule_in(wait, SimEvent::Detect { node });
-        if !self.cluster.nodes[node].answers() {
+        if !self.cluster.nodes[node].answers() || self.control.is_some() {
             return;
         }
         let mistake = if self.cluster.healed { 0.0 } else { self.cluster.mix.mistake };

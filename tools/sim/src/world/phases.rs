@@ -60,6 +60,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     let mut world = World::new(seed, options);
     world.begin();
     world.run_stages();
+    world.run_episode();
     world.run_until(SAFETY_MAX, |world| {
         (world.clients.done() || world.is_time_to_cut_zones())
             && world.callers.done(&world.cluster)

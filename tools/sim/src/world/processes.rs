@@ -64,7 +64,10 @@ impl World {
         for shard in 0..self.cluster.nodes[node].disks.len() {
             self.cluster.schedule_segment_job(node, shard, SEGMENT_TAKES);
         }
-        self.publish_view(node);
+        match self.control {
+            Some(_) => self.start_control(node),
+            None => self.publish_view(node),
+        }
         self.schedule_learning(node);
     }
 

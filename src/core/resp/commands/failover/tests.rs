@@ -300,6 +300,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         ring: Arc::new(ring),
         rolled_back: false,
         is_avoided: false,
+        late: Vec::new(),
         peers: Default::default(),
     };
     session.set_view(Some(&view(old.clone())));

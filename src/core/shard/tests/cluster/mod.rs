@@ -330,6 +330,7 @@ impl Cluster {
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
             rolled_back: false,
             is_avoided: false,
+            late: Vec::new(),
             peers: others.map(peer).collect(),
         }
     }
