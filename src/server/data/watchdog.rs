@@ -16,7 +16,6 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use crate::control::{Activity, Watchdog};
-use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::storage::lacks_room;
 use crate::wire::gossip::StallCause;
 
@@ -119,10 +118,11 @@ pub(in crate::server) struct WatchdogHandle {
     _running: Sender<Infallible>,
 }
 
-/// Starts the watchdog. It reports what it finds at each tick.
+/// Starts the watchdog. At each tick it reports why the node is stalled, if it is, and whether its disk
+/// was slow a short while ago.
 pub(in crate::server) fn start(
     watched: Watched<'_>,
-    control: ControlMailbox,
+    report: impl Fn(Option<StallCause>, bool) + Send + 'static,
 ) -> io::Result<WatchdogHandle> {
     let (running, stopped) = bounded(0);
     let mut watchdog = Watchdog::new(watched.writes_wait_for_fsync);
@@ -130,10 +130,7 @@ pub(in crate::server) fn start(
     repeat("watchdog", Watchdog::TICK, stopped.clone(), move || {
         let stall = watchdog.tick(&progress.activity());
         progress.is_disk_hung.store(stall == Some(StallCause::HungDisk), Ordering::Relaxed);
-        if watchdog.was_disk_slow() {
-            control.disk_was_slow();
-        }
-        stall.into_iter().for_each(|cause| control.stalled(cause));
+        report(stall, watchdog.was_disk_slow());
     })?;
     // The lock file exists in every data directory, and nothing reads its contents.
     let file = File::options().write(true).open(watched.data.join("lock"))?;

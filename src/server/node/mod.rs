@@ -221,7 +221,13 @@ impl Node {
             positions: &positions,
             writes_wait_for_fsync: config.sync == SyncMode::Always,
         };
-        let watchdog = watchdog::start(watched, context.control.clone())?;
+        let mailbox = context.control.clone();
+        let watchdog = watchdog::start(watched, move |stall, was_disk_slow| {
+            if was_disk_slow {
+                mailbox.disk_was_slow();
+            }
+            stall.into_iter().for_each(|cause| mailbox.stalled(cause));
+        })?;
         let run = Run { actor_nonce, restore_file, is_return: was_member };
         let drivers = spawn_drivers(&context, run, &config, prepared, &failing)?;
         let control_loop = ControlLoop {

@@ -99,6 +99,8 @@ pub(in crate::control) struct RemoteMember {
     pub keys_full: bool,
     /// Why it says that it does not store writes in time.
     pub stall: Option<StallCause>,
+    /// When it first said so.
+    stalled_since: Now,
     /// Whether it says that an operation of its disk was slow a short while ago.
     pub disk_was_slow: bool,
     /// A member to which it says that it cannot send data.
@@ -151,6 +153,7 @@ impl RemoteMember {
             corrects_clock: false,
             keys_full: false,
             stall: None,
+            stalled_since: now,
             disk_was_slow: false,
             cut_off_from: None,
         }
@@ -266,7 +269,13 @@ impl RemoteMember {
         (self.secret, self.plain) = (beat.secret, beat.plain);
         self.redis_off = beat.redis_off;
         self.keys_full = beat.keys_full;
-        self.stall = beat.stall;
+        if self.stall.is_none() {
+            self.stalled_since = now;
+        }
+        // A stall lasts much longer, so such an early heartbeat without it has been overtaken.
+        if beat.stall.is_some() || now >= self.stalled_since + MAX_DATAGRAM_DELAY {
+            self.stall = beat.stall;
+        }
         self.disk_was_slow = beat.disk_was_slow;
         self.cut_off_from = beat.cut_off_from;
         self.protocols = Some((beat.head.boot, beat.protocols));

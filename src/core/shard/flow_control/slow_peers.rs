@@ -90,8 +90,9 @@ impl SlowPeers {
 
     #[cold]
     fn forget_probe(&mut self, member: MemberNumber) {
-        if !self.late_lanes.contains(&member) {
-            self.probed.retain(|(other, _)| *other != member);
+        match self.late_lanes.contains(&member) {
+            true => self.mark_late(&BTreeSet::from([member])),
+            false => self.probed.retain(|(other, _)| *other != member),
         }
     }
 
@@ -99,6 +100,7 @@ impl SlowPeers {
     pub(in crate::shard) fn set_late_lanes(&mut self, late: &[MemberNumber], now: Duration) {
         let before = std::mem::replace(&mut self.late_lanes, late.to_vec());
         self.probed.retain(|(member, _)| before.contains(member) == late.contains(member));
+        self.mark_late(&late.iter().copied().collect());
         let new = late.iter().filter(|member| !before.contains(member));
         self.probed.extend(new.map(|member| (*member, now.saturating_sub(LATE_LANE_SILENCE))));
     }

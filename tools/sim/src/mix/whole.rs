@@ -67,6 +67,10 @@ impl Mix {
         } else {
             commands.faults_of = Profile::Splits;
             commands.is_exact = false;
+            // Without an answer, the checkers cannot know that a part was rejected for its type.
+            if commands.types.iter().any(|types| types.len() > 1) {
+                commands.transactions = 0.0;
+            }
             commands.sessions = 3;
             commands.think = Duration::from_millis(900);
             mix.workload.ops = 8 * mix.workload.sessions;
