@@ -198,7 +198,7 @@ impl Segments {
     }
 
     /// The length of the next segment if the disk has room.
-    pub(in crate::storage) fn usual_len(&self, max: u32) -> u64 {
+    pub(in crate::storage) fn preferred_len(&self, max: u32) -> u64 {
         next_len(self.last() + 1, self.bytes(), max).into()
     }
 

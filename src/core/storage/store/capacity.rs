@@ -74,7 +74,7 @@ impl<D: Disk> Store<D> {
     pub(super) fn kept_free(&self) -> u64 {
         // The changes that no run has yet will be written, and then copied by a merge.
         let index = self.kept_for_merge() + (self.capacity.shards + 1) * self.unsaved_bytes();
-        self.kept_for_passes() + self.segments.usual_len(self.segment_bytes) + index
+        self.kept_for_passes() + self.segments.preferred_len(self.segment_bytes) + index
     }
 
     /// The space that deletes must leave free even if there is nothing to compact yet. It is enough to

@@ -10,7 +10,7 @@
 //! - `false down`: healthy nodes keep using each other, and so do nodes that are all slow. Packet loss
 //!   makes no node declare another down.
 //!
-//! A restart is judged by the usual checkers `exact` and `refusal`. Not here: which trouble a history
+//! A restart is judged by the checkers `exact` and `refusal`. Not here: which trouble a history
 //! has (`mix::whole`), and how machines and shards are connected (`control_plane`).
 
 use std::time::Duration;
