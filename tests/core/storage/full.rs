@@ -254,7 +254,8 @@ impl IndexedStore {
 /// record that it cancels. And deletes that outrun compaction must leave it room.
 #[test]
 fn a_disk_that_the_index_has_helped_to_fill_is_emptied_by_deletes_in_any_order() {
-    for seed in histories::some_of(0..120) {
+    // Seed 14 is the first that needs the room for compaction passes.
+    for seed in histories::some_of(0..120).chain([14]) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let (key_len, value_len) =
             [(40, 10), (1_000, 500), (1_000, 10), (8, 600)][seed as usize % 4];
