@@ -111,8 +111,10 @@ impl Cluster {
         shards: &[u16],
         directory: TempDir,
         secrets: Option<PathBuf>,
-        options: NodeOptions,
+        mut options: NodeOptions,
     ) -> Self {
+        // A node alone waits for no peer, so a timeout would only say that the machine is busy.
+        options.default_timeout = (shards.len() == 1).then_some(Duration::from_secs(60));
         // `RUST_LOG=debug` shows what the nodes say while a test runs.
         let _ = env_logger::builder().is_test(true).try_init();
         let addrs: Vec<_> = shards.iter().map(|_| free_addr()).collect();

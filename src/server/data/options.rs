@@ -36,4 +36,8 @@ pub struct NodeOptions {
     /// How long a start with a damaged log waits for the other replicas to answer before it fails.
     /// If they answer, the node salvages the log automatically. `None` means 3 s.
     pub replica_wait: Option<Duration>,
+    /// The timeout of a request that names none, instead of 5 s. For tests of the largest requests, which
+    /// take seconds in an unoptimised build.
+    #[doc(hidden)]
+    pub default_timeout: Option<Duration>,
 }

@@ -228,7 +228,8 @@ impl Node {
             }
             stall.into_iter().for_each(|cause| mailbox.stalled(cause));
         })?;
-        let run = Run { actor_nonce, restore_file, is_return: was_member };
+        let default_timeout = options.default_timeout;
+        let run = Run { actor_nonce, restore_file, is_return: was_member, default_timeout };
         let drivers = spawn_drivers(&context, run, &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use rand::RngExt;
 
@@ -45,12 +46,13 @@ pub(super) struct Run {
     pub(super) restore_file: Option<RestoreFile>,
     /// Whether the node was a member before, so that other members have coordinated its keys meanwhile.
     pub(super) is_return: bool,
+    pub(super) default_timeout: Option<Duration>,
 }
 
 /// Starts the drivers' threads.
 pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
-    Run { actor_nonce, restore_file, is_return }: Run,
+    Run { actor_nonce, restore_file, is_return, default_timeout }: Run,
     config: &NodeConfig,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
@@ -82,6 +84,7 @@ pub(super) fn spawn_drivers(
             clients: Arc::clone(&context.clients),
             client_bytes: config.limits.request_bytes as usize,
         };
+        let defaults = ShardConfig::default();
         let shard = ShardConfig {
             shard: number,
             shards: context.shards,
@@ -91,7 +94,8 @@ pub(super) fn spawn_drivers(
             request_bytes_max: config.limits.request_bytes,
             hint_bytes_max: config.limits.hint_bytes,
             key_memory_max: key_memory(config, context.shards),
-            ..ShardConfig::default()
+            timeout_default: default_timeout.unwrap_or(defaults.timeout_default),
+            ..defaults
         };
         let mut driver = Driver::new(driver_context, (one.poll, one.inbox), one.store, shard)?;
         if is_return {

@@ -180,6 +180,7 @@ fn options_of(settings: &Settings) -> NodeOptions {
         replica_wait: Some(REPLICA_WAIT),
         hold_protocol: settings.hold_protocol,
         no_console: settings.no_console,
+        default_timeout: None,
     }
 }
 
