@@ -266,11 +266,13 @@ impl<D: Disk> Coordinator<'_, D> {
             };
         }
         let rivals = || marks.iter().map(|(_, it)| it).filter(|it| it.turn == turn);
+        let state = group.state();
+        // A rival that has beaten the group is at work, even if the link between the two is broken.
+        let has_lost = state.losses > 0;
         let is_at_work = |it: &Mark| {
             let member = MemberNumber(it.ballot.claim.actor.member());
-            !self.core.is_me(member) && self.core.is_up(member)
+            !self.core.is_me(member) && (has_lost || self.core.is_up(member))
         };
-        let state = group.state();
         let is_overdue = waited == turn || waited > 0 && state.losses >= LOSSES_MAX;
         if rivals().any(is_at_work) && !is_overdue {
             // The random part keeps two coordinators from beating each other for ever.
