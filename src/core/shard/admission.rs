@@ -16,7 +16,7 @@ use super::watch::WatchTerms;
 use super::zones;
 use crate::causality::DotSet;
 use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::ring::Token;
+use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
 use crate::wire::{
@@ -252,6 +252,21 @@ impl<D: Disk> Shard<D> {
         zones::replicas_needed(view, token.slot(), keyed.level, keyed.options).map(drop)
     }
 
+    /// Whether an overwrite must run as a command, because this node may have missed values of its key.
+    /// A plain write would replace those in a second round, and a command between the two rounds would
+    /// see half of its effect.
+    fn must_read_first(&self, token: Token, write: &Write) -> bool {
+        // Without enough replicas for the read, a plain write may still succeed through fallbacks.
+        let can_read = |view: &View| {
+            let replicas = view.ring.replica_set(token.slot());
+            let up = replicas.iter().filter(|it| view.is_up(**it)).count();
+            up >= write.put.level.needed(replicas.len())
+        };
+        write.options.routed
+            && self.anti_entropy.may_be_behind()
+            && self.core.view.as_ref().is_some_and(can_read)
+    }
+
     /// Gives a request to the part of the shard that coordinates its kind.
     fn coordinate(&mut self, reply_to: ReplyTo, head: Head, request: Request, floor: DotSet) {
         let core = &mut self.core;
@@ -267,13 +282,14 @@ impl<D: Disk> Shard<D> {
                 let Some(write) = self.coordinator().queue_put(reply_to, head.token, write) else {
                     return;
                 };
+                let must_read_first = self.must_read_first(head.token, &write);
                 let core = &mut self.core;
                 let Put { key, value, basis, timeout_ms, .. } = &write.put;
                 // A value that is too large is refused by the plain write.
                 let fits = value.as_ref().is_none_or(|value| value.len() <= VALUE_BYTES_MAX);
                 if *basis == Basis::Overwrite
                     && fits
-                    && core.has_subkeys_to_overwrite(head.token, key)
+                    && (must_read_first || core.has_subkeys_to_overwrite(head.token, key))
                 {
                     let deadline = core.now.elapsed + core.config.timeout(*timeout_ms);
                     return self

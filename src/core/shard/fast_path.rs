@@ -17,7 +17,7 @@
 //! - A read needs one or two replicas, has no floor, and meets no expired value.
 //! - The key has one value or none, and no clock involved has a gap.
 //! - There is room on the disk and in memory, and the key is cached or in the page cache.
-//! - A routed write goes to its preferred replica, and its key has no queue there.
+//! - A routed write goes to its preferred replica, which has caught up, and its key has no queue there.
 //!
 //! A node that does not coordinate such a request forwards it and its reply without decoding them.
 //!
@@ -293,6 +293,7 @@ impl<D: Disk> Shard<D> {
         }
         can_coordinate(core, preference.slot, preference.scope)
             && !self.commands.has_queue(token)
+            && !self.anti_entropy.may_be_behind()
             && self.puts.write_fast(core, reply_to, token, options, put)
     }
 
@@ -355,7 +356,7 @@ impl<D: Disk> Shard<D> {
     pub(super) fn move_to_slow_path(&mut self, id: u64) {
         self.puts.move_to_slow_path(&self.core, id);
         self.gets.move_to_slow_path(&self.core, id);
-        self.forwards.move_to_slow_path(&self.core, id);
+        self.forwards.move_to_slow_path(&mut self.core, id);
     }
 
     /// Moves all requests on the fast path to the slow path.

@@ -250,6 +250,7 @@ impl<D: Disk> Shard<D> {
     /// node has restarted. Call it before the first event.
     pub fn begin_return(&mut self) {
         self.handovers.begin_return(&mut self.core);
+        self.anti_entropy.begin_return();
     }
 
     /// Whether all peers have followed [`Shard::begin_drain`], and have their answers.

@@ -178,7 +178,7 @@ impl<D: Disk> Shard<D> {
                     self.forwards.on_answer(&mut self.core, head.request, forward, from, response);
                 } else if matches!(response, Response::Failure(FailureReason::Stopping)) {
                     self.move_all_to_slow_path();
-                    self.handovers.on_notice(&mut self.core, &self.forwards, from, head);
+                    self.handovers.on_notice(&mut self.core, from, head);
                 } else {
                     self.on_wait_response(from, head.request, response);
                 }
@@ -489,7 +489,7 @@ impl<D: Disk> Shard<D> {
         self.on_wait_timers();
         self.transactions.on_timers(&mut self.core);
         self.router.retry(&mut self.core, &mut self.forwards);
-        self.handovers.tick(&mut self.core, &self.forwards);
+        self.handovers.tick(&mut self.core);
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
         self.anti_entropy_tick();

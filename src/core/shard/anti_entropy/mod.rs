@@ -77,6 +77,9 @@ const TRANSITION_SLOWDOWN: u32 = 4;
 /// From this many request frames between two rounds, pages are requested in small bursts. The
 /// threshold is low because a joining node gets few requests while its peers serve many.
 const BURST_LIMIT_FRAMES: u64 = 200;
+/// The rounds with each peer after which a node that has returned has caught up: two comparisons lead to
+/// a pull, and a third round leaves time for it.
+const CATCH_UP_ROUNDS: usize = 3;
 /// How many residual contexts are stripped before checking whether it pays to go on.
 const STRIP_BATCH: usize = 256;
 
@@ -109,6 +112,9 @@ pub(super) struct AntiEntropy {
     urgent: BTreeSet<(Slot, MemberNumber)>,
     detours: Detours,
     healing: Healing,
+    /// From this node's return until it has caught up: the rounds that have begun with nothing left to
+    /// compare or pull.
+    rounds_since_return: Option<usize>,
     /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
     /// The exchange of each slot in `in_flight`.
@@ -159,6 +165,27 @@ impl AntiEntropy {
     /// Whether any slot is being pulled, or waits to be.
     pub(super) fn is_pulling(&self) -> bool {
         !self.queue.is_empty() || !self.in_flight.is_empty()
+    }
+
+    /// Notes that this node has restarted, so that it lacks the writes that were made meanwhile.
+    pub(super) fn begin_return(&mut self) {
+        self.rounds_since_return = Some(0);
+    }
+
+    /// Whether this shard may still lack writes that were made while the node was down.
+    #[inline]
+    pub(super) fn may_be_behind(&self) -> bool {
+        self.rounds_since_return.is_some() && !self.shared.is_empty()
+    }
+
+    fn count_round_since_return<D: Disk>(&mut self, core: &Core<D>) {
+        let Some(rounds) = self.rounds_since_return else { return };
+        let is_busy = core.is_returning
+            || self.is_pulling()
+            || self.rounds.values().any(|round| !round.deferred.is_empty());
+        let rounds = rounds + usize::from(!is_busy);
+        self.rounds_since_return =
+            (rounds <= CATCH_UP_ROUNDS * self.shared.len()).then_some(rounds);
     }
 
     /// Whether this shard has recently served enough requests that copying must spare them.
@@ -224,6 +251,7 @@ impl AntiEntropy {
             self.recent_frames = frames - std::mem::replace(&mut self.frames, frames);
             self.next_round = None;
             self.healing.on_round();
+            self.count_round_since_return(core);
             self.schedule(core, outgoing);
         }
         due

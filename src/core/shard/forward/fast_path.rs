@@ -182,8 +182,12 @@ impl Forwards {
 
     /// Turns a request on the fast path into a [`Forward`]. Does nothing if there is no such
     /// request.
-    pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &Core<D>, id: u64) {
+    pub(in crate::shard) fn move_to_slow_path<D: Disk>(&mut self, core: &mut Core<D>, id: u64) {
         let Some((fast, wake)) = self.fast.remove(id) else { return };
+        if fast.is_routed {
+            // A handover must wait for it, also once its replica has left it to the next one.
+            core.client_routes.begin(fast.origin, fast.token, fast.replica());
+        }
         let frame = Frame::<Request>::split(&mut fast.buffers.frame[..].into());
         let mut request = frame.ok().flatten().expect("this shard has encoded it").message;
         let hop = request.hop_mut().expect("a request about a key");

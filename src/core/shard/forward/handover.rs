@@ -14,7 +14,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Forward, Forwards};
 use crate::ring::{Feature, MemberNumber, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
@@ -125,13 +124,12 @@ impl Handovers {
     pub(in crate::shard) fn on_notice<D: Disk>(
         &mut self,
         core: &mut Core<D>,
-        forwards: &Forwards,
         from: MemberNumber,
         head: Head,
     ) {
         core.slow_peers.begin_handover(from, head.request);
         self.received.push(ReceivedNotice { from, head, earlier: None });
-        self.tick(core, forwards);
+        self.tick(core);
     }
 
     /// Handles the release that follows a peer's notice. Other request IDs are ignored.
@@ -152,7 +150,7 @@ impl Handovers {
     }
 
     /// Acknowledges the notices whose earlier requests are answered, and continues this node's return.
-    pub(in crate::shard) fn tick<D: Disk>(&mut self, core: &mut Core<D>, forwards: &Forwards) {
+    pub(in crate::shard) fn tick<D: Disk>(&mut self, core: &mut Core<D>) {
         self.next_check = core.now.elapsed + CHECK_INTERVAL;
         self.received.retain_mut(|ReceivedNotice { from, head, earlier }| {
             // Until the sender is up here, requests pass it by and are not held back.
@@ -160,8 +158,7 @@ impl Handovers {
                 return true;
             }
             let earlier = earlier.get_or_insert_with(|| core.client_routes.snapshot());
-            let awaits_it = |it: &Forward| it.options.routed && it.pending.contains(from);
-            let is_busy = core.client_routes.has_any_of(earlier) || forwards.waiting.any(awaits_it);
+            let is_busy = core.client_routes.has_any_of(earlier);
             if !is_busy {
                 core.send(*from, *head, PeerMessage::Declined(Decline::NotMine));
             }

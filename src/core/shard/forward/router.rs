@@ -21,7 +21,7 @@ use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::replies::ReplyTo;
 use crate::storage::Disk;
-use crate::wire::{FailureReason, Kind, Request};
+use crate::wire::{FailureReason, Request};
 
 /// The interval at which the requests that are held back are looked at again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -118,9 +118,7 @@ impl Router {
         for silent in Vec::from_iter(replicas.iter().copied().filter(|it| is_probed(*it))) {
             probe(core, silent, keyed.key);
         }
-        // A plain write is routed only for a Redis client, which sends one request for a key at a
-        // time.
-        if let Some(first) = first.filter(|_| !is_wait && routed.request.kind() != Kind::Put) {
+        if let Some(first) = first.filter(|_| !is_wait) {
             core.client_routes.begin(origin, token, first);
         }
         let is_own = first.is_some_and(|it| core.is_me(it))

@@ -27,6 +27,7 @@
 //! later n1                         makes disk reads asynchronous
 //! split "1,2" "3,4,5" · suspect n1 n2 · up · stop n1 · start n1 · crash n1 · heal
 //! resume n1                        restarts with the actor ID that the process began with
+//! return n1                        starts a stopped node, which takes its keys back with a handover
 //! clock n1 behind=MS               sets the node's wall clock back
 //!
 //! hold-fsync n1 · fsync n1         holds the node's fsyncs back; lets them complete
@@ -475,6 +476,10 @@ impl ScriptRunner {
             "suspect" => cluster.suspect(args.node(0)?, args.node(1)?),
             "stop" => cluster.stop(args.node(0)?),
             "start" => cluster.start(args.node(0)?),
+            "return" => {
+                cluster.returning.insert(args.node(0)?);
+                cluster.start(args.node(0)?);
+            }
             "resume" => cluster.resume(args.node(0)?),
             "crash" => cluster.crash(args.node(0)?),
             "save" | "restore" => {

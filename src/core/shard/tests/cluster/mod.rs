@@ -97,6 +97,8 @@ pub(in crate::shard) struct Cluster {
     behind: BTreeMap<u16, Arc<Ring>>,
     /// Nodes without memory for any key.
     pub(in crate::shard) full: BTreeSet<u16>,
+    /// Nodes that take their keys back with a handover when they start.
+    pub(in crate::shard) returning: BTreeSet<u16>,
     /// How often each node was started. The count serves as the actor nonce, so that traces are
     /// readable.
     start_counts: BTreeMap<u16, u64>,
@@ -162,6 +164,7 @@ impl Cluster {
             now: Duration::from_secs(1),
             behind: BTreeMap::new(),
             full: BTreeSet::new(),
+            returning: BTreeSet::new(),
             start_counts: BTreeMap::new(),
             hosts: BTreeMap::new(),
             down: BTreeSet::new(),
@@ -308,6 +311,9 @@ impl Cluster {
             let (store, _) = Store::open(host.disk.clone(), options).expect("a sound disk");
             host.jobs.clear();
             let shard = host.shard.insert(Shard::new(store, config));
+            if self.returning.contains(&node) {
+                shard.begin_return();
+            }
             if let Some(watch) = &mut self.watch {
                 watch.started((node, index), actor_nonce, shard);
             }
@@ -519,7 +525,10 @@ impl Cluster {
     /// A client of `node` sends a request. The request id is its origin's.
     pub(in crate::shard) fn client(&mut self, node: u16, frame: Frame<Request>) {
         let index = self.shard_of(node, frame.slot);
-        let origin = Origin { driver: 0, connection: 1, request: frame.request };
+        // A Redis client has only one put in flight for a key, so each stands for another client.
+        let is_routed_put = matches!(&frame.message, Request::Put(it) if it.options.routed);
+        let connection = if is_routed_put { !frame.request } else { 1 };
+        let origin = Origin { driver: 0, connection, request: frame.request };
         self.step(node, index, Event::Client(origin, frame));
     }
 
