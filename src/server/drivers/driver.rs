@@ -192,7 +192,7 @@ impl<D: Disk> Driver<D> {
                 break end;
             }
         };
-        if end == End::Orderly && self.shard.store().awaits_segment() {
+        if end == End::Orderly && self.shard.store().unwritten() {
             self.shard.store_mut().set_may_block(true);
             self.log.append(&mut self.shard);
             self.log.record_log_end(&self.shard)?;
@@ -337,7 +337,7 @@ impl<D: Disk> Driver<D> {
     /// Appends the batch that the round staged.
     fn append(&mut self) {
         self.must_append_again = false;
-        if self.log.may_append(self.now.elapsed) {
+        if self.log.may_append(&self.shard, self.now.elapsed) {
             // In modes that do not wait for fsync, the `Appended` event may stage more data. A
             // second append takes it, and the next round takes what follows from that.
             for is_last in [false, true] {

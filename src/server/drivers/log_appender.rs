@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::append_deferral::AppendDeferral;
 use crate::server::data::segment_worker::SegmentWorker;
 use crate::server::data::syncer::{Observers, SyncMode, Syncer};
 use crate::server::data::watchdog::DiskOperation;
@@ -48,6 +49,13 @@ pub(in crate::server) struct LogAppender<D: Disk> {
     key_file_end: Option<LogEnd>,
     /// The wait of staged data for their segment, which is as long as a disk operation to the watchdog.
     segment_wait: Option<DiskOperation>,
+    /// The last batch that the syncer was given.
+    submitted: Batch,
+    deferral: AppendDeferral,
+    /// The wait of deferred data, first for their append and then for their fsync. To the watchdog it is one
+    /// disk operation, so that deferring does not hide a slow disk.
+    deferred_append: Option<DiskOperation>,
+    deferred_fsync: Option<DiskOperation>,
 }
 
 impl<D: Disk> LogAppender<D> {
@@ -89,6 +97,10 @@ impl<D: Disk> LogAppender<D> {
             next_key_file_at,
             key_file_end,
             segment_wait: None,
+            submitted: Batch(0),
+            deferral: AppendDeferral::default(),
+            deferred_append: None,
+            deferred_fsync: None,
         })
     }
 
@@ -107,19 +119,39 @@ impl<D: Disk> LogAppender<D> {
         self.segment_worker.next_deadline().into_iter().chain(self.retry_at).min()
     }
 
-    /// Whether staged data may be appended now, or must wait for the next retry.
-    pub(in crate::server) fn may_append(&self, now: Duration) -> bool {
-        self.retry_at.is_none_or(|at| at <= now)
+    /// Whether staged data may be appended now, or must wait for the next retry or for an fsync.
+    pub(in crate::server) fn may_append(&mut self, shard: &Shard<D>, now: Duration) -> bool {
+        let is_poisoned = shard.store().poisoned().is_some();
+        // In the other modes an acknowledgement waits only for the append.
+        let is_syncing = self.context.sync == SyncMode::Always
+            && self.context.synced_position.load(Ordering::Acquire) < self.submitted.0
+            && !is_poisoned;
+        if is_poisoned {
+            self.deferred_append = None;
+        }
+        if !is_syncing {
+            self.deferred_fsync = self.deferred_append.take();
+        }
+        let is_deferred = is_syncing && shard.store().unwritten() && self.deferral.defers(now);
+        if is_deferred && self.deferred_append.is_none() {
+            self.deferred_append = Some(self.context.progress.begin_operation());
+        }
+        !is_deferred && self.retry_at.is_none_or(|at| at <= now)
     }
 
     /// Appends the staged batch, and hands it to the syncer. The caller must pass the returned
     /// event to the shard, which may stage more data.
     pub(in crate::server) fn append(&mut self, shard: &mut Shard<D>) -> Option<Event> {
+        let began = shard.store().unwritten().then(|| self.context.clock.now().elapsed);
         match shard.flush() {
             Ok(None) => None,
             Ok(Some(job)) => {
                 self.context.counters.appends.increment();
+                if let Some(began) = began {
+                    self.deferral.on_appended(began, self.context.clock.now().elapsed);
+                }
                 let upto = job.upto;
+                self.submitted = upto;
                 self.syncer.submit(job);
                 (self.context.sync != SyncMode::Always).then_some(Event::Appended(upto))
             }

@@ -12,6 +12,7 @@
 //! - `revocation` closes connections whose credentials are no longer valid.
 
 mod activity;
+mod append_deferral;
 pub(super) mod clients;
 pub(super) mod connection;
 pub(super) mod driver;
