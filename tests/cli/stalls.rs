@@ -13,7 +13,7 @@ use super::stable::Three;
 use super::tools::{free_addr, output_of};
 use super::upgrades::{metrics, until_shown};
 
-/// Builds a library whose fsyncs wait for as long as the file `HANG_FILE` exists.
+/// Builds a library whose fsyncs wait for as long as the file `HANG_FILE` exists, and are listed in `FSYNC_LOG`.
 fn hanging_fsync(dir: &Path) -> PathBuf {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/programs/hanging_fsync.c");
     let library = dir.join("hanging_fsync.so");
@@ -74,6 +74,30 @@ fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
     fs::remove_file(&hang_file).expect("it exists");
     well.typed("status --wait 1m").with(0);
     until_shown("HTTP/1.1 200", || readiness(&sick));
+}
+
+/// The earlier process may have been killed between naming a file and the fsync of its directory.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_start_fsyncs_the_directories_that_it_finds() {
+    let dir = directory();
+    let parent = dir.path().canonicalize().expect("it exists");
+    let data = parent.join("data");
+    let fsync_log = parent.join("fsyncs");
+    let command = || {
+        let mut command = ringdove(&["start", "--listen", "127.0.0.1:0", "--shards", "2"]);
+        command.arg("--data").arg(&data);
+        command
+    };
+    assert_eq!(Peer::run_by(command()).stop(), 0);
+
+    let mut logged = command();
+    logged.env("LD_PRELOAD", hanging_fsync(&parent)).env("FSYNC_LOG", &fsync_log);
+    let _peer = Peer::run_by(logged);
+    let synced = fs::read_to_string(fsync_log).expect("it has fsynced");
+    for needed in [data.join("shard-0"), data.join("shard-1"), data, parent] {
+        assert!(synced.lines().any(|it| Path::new(it) == needed), "{needed:?} is not in {synced}");
+    }
 }
 
 #[test]

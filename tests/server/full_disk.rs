@@ -7,8 +7,9 @@ use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::rt;
 use ringdove::server::{Node, NodeConfig, back_up};
 use ringdove::storage::{BackupError, lacks_room};
-use ringdove::wire::{Answer, FailureCode, Level, Question};
+use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
 
+use super::redis::{Redis, Reply};
 use super::salvage::{damage, set_aside};
 use super::tools::output_of;
 use super::{Cluster, eventually, free_addr, get, key, put, values};
@@ -160,6 +161,42 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
         assert_eq!(values(&get(&client, &format!("k{line}"), Level::One).unwrap()), [&*value]);
     }
     node.stop();
+}
+
+/// The shards fill the disk together, and a delete frees its space only once the delete log is trimmed.
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_member_whose_shards_have_filled_its_disk_is_emptied_by_deletes() {
+    let disk = SmallDisk::mount(24 << 20);
+    let mut cluster = Cluster::start(&[1, 1, 4]);
+    cluster.kill(2);
+    let data = disk.0.path().join("n2");
+    cluster.copy("n2", data.to_str().unwrap());
+    let config = NodeConfig { data, segment_bytes: 1 << 20, ..cluster.config(2) };
+    cluster.start_node_as(2, &config);
+    cluster.wait_until_whole();
+    let is_full = |status: &Status| status.sentences.iter().any(|it| it.contains("disk full"));
+
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let batch = |command: &str, number: usize| {
+        let keys = (number * 100..(number + 1) * 100).map(|it| format!("{it:k>1000}"));
+        Vec::from_iter(keys.map(|key| command.replace('#', &key)))
+    };
+    let client = cluster.client(2);
+    let batches = (1..300).find(|count| {
+        redis.pipeline(&batch("SET # v", count - 1));
+        let status = rt::block_on(client.ask(Question::Status));
+        matches!(status, Ok(Answer::Status(status)) if is_full(&status))
+    });
+    for number in 0..batches.expect("the keys are larger than the disk") {
+        eventually("the keys are deleted", || {
+            let replies = redis.pipeline(&batch("DEL #", number));
+            let refused = replies.into_iter().find(|it| matches!(it, Reply::Error(_)));
+            refused.map_or(Ok(()), |it| Err(format!("{it:?}")))
+        });
+    }
+    cluster.wait_until_whole();
+    put(&client, "after", &"v".repeat(50_000), Level::All);
 }
 
 #[test]
