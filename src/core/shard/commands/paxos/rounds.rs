@@ -27,6 +27,8 @@ use crate::wire::{Ballot, Command, FailureReason, Level, Mark, Options, StoreRea
 const PATIENCE_MIN: Duration = Duration::from_millis(25);
 /// It also gives it the time of this many writes, because a turn takes three, and waits in between.
 const PATIENCE_WRITES: u32 = 8;
+/// The wait for a rival that cannot be heard is this much shorter, because its commit does not end it.
+const UNHEARD_DIVISOR: u32 = 4;
 /// After this many losses a coordinator claims the next turn even if a rival is there first.
 const LOSSES_MAX: u32 = 6;
 /// The pause before a decision that cannot be committed yet is looked at again.
@@ -267,16 +269,16 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         let rivals = || marks.iter().map(|(_, it)| it).filter(|it| it.turn == turn);
         let state = group.state();
+        let members = rivals().map(|it| MemberNumber(it.ballot.claim.actor.member()));
+        let mut others = members.filter(|it| !self.core.is_me(*it));
+        let is_rival_up = others.clone().any(|it| self.core.is_up(it));
         // A rival that has beaten the group is at work, even if the link between the two is broken.
-        let has_lost = state.losses > 0;
-        let is_at_work = |it: &Mark| {
-            let member = MemberNumber(it.ballot.claim.actor.member());
-            !self.core.is_me(member) && (has_lost || self.core.is_up(member))
-        };
+        let is_rival_at_work = is_rival_up || state.losses > 0 && others.next().is_some();
         let is_overdue = waited == turn || waited > 0 && state.losses >= LOSSES_MAX;
-        if rivals().any(is_at_work) && !is_overdue {
+        if is_rival_at_work && !is_overdue {
             // The random part keeps two coordinators from beating each other for ever.
             let patience = PATIENCE_MIN.max(state.write_took * PATIENCE_WRITES);
+            let patience = if is_rival_up { patience } else { patience / UNHEARD_DIVISOR };
             let patience = (patience * (1 + state.losses.min(LOSSES_MAX)))
                 .mul_f64(self.core.rng.random_range(1.0..2.0));
             state.losses += u32::from(waited > 0);
