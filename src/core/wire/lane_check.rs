@@ -38,7 +38,8 @@ impl LaneCheck {
     /// The frames to send.
     pub fn frames(self, epoch: Epoch) -> impl Iterator<Item = Frame<Payload>> {
         let LaneCheck { key, token } = self;
-        let fetch = Fetch { key, have: Vec::new(), synced: false, local: false, digest: true };
+        // Releases before protocol 7 close a lane on which a `Fetch` has any flag.
+        let fetch = Fetch { key, have: Vec::new(), synced: false, local: false, digest: false };
         std::iter::repeat_n(fetch, REQUESTS).map(move |fetch| {
             let message = PeerMessage::Fetch(fetch).into();
             Frame { slot: token.slot(), epoch, request: Self::REQUEST, token, message }
