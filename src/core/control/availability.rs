@@ -127,7 +127,8 @@ impl Availability {
                 "Degraded: every key can be read, but not every replica takes writes.".to_owned()
             }
             Availability { unavailable: 0, degraded: 0, stalled: 1.., .. } => {
-                "Degraded: all replicas answer, but not all store writes in time.".to_owned()
+                "Degraded: all replicas answer, but not all get and store writes in time."
+                    .to_owned()
             }
             Availability { unavailable: 0, degraded: 0, keys_full: true, .. } => {
                 "Degraded: every key can be read and changed, but not every replica takes new keys."
@@ -193,7 +194,7 @@ impl Availability {
                 "Tolerates no more failures at quorum while replicas are stalled.".to_owned()
             }
             (0, ..) if self.degraded > 0 => {
-                "Tolerates no more failures at quorum. Start the members that are down.".to_owned()
+                "Tolerates no more failures at quorum. Start or reconnect the members that are down.".to_owned()
             }
             (0, ..) if self.unable > 0 => {
                 "Tolerates no more failures at quorum while replicas are read-only.".to_owned()

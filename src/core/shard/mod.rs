@@ -253,6 +253,11 @@ impl<D: Disk> Shard<D> {
         self.anti_entropy.begin_return();
     }
 
+    /// Whether the handover of [`Shard::begin_return`] is still going on. It takes at most a few seconds.
+    pub fn is_returning(&self) -> bool {
+        self.core.is_returning
+    }
+
     /// Whether all peers have followed [`Shard::begin_drain`], and have their answers.
     pub fn is_drained(&self) -> bool {
         self.handovers.is_acknowledged()

@@ -239,6 +239,7 @@ impl<D: Disk> Driver<D> {
             history_bytes: self.shard.store().version_bytes(),
             index: self.shard.store().index_stats(),
             disk: self.log.disk(),
+            is_returning: self.shard.is_returning(),
         }
     }
 

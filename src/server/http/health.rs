@@ -125,17 +125,23 @@ async fn live(context: &NodeContext) -> Vec<Check> {
 }
 
 async fn ready(context: &NodeContext) -> Vec<Check> {
+    let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
     let ring = if !context.is_serving() {
         Err("this node is in no cluster yet".to_owned())
     } else if context.is_in_place_of_member.load(Ordering::Relaxed) {
         Err("this node is a cluster of its own, in the place of a member of another".to_owned())
+    } else if gauges.iter().flatten().any(|shard| shard.is_returning) {
+        // A rolling restart would stop the next node while the others still do without this one. The wait
+        // ends after a few seconds, whatever they do.
+        Err("this node has restarted, and is taking its keys back".to_owned())
     } else {
         Ok(())
     };
-    let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
     let worst = gauges.iter().map(|shard| shard.map(|shard| shard.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
-        _ if context.progress.is_disk_hung() => Err("the disk hangs".to_owned()),
+        _ if context.progress.is_disk_hung() => {
+            Err("the disk hangs, so only other members may answer".to_owned())
+        }
         // A node that is slow stays ready if the others need it, or no node might be.
         Some(Some(DiskState::Fine)) if context.view().is_some_and(|view| view.is_avoided) => {
             Err("this node does not store writes in time, and the others do without it".to_owned())

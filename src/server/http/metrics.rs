@@ -422,6 +422,7 @@ mod tests {
             history_bytes: 0,
             index,
             disk,
+            is_returning: false,
         })
     }
 

@@ -25,4 +25,6 @@ pub(in crate::server) struct ShardGauges {
     pub(in crate::server) index: IndexStats,
     /// Whether the disk accepts writes.
     pub(in crate::server) disk: DiskState,
+    /// Whether the shard is still taking its keys back after a restart.
+    pub(in crate::server) is_returning: bool,
 }

@@ -31,7 +31,9 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
         Problem::LinkOfOthers { name, other } => [
             format!("{name} cannot send data to {other}, although this node reaches both."),
             "If a third replica fails, their keys have no quorum.".to_owned(),
-            format!("Check the network between them. `ringdove doctor` at {name} has the details."),
+            format!(
+                "Check the network between them. Ask {name} for the details, with the same command."
+            ),
         ],
         _ => return None,
     })

@@ -99,7 +99,11 @@ impl TypedRequest {
     ) -> Self {
         let write = commands.writes().then_some((put.level, put.strict));
         let is_read_and_write = commands.is_read_and_write;
-        let terms = Terms { read: commands.read, write, options, is_read_and_write };
+        // A command replaces only what it has read, and an overwrite must replace all that its level finds.
+        let replaces = |it: &Command| matches!(it, Command::Delete | Command::Set { .. });
+        let is_overwrite = is_read_and_write && commands.commands.iter().any(replaces);
+        let read = if is_overwrite && commands.read.is_one() { put.level } else { commands.read };
+        let terms = Terms { read, write, options, is_read_and_write };
         TypedRequest { reply_to, form, key: put.key, terms, commands, deadline, has_written: false }
     }
 

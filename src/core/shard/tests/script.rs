@@ -12,7 +12,7 @@
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
 //!                                  without a TTL, the value no longer expires
 //! get n1 k [level=L] [floor=NAME] [as=NAME]
-//! do n1 k "incr 5" "get" … [level=L] [strict] [multi] [serial] [begin] [plain]
+//! do n1 k "incr 5" "get" … [level=L] [read=L] [strict] [multi] [serial] [begin] [plain]
 //!                                  sends commands, waits a moment, and shows only the answer
 //!                                  with `begin`, no time passes
 //!                                  with `plain`, they stand for a plain read and write
@@ -227,7 +227,8 @@ impl ScriptRunner {
         let parsed =
             args.plain.iter().skip(2).filter(is_command).map(|it| commands::parse(it, &self.times));
         let Put { key, level, strict, writer, timeout_ms, .. } = self.put_of(args, None)?;
-        let mut commands = Commands::new(parsed.collect::<Result<_, _>>()?, level, writer);
+        let read = args.named.get("read").map_or(Ok(level), |it| it.parse())?;
+        let mut commands = Commands::new(parsed.collect::<Result<_, _>>()?, read, writer);
         if commands.history().is_some() {
             "admin".clone_into(&mut commands.writer);
         }

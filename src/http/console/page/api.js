@@ -184,7 +184,8 @@ export const members = () => get('members');
 export const nodes = () => get('nodes');
 /** @type {() => Promise<Ring>} */
 export const ring = () => get('ring');
-/** @type {() => Promise<{grade: string, what: string, next: string}[]>} */
+/** @typedef {{grade: string, code: string, members: string[], what: string, next: string}} Finding */
+/** @type {() => Promise<Finding[]>} */
 export const doctor = () => get('doctor');
 /** @type {(bucket: string) => Promise<Top>} */
 export const top = (bucket) => get(`top?${new URLSearchParams({ limit: '20', ...(bucket && { bucket }) })}`);

@@ -9,6 +9,8 @@ import { drawRing, swatch } from './ring.js';
 const TONES = { healthy: 'good', degraded: 'warn', unavailable: 'bad', waits: 'warn', bad: 'bad' };
 /** @type {Record<string, string>} */
 const STATES = { J: 'joining', G: 'receiving data', L: 'leaving' };
+/** The problems of a member that is up, but does not store writes in time. */
+const STALLS = ['slow-disk', 'hung-disk', 'failing-disk', 'stalled-shard', 'stalled', 'stalled-connection'];
 
 /**
  * The progress of rebalancing, if there is any. The node reports it only as a sentence.
@@ -30,13 +32,19 @@ function storage(figures) {
   return [keys?.toLocaleString('en') ?? '–', disk || '–'];
 }
 
-/** @type {(members: api.Member[], nodes: api.MemberFigures[]) => HTMLElement} */
-function memberTable(members, nodes) {
+/** @type {(members: api.Member[], nodes: api.MemberFigures[], findings: api.Finding[]) => HTMLElement} */
+function memberTable(members, nodes, findings) {
   const figures = new Map(nodes.map((node) => [node.id, node.figures]));
+  const stalled = new Set(findings.filter(({ code }) => STALLS.includes(code)).flatMap((it) => it.members));
+  /** @type {(member: api.Member) => HTMLElement} */
+  const badge = ({ name, state }) => {
+    if (state[0] !== 'U') return html('span', { class: 'badge bad' }, 'unreachable');
+    return stalled.has(name) ? html('span', { class: 'badge warn' }, 'stalled') : html('span', { class: 'badge good' }, 'up');
+  };
   return table(['Zone', 'Member', 'State', 'Share', 'Keys', 'Disk'], members.toSorted(byZoneAndName).map((member) => [
     member.zone || '–',
     html('span', {}, swatch(member), member.name, html('div', { class: 'quiet' }, [member.leader && 'leader', member.me && 'this node'].filter(Boolean).join(', '))),
-    html('span', {}, html('span', { class: `badge ${member.state[0] === 'U' ? 'good' : 'bad'}` }, member.state[0] === 'U' ? 'up' : 'unreachable'),
+    html('span', {}, badge(member),
       html('div', { class: 'quiet' }, [STATES[member.state[1]], member.note].filter(Boolean).join(' · '))),
     `${member.share_percent}\u00a0%`,
     ...storage(figures.get(member.id)),
@@ -55,10 +63,10 @@ export async function showCluster(view) {
       html('p', { class: 'quiet' }, `${facts.join(' · ')} · `, html('a', { href: '#/conflicts' }, counted(status.conflicts, 'conflict')), ` · as seen from ${node}`),
       html('div', {},
         html('p', { class: `notice ${TONES[health]}`, role: 'status' }, ...sentence(waiting || sentences[0] || '')),
-        missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down, or may be serving on the other side of a split. The figures leave out what only they have.`),
+        missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down or stalled, or may be serving on the other side of a split. The figures leave out what only they have.`),
         rebalancing(status)),
       plots(),
-      html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members, nodes)),
+      html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members, nodes, findings)),
       html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it is slow, has no HTTP front, or runs an earlier release.`),
       html('h2', {}, 'Problems'),
       findings.every(({ grade }) => grade === 'fine') && html('p', { class: 'card' }, 'Nothing needs attention.'),
