@@ -527,7 +527,7 @@ impl Cluster {
         let index = self.shard_of(node, frame.slot);
         // A Redis client has only one put in flight for a key, so each stands for another client.
         let is_routed_put = matches!(&frame.message, Request::Put(it) if it.options.routed);
-        let connection = if is_routed_put { !frame.request } else { 1 };
+        let connection = if is_routed_put { 1 + frame.request } else { 1 };
         let origin = Origin { driver: 0, connection, request: frame.request };
         self.step(node, index, Event::Client(origin, frame));
     }
