@@ -344,10 +344,15 @@ impl Node {
     /// calls [`Node::reload`].
     ///
     /// An error says which part of the node failed. Acknowledged writes are on the disk even then.
-    pub fn run_until_signal(mut self) -> io::Result<()> {
+    pub fn run_until_signal(self) -> io::Result<()> {
+        self.run_until(rt::StopSignals::listen())
+    }
+
+    /// Like [`Node::run_until_signal`], and also for a signal that has come since `signals` began to listen.
+    pub(crate) fn run_until(mut self, signals: io::Result<rt::StopSignals>) -> io::Result<()> {
         let failed = self.failed.clone();
         let ended = rt::block_on(async {
-            let mut signals = rt::StopSignals::listen()?;
+            let mut signals = signals?;
             let signal = async { signals.next().await.map(|name| format!("stopping on {name}")) };
             let failure = async {
                 match failed.recv().await {

@@ -42,7 +42,7 @@ pub(crate) fn start(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     // SIGHUP must not end a node that is still loading its data. If listening fails here, it also
-    // fails in `run_until_signal`, which reports it.
+    // fails in `run_until`, which reports it.
     let _hangups = rt::Hangups::listen();
     let settings = Settings::of(common, args)?;
     let config = config_of(&settings, output)?;
@@ -65,6 +65,8 @@ pub(crate) fn start(
     report_event(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
     let node = Node::start_with(config, options_of(&settings))
         .map_err(|error| start_error(&error, &settings))?;
+    // Whoever reads the next lines may ask the node to stop at once, and that signal must not be lost.
+    let signals = rt::StopSignals::listen();
     let addr = Some(node.addr());
     let sentence = format!("ringdove {} as {}", env!("CARGO_PKG_VERSION"), node.name());
     report_event(output, "node", addr, &sentence);
@@ -105,7 +107,7 @@ pub(crate) fn start(
     }
     let watch = rt::spawn(report_startup(node.own_status(), settings, output.format));
     let impatience = rt::spawn(exit_on_second_interrupt());
-    let ended = node.run_until_signal();
+    let ended = node.run_until(signals);
     rt::block_on(impatience.cancel());
     rt::block_on(watch.cancel());
     match ended {
