@@ -1,9 +1,8 @@
 //! What a sibling has changed since the common ancestor, in words.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::json::Json;
-use super::lists::{counts, take};
 use super::union::{step, virtual_ancestor};
 use crate::wire::ShownValue;
 
@@ -73,6 +72,13 @@ fn compare_lists(name: &str, before: &[Json], after: &[Json], found: &mut Vec<St
 
 /// The previews of the elements that a list has more often than another.
 fn surplus(list: &[Json], other: &[Json]) -> Vec<String> {
-    let mut unmatched = counts(other);
-    list.iter().filter(|item| take([*item], &mut unmatched).is_empty()).map(Json::preview).collect()
+    let mut unmatched: BTreeMap<&Json, isize> = BTreeMap::new();
+    other.iter().for_each(|item| *unmatched.entry(item).or_default() += 1);
+    let mut previews = Vec::new();
+    for item in list {
+        let left = unmatched.entry(item).or_default();
+        *left -= 1;
+        previews.extend((*left < 0).then(|| item.preview()));
+    }
+    previews
 }

@@ -21,7 +21,7 @@ const DEPTH_MAX: usize = 128;
 const PREVIEW_CHARACTERS: usize = 60;
 
 /// A JSON value.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Json {
     Null,
     Bool(bool),

@@ -1,109 +1,176 @@
-//! The three-way merge of JSON lists.
+//! The three-way merge of JSON lists, which aligns each side with the ancestor as diff3 does.
 //!
-//! An element has no identity but its value, so a changed element looks like a removal and an
-//! addition. The merge therefore gives up where two siblings may have changed the same one.
+//! Each side becomes a set of *edits*. Edits of different places are all applied, an edit that several
+//! sides have made is applied once, and different edits of one place conflict. Unlike in diff3, edits may be
+//! next to each other, and additions at one place are all kept.
+//!
+//! Where elements repeat, a list may not tell which of them was changed. The merge then tries several
+//! alignments, and gives up unless they agree.
+//!
+//! Not here: objects with an `id`, which are merged member by member (`union`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use imara_diff::{Algorithm, Diff, Hunk, InternedInput, Interner};
+
 use super::json::Json;
 
-/// How often each element occurs in a list.
-pub(super) fn counts<T: Ord>(list: &[T]) -> BTreeMap<&T, usize> {
-    let mut counts = BTreeMap::new();
-    list.iter().for_each(|item| *counts.entry(item).or_default() += 1);
-    counts
+/// The replacement of the ancestor's elements from `start` to before `end`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Edit<'a> {
+    start: usize,
+    end: usize,
+    added: &'a [Json],
 }
 
-/// The elements of a list, each at most as often as `limits` says. They are taken from `limits`.
-pub(super) fn take<'a, T: Ord>(
-    list: impl IntoIterator<Item = &'a T>,
-    limits: &mut BTreeMap<&'a T, usize>,
-) -> Vec<&'a T> {
-    let is_left = |item: &&'a T| {
-        limits.get_mut(item).filter(|left| **left > 0).map(|left| *left -= 1).is_some()
-    };
-    list.into_iter().filter(is_left).collect()
+impl Edit<'_> {
+    fn is_insertion(&self) -> bool {
+        self.start == self.end
+    }
+}
+
+/// A way to match the elements of a side with those of the ancestor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Alignment {
+    /// A diff, which matches the first of several equal elements.
+    FromStart,
+    /// A diff, which matches the last of them.
+    FromEnd,
+    /// By index, for a side that has kept the length.
+    ByIndex,
 }
 
 /// The list with the changes of all sides; `None` if they conflict.
 pub(super) fn merge(base: &[Json], sides: &[&[Json]]) -> Option<Vec<Json>> {
-    let before = counts(base);
-    let after = Vec::from_iter(sides.iter().map(|side| counts(side)));
-    let count =
-        |counts: &BTreeMap<&Json, usize>, item: &Json| counts.get(item).copied().unwrap_or(0);
-    let is_compound = |item: &Json| matches!(item, Json::Object(_) | Json::List(_));
-    let added = Vec::from_iter(after.iter().map(|side| {
-        Vec::from_iter(side.keys().filter(|item| is_compound(item) && !before.contains_key(*item)))
-    }));
-    let mut wanted = BTreeMap::new();
-    for item in BTreeSet::from_iter(base.iter().chain(sides.iter().copied().flatten())) {
-        let was = count(&before, item);
-        let changers =
-            Vec::from_iter((0..sides.len()).filter(|at| count(&after[*at], item) != was));
-        let agree = |pair: &[usize]| {
-            let now = count(&after[pair[0]], item);
-            let may_be_edited = now < was && is_compound(item);
-            now == count(&after[pair[1]], item)
-                && (!may_be_edited || added[pair[0]] == added[pair[1]])
-        };
-        if !changers.windows(2).all(agree) {
-            return None;
-        }
-        wanted.insert(item, changers.first().map_or(was, |at| count(&after[*at], item)));
-    }
-    // The order of the elements that all have is that of the side which has changed it.
-    let mut shared = before.clone();
-    for (item, most) in &mut shared {
-        *most = after.iter().map(|side| count(side, item)).fold(*most, usize::min);
-    }
-    let order_before = take(base, &mut shared.clone());
-    let orders = sides.iter().map(|side| (*side, take(*side, &mut shared.clone())));
-    let reordered = Vec::from_iter(orders.filter(|(_, order)| *order != order_before));
-    if reordered.windows(2).any(|pair| pair[0].1 != pair[1].1) {
-        return None;
-    }
-    // Sides that have each removed one of several equal elements may have removed different ones.
-    let is_thinned = |item: &Json| {
-        let thinners = after.iter().filter(|side| (1..before[item]).contains(&count(side, item)));
-        thinners.count() > 1
+    let repeats = |list: &[Json]| BTreeSet::from_iter(list).len() < list.len();
+    let alignments = match repeats(base) || sides.iter().any(|side| repeats(side)) {
+        true => &[Alignment::FromStart, Alignment::FromEnd, Alignment::ByIndex][..],
+        false => &[Alignment::FromStart],
     };
-    if (1..sides.len()).contains(&reordered.len()) && base.iter().any(is_thinned) {
-        return None;
-    }
-    let first = reordered.first().map(|(side, _)| *side);
-    let mut merged: Vec<&Json> = Vec::new();
-    for side in first.into_iter().chain(sides.iter().copied()) {
-        merged = with_additions(&merged, side, &mut wanted);
-    }
-    Some(merged.into_iter().cloned().collect())
+    let mut results = alignments.iter().map(|alignment| {
+        let mut makers: BTreeMap<Edit<'_>, BTreeSet<usize>> = BTreeMap::new();
+        for (index, side) in sides.iter().enumerate() {
+            for edit in edits(base, side, *alignment) {
+                makers.entry(edit).or_default().insert(index);
+            }
+        }
+        if has_disputed_move(base, &makers) { None } else { apply(base, makers.into_keys()) }
+    });
+    let first = results.next().flatten()?;
+    results.all(|other| other.as_ref() == Some(&first)).then_some(first)
 }
 
-/// Inserts the elements of a side that are still `wanted`, each before the next one that is placed.
-fn with_additions<'a>(
-    placed: &[&'a Json],
-    side: &'a [Json],
-    wanted: &mut BTreeMap<&'a Json, usize>,
-) -> Vec<&'a Json> {
-    let mut places: BTreeMap<&Json, Vec<usize>> = BTreeMap::new();
-    placed.iter().enumerate().rev().for_each(|(at, item)| places.entry(item).or_default().push(at));
-    let mut inserted = vec![Vec::new(); placed.len()];
-    let mut waiting = Vec::new();
-    for item in side {
-        match places.get_mut(item).and_then(Vec::pop) {
-            Some(at) => inserted[at].append(&mut waiting),
-            None => waiting.extend(take([item], wanted)),
+/// The edits that turn the ancestor into a side.
+fn edits<'a>(base: &[Json], side: &'a [Json], alignment: Alignment) -> Vec<Edit<'a>> {
+    let by_diff = diff(base, side, alignment == Alignment::FromEnd);
+    if base.len() != side.len() {
+        return by_diff;
+    }
+    let changed = (0..base.len()).filter(|at| base[*at] != side[*at]);
+    let by_index =
+        Vec::from_iter(changed.map(|at| Edit { start: at, end: at + 1, added: &side[at..=at] }));
+    // Two changed flags can also be read as a removal and an insertion, which is no simpler.
+    let diff_size = by_diff.iter().map(|it| it.added.len().max(it.end - it.start)).sum();
+    let has_moved = |edit: &Edit<'_>| base.contains(&edit.added[0]);
+    let is_swap = by_index.len() == 2
+        && BTreeSet::from_iter(base).len() == base.len()
+        && by_index.iter().all(has_moved);
+    if alignment == Alignment::ByIndex || by_index.len() <= diff_size && !is_swap {
+        by_index
+    } else {
+        by_diff
+    }
+}
+
+fn diff<'a>(base: &[Json], side: &'a [Json], is_from_end: bool) -> Vec<Edit<'a>> {
+    let interner = Interner::new(base.len());
+    let mut input = InternedInput { before: Vec::new(), after: Vec::new(), interner };
+    input.update_before(base.iter());
+    input.update_after(side.iter());
+    if is_from_end {
+        input.before.reverse();
+        input.after.reverse();
+    }
+    let place = |range: std::ops::Range<u32>, len: usize| match is_from_end {
+        true => len - range.end as usize..len - range.start as usize,
+        false => range.start as usize..range.end as usize,
+    };
+    let mut edits = Vec::new();
+    for Hunk { before, after } in Diff::compute(Algorithm::Myers, &input).hunks() {
+        let removed = place(before, base.len());
+        let added = &side[place(after, side.len())];
+        // Taken one by one, elements that another side has changed in the same way do not conflict.
+        if added.is_empty() || added.len() == removed.len() {
+            edits.extend(removed.enumerate().map(|(offset, at)| Edit {
+                start: at,
+                end: at + 1,
+                added: added.get(offset..=offset).unwrap_or_default(),
+            }));
+        } else {
+            edits.push(Edit { start: removed.start, end: removed.end, added });
         }
     }
-    let merged = inserted
-        .into_iter()
-        .zip(placed)
-        .flat_map(|(before, item)| before.into_iter().chain([*item]));
-    merged.chain(waiting).collect()
+    edits
+}
+
+/// Whether sides have taken an element from its place, and disagree on where it went, if anywhere.
+fn has_disputed_move(base: &[Json], makers: &BTreeMap<Edit<'_>, BTreeSet<usize>>) -> bool {
+    let mut places: BTreeMap<&Json, usize> = BTreeMap::new();
+    base.iter().for_each(|item| *places.entry(item).or_default() += 1);
+    let mut takers = BTreeMap::new();
+    for (edit, sides) in makers.iter().filter(|(_, sides)| sides.len() > 1) {
+        let taken = base[edit.start..edit.end].iter().filter(|item| places[item] == 1);
+        takers.extend(taken.map(|item| (item, sides)));
+    }
+    makers.iter().any(|(edit, sides)| {
+        let is_disputed =
+            |them: &&BTreeSet<usize>| !them.is_disjoint(sides) && !them.is_subset(sides);
+        edit.added.iter().any(|item| takers.get(item).is_some_and(is_disputed))
+    })
+}
+
+/// Applies sorted edits; `None` if two of them conflict.
+fn apply<'a>(base: &[Json], edits: impl Iterator<Item = Edit<'a>>) -> Option<Vec<Json>> {
+    let mut merged = Vec::new();
+    let mut done = 0;
+    // Of the edits that have ended at `done`: what the insertions have added, and what the others.
+    let mut inserted: BTreeSet<&Json> = BTreeSet::new();
+    let mut replaced: BTreeSet<&Json> = BTreeSet::new();
+    let mut previous: Option<Edit<'a>> = None;
+    for edit in edits {
+        merged.extend_from_slice(base.get(done..edit.start)?);
+        if edit.start > done {
+            inserted.clear();
+            replaced.clear();
+        }
+        // Insertions at one place that begin alike have made that much of the change together.
+        let same_place = previous.filter(|it| it.is_insertion() && it.start == edit.end);
+        let pairs = same_place.map_or(&[][..], |it| it.added).iter().zip(edit.added);
+        let added = &edit.added[pairs.take_while(|(one, other)| one == other).count()..];
+        // It is unclear whether neighbours that add the same element mean one of it or two.
+        let is_doubled =
+            |item| inserted.contains(item) || edit.is_insertion() && replaced.contains(item);
+        if added.iter().any(is_doubled) {
+            return None;
+        }
+        merged.extend_from_slice(added);
+        if edit.is_insertion() {
+            inserted.extend(added);
+        } else {
+            inserted.clear();
+            replaced = BTreeSet::from_iter(added);
+        }
+        done = edit.end;
+        previous = Some(edit);
+    }
+    merged.extend_from_slice(&base[done..]);
+    Some(merged)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
     fn merged(base: &str, sides: [&str; 2]) -> Option<String> {
         let read = |text: &str| match Json::read(text.as_bytes()) {
@@ -118,24 +185,89 @@ mod tests {
     fn each_side_keeps_its_removals_additions_repetitions_and_order() {
         for (base, sides, wanted) in [
             ("[1,2]", ["[2,3]", "[1,2,4]"], "[2,3,4]"),
+            ("[1,2]", ["[1]", "[1,2,3]"], "[1,3]"),
             ("[1]", ["[1,2]", "[1,2,3]"], "[1,2,3]"),
             ("[1]", ["[1,1]", "[1,2]"], "[1,1,2]"),
             ("[1,2]", ["[1,2,3]", "[0,1,2]"], "[0,1,2,3]"),
             ("[1,2]", ["[1,2,3]", "[2,1]"], "[2,1,3]"),
             ("[[1],[2]]", ["[[3],[2]]", "[[1],[4]]"], "[[3],[4]]"),
-            ("[1,2,1]", ["[2,1]", "[2,1,3]"], "[2,1,3]"),
-            ("[[1],2]", ["[2]", "[3]"], "[3]"),
+            ("[1,2,1]", ["[2,1]", "[2,1,3,4]"], "[2,1,3,4]"),
+            ("[1,2,1]", ["[2,1]", "[1,2]"], "[2]"),
+            ("[0,0,0,0]", ["[1,0,0,0]", "[0,0,0,1]"], "[1,0,0,1]"),
+            ("[0,1,0,0]", ["[0,0,1,0]", "[0,1,0,1]"], "[0,0,1,1]"),
+            ("[5,0,0]", ["[5,7,0]", "[5,0,9]"], "[5,7,9]"),
+            ("[5,0,0]", ["[5,7,0]", "[5,0,7]"], "[5,7,7]"),
         ] {
             assert_eq!(merged(base, sides).as_deref(), Some(wanted), "{base} {sides:?}");
         }
     }
 
     #[test]
-    fn different_changes_of_an_element_or_of_the_order_conflict() {
-        assert_eq!(merged(r#"[{"n":1}]"#, [r#"[{"n":2}]"#, r#"[{"n":3}]"#]), None);
-        assert_eq!(merged(r#"[{"n":1}]"#, [r#"[{"n":2}]"#, "[]"]), None);
-        assert_eq!(merged("[1]", ["[1,1]", "[]"]), None);
-        assert_eq!(merged("[1,2,1]", ["[2,1]", "[1,2]"]), None);
-        assert_eq!(merged("[1,2,3]", ["[2,1,3]", "[1,3,2]"]), None);
+    fn different_changes_of_one_place_conflict() {
+        for (why, base, sides) in [
+            ("both replace", "[5,0]", ["[5,7]", "[5,9]"]),
+            ("one replaces, one removes", r#"[{"n":1}]"#, [r#"[{"n":2}]"#, "[]"]),
+            ("one moves, one removes", "[1,2,3]", ["[2,3,1]", "[2,3]"]),
+            ("both move", "[1,2,3,4,5]", ["[2,3,1,4,5]", "[2,3,4,5,1]"]),
+            ("both add the same, in other orders", "[]", ["[1,2]", "[2,1]"]),
+            ("one adds what the other puts beside it", "[1]", ["[1,2]", "[2]"]),
+            ("the new zero may be before or after the seven", "[0,0]", ["[0,0,0]", "[0,7]"]),
+            ("shifted, or all flipped", "[0,1,0,1,0,1]", ["[1,0,1,0,1,0]", "[0,1,7,1,0,1]"]),
+        ] {
+            assert_eq!(merged(base, sides), None, "{why}");
+        }
+    }
+
+    fn number(value: usize) -> Json {
+        Json::Number(value.to_string())
+    }
+
+    fn any_list() -> impl Strategy<Value = Vec<Json>> {
+        prop::collection::vec((0..3usize).prop_map(number), 0..8)
+    }
+
+    proptest! {
+        #[test]
+        fn an_unchanged_side_gives_the_other_and_the_order_of_sides_does_not_matter(
+            base in any_list(),
+            one in any_list(),
+            other in any_list(),
+        ) {
+            prop_assert_eq!(merge(&base, &[&base, &one]), Some(one.clone()));
+            prop_assert_eq!(merge(&base, &[&one, &one]), Some(one.clone()));
+            prop_assert_eq!(merge(&base, &[&one, &other]), merge(&base, &[&other, &one]));
+        }
+
+        #[test]
+        fn no_insertion_or_replacement_vanishes(
+            base in any_list(),
+            changes in prop::collection::vec((0..2usize, any::<bool>(), 0..12usize), 0..6),
+        ) {
+            let mut sides = [base.clone(), base.clone()];
+            for (serial, (side, inserts, at)) in changes.into_iter().enumerate() {
+                let side = &mut sides[side];
+                let at = at.min(side.len());
+                side.splice(at..side.len().min(at + usize::from(!inserts)), [number(10 + serial)]);
+            }
+            if let Some(merged) = merge(&base, &[&sides[0], &sides[1]]) {
+                let count = |list: &[Json], item| list.iter().filter(|it| *it == item).count();
+                for item in base.iter().chain(sides.iter().flatten()) {
+                    let [one, other] = sides.each_ref().map(|side| count(side, item));
+                    prop_assert_eq!(count(&merged, item) + count(&base, item), one + other);
+                }
+            }
+        }
+
+        #[test]
+        fn flags_that_the_sides_have_set_at_different_places_are_all_set(
+            flags in prop::collection::vec((0..2usize, 0..6usize), 1..12),
+        ) {
+            let flipped_by = |sides: &[usize]| {
+                let flag = |(flag, by): &(usize, usize)| number(flag ^ usize::from(sides.contains(by)));
+                Vec::from_iter(flags.iter().map(flag))
+            };
+            let merged = merge(&flipped_by(&[]), &[&flipped_by(&[0]), &flipped_by(&[1])]);
+            prop_assert!(merged.is_none_or(|it| it == flipped_by(&[0, 1])));
+        }
     }
 }

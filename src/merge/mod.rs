@@ -52,6 +52,13 @@ pub(crate) fn merge_by_history(ancestry: &Ancestry) -> Result<Bytes, MergeError>
         [] => std::slice::from_ref(&ancestry.ancestors),
         bases => bases,
     };
+    // Merged all at once, the siblings give a result that does not depend on their order.
+    if let [Some(ancestors), others @ ..] = bases
+        && others.iter().all(|it| it.as_ref() == Some(ancestors))
+    {
+        let merged = union::exact(base_of(ancestors)?.as_ref(), &documents);
+        return Ok(written(&merged.map_err(MergeError::Conflicts)?, &documents, &siblings));
+    }
     let mut merged = documents.first().ok_or(MergeError::NoAncestor)?.clone();
     for (at, ancestors) in (1..documents.len()).zip(bases) {
         let base = base_of(ancestors.as_deref().ok_or(MergeError::NoAncestor)?)?;

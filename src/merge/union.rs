@@ -16,6 +16,9 @@ use std::fmt;
 use super::json::{Json, quoted};
 use super::lists;
 
+/// The member by which an object in a list is identified.
+const ID: &str = "id";
+
 /// A path at which siblings differ, and no rule chooses between them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Conflict {
@@ -114,10 +117,7 @@ impl Merge {
         let merged = match (base, self.lists) {
             _ if objects => Some(self.object(base, &changed)),
             _ if !are_lists => None,
-            (Base::Known(before), Lists::Exact) => {
-                let sides = Vec::from_iter(changed.iter().map(|(_, side)| items(*side)));
-                lists::merge(items(before), &sides).map(Json::List)
-            }
+            (Base::Known(before), Lists::Exact) => self.exact_list(items(before), &changed),
             _ => Some(list(base, &changed)),
         };
         merged.or_else(|| {
@@ -126,6 +126,39 @@ impl Merge {
             // No text parses as this.
             Some(Json::Number(String::new()))
         })
+    }
+
+    /// Merges lists by position, except that an object with a unique `id` is found wherever it is, and is
+    /// merged member by member. `None` if the rest conflicts.
+    fn exact_list(&mut self, base: &[Json], sides: &[Side<'_>]) -> Option<Json> {
+        let all = Vec::from_iter([base].into_iter().chain(sides.iter().map(|(_, it)| items(*it))));
+        let mut objects = BTreeMap::new();
+        let length = self.path.len();
+        for (id, versions) in by_unique_id(&all) {
+            let indexes = sides.iter().map(|(index, _)| *index);
+            let sides = Vec::from_iter(indexes.zip(versions[1..].iter().copied()));
+            self.path.push_str(&format!("[id={}]", id.preview()));
+            objects.insert(id, self.value(Base::Known(versions[0]), &sides));
+            self.path.truncate(length);
+        }
+        // Each of these objects is aligned as one that has only its ID, and not at all once it is removed.
+        let aligned = |item: &Json| match get(item, ID).and_then(|id| objects.get_key_value(id)) {
+            Some((_, None)) => None,
+            Some((id, Some(_))) => Some(Json::Object([(ID.to_owned(), (*id).clone())].into())),
+            None => Some(item.clone()),
+        };
+        let all =
+            Vec::from_iter(all.iter().map(|it| Vec::from_iter(it.iter().filter_map(aligned))));
+        let order = lists::merge(&all[0], &Vec::from_iter(all[1..].iter().map(Vec::as_slice)))?;
+        let mut merged = Vec::new();
+        for item in order {
+            match get(&item, ID).and_then(|id| objects.get_mut(id)) {
+                // It is gone if two sides have put it at different places.
+                Some(object) => merged.push(object.take()?),
+                None => merged.push(item),
+            }
+        }
+        objects.values().all(Option::is_none).then_some(Json::List(merged))
     }
 
     /// Merges objects member by member.
@@ -163,6 +196,23 @@ fn get<'a>(value: &'a Json, name: &str) -> Option<&'a Json> {
         Json::Object(members) => members.get(name),
         Json::Null | Json::Bool(_) | Json::Number(_) | Json::Text(_) | Json::List(_) => None,
     }
+}
+
+/// For each ID that no list has twice, its object in each list.
+fn by_unique_id<'a>(lists: &[&'a [Json]]) -> BTreeMap<&'a Json, Vec<Option<&'a Json>>> {
+    let mut versions = BTreeMap::new();
+    let mut repeated = BTreeSet::new();
+    for (at, list) in lists.iter().enumerate() {
+        for (id, object) in list.iter().filter_map(|it| Some((get(it, ID)?, it))) {
+            let versions = versions.entry(id).or_insert_with(|| vec![None; lists.len()]);
+            // Objects whose ID is null have none yet.
+            if versions[at].replace(object).is_some() || *id == Json::Null {
+                repeated.insert(id);
+            }
+        }
+    }
+    versions.retain(|id, _| !repeated.contains(id));
+    versions
 }
 
 /// The elements of a list; other values have none.
@@ -272,6 +322,26 @@ mod tests {
         assert_eq!(merged(Some("{}"), &[r#"{"a":1}"#, r#"{"a":2}"#]), "$.a: #1 1, #2 2");
     }
 
+    #[test]
+    fn objects_in_a_list_are_merged_by_their_ids() {
+        let base = json(r#"[{"id":1,"n":1},{"id":2,"n":1},"note"]"#);
+        let merged = |sides: [&str; 2]| match exact(Some(&base), &sides.map(json)) {
+            Ok(value) => value.to_string(),
+            Err(conflicts) => conflicts[0].path.clone(),
+        };
+        let counted = r#"[{"id":1,"n":2},{"id":2,"n":1},"note"]"#;
+        let moved = r#"[{"id":2,"n":1},{"gift":true,"id":1,"n":1},"note"]"#;
+        assert_eq!(
+            merged([counted, moved]),
+            r#"[{"id":2,"n":1},{"gift":true,"id":1,"n":2},"note"]"#
+        );
+        let swapped =
+            [r#"[{"id":3},{"id":2,"n":1},"note"]"#, r#"[{"id":4},{"id":2,"n":1},"note"]"#];
+        assert_eq!(merged(swapped), r#"[{"id":3},{"id":4},{"id":2,"n":1},"note"]"#);
+        assert_eq!(merged([counted, &counted.replace("2}", "3}")]), "$[id=1].n");
+        assert_eq!(merged([counted, swapped[0]]), "$[id=1]");
+    }
+
     fn any_json() -> impl Strategy<Value = Json> {
         let leaf = prop_oneof![
             Just(Json::Null),
@@ -282,7 +352,7 @@ mod tests {
         leaf.prop_recursive(3, 24, 4, |inner| {
             prop_oneof![
                 prop::collection::vec(inner.clone(), 0..4).prop_map(Json::List),
-                prop::collection::btree_map("[a-d]", inner, 0..4).prop_map(Json::Object),
+                prop::collection::btree_map("[a-c]|id", inner, 0..4).prop_map(Json::Object),
             ]
         })
     }
@@ -325,6 +395,7 @@ mod tests {
         ) {
             let backwards: Vec<Json> = siblings.iter().rev().cloned().collect();
             prop_assert_eq!(outcome(base.as_ref(), &siblings), outcome(base.as_ref(), &backwards));
+            prop_assert_eq!(exact(base.as_ref(), &siblings).ok(), exact(base.as_ref(), &backwards).ok());
         }
 
         #[test]

@@ -327,7 +327,7 @@ fn a_three_way_merge_keeps_removals_and_reports_what_both_sides_changed() {
     ])
     .with(0);
     all(&peer, &["siblings resolve three --merge json"]);
-    assert_eq!(peer.typed("get three").with(0).out, r#"["tea","milk","egg"]"#);
+    assert_eq!(peer.typed("get three").with(0).out, r#"["tea","egg","milk"]"#);
 }
 
 #[test]

@@ -25,7 +25,7 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   assert.deepEqual(await page.locator('.changes li').allTextContents(), ['#1 by phone: added "milk" to $.items', '#2 by laptop: removed "jam" from $.items; added "bread" to $.items']);
   await checkUsable(page);
   await next('See a cart that merged by itself');
-  assert.deepEqual(await values(page), ['tea,milk,bread']);
+  assert.deepEqual(await values(page), ['tea,bread,milk']);
   await next('Start again');
   assert.deepEqual((await rows(page, 2)).slice(0, 3).sort(), [['bread', '1'], ['milk', '1'], ['tea', '3']]);
   await press(page, 'Why? tea');
