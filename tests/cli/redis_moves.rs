@@ -28,9 +28,14 @@ struct Redis {
 
 impl Redis {
     fn start(flags: &[&str]) -> Self {
+        Redis::start_with(None, flags)
+    }
+
+    fn start_with(settings_file: Option<&str>, flags: &[&str]) -> Self {
         let addr = free_addr();
         let directory = directory();
         let process = Command::new("redis-server")
+            .args(settings_file)
             .args(["--bind", "127.0.0.1", "--port", &addr.port().to_string(), "--save", ""])
             .args(["--enable-debug-command", "yes"])
             .args(flags)
@@ -207,8 +212,8 @@ fn a_serial_bucket_takes_values_up_to_its_own_limit() {
     }
 }
 
-/// Passes connections on to a server, and deletes the key `large` there before its second page is
-/// asked for. Returns its own URL.
+/// Passes connections on to a server, and deletes the key `large` there when a page of it is asked for
+/// again, which is when its copy has begun. Returns its own URL.
 fn deleting_proxy(server: SocketAddr) -> std::io::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("redis://{}", listener.local_addr()?);
@@ -220,10 +225,10 @@ fn deleting_proxy(server: SocketAddr) -> std::io::Result<String> {
             let mut replies = (upstream.try_clone()?, client.try_clone()?);
             std::thread::spawn(move || std::io::copy(&mut replies.0, &mut replies.1));
             let mut buffer = [0; 4096];
-            let mut pages = 0;
+            let mut pages = std::collections::BTreeSet::new();
             while let length @ 1.. = client.read(&mut buffer)? {
-                pages += usize::from(buffer[..length].windows(5).any(|it| it == b"HSCAN"));
-                if pages == 2 {
+                let is_page = buffer[..length].windows(5).any(|it| it == b"HSCAN");
+                if is_page && !pages.insert(buffer[..length].to_vec()) {
                     let mut other = TcpStream::connect(server)?;
                     other.write_all(b"DEL large\r\n")?;
                     other.read_exact(&mut [0])?;
@@ -258,6 +263,124 @@ fn a_part_of_a_collection_does_not_pass_for_all_of_it() {
 fn a_replica_without_its_primarys_keys_is_refused() {
     let source = Redis::start(&["--replicaof", "127.0.0.1", &free_addr().port().to_string()]);
     assert!(run(&["import", &source.url(), "--dry-run"]).with(1).err.contains("it is a replica"));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_replica_that_has_lost_its_primary_is_read_with_a_warning() {
+    let primary = Redis::start(&["--repl-diskless-sync-delay", "0"]);
+    primary.ask("SET k v\n");
+    let replica = Redis::start(&["--replicaof", "127.0.0.1", &primary.addr.port().to_string()]);
+    let has_link = |state: &str| replica.ask("INFO\n").contains(&format!("link_status:{state}"));
+    eventually("it has copied", || has_link("up"));
+    let dry_run = || run(&["import", &replica.url(), "--dry-run"]).with(0);
+    assert_eq!(dry_run().err, "");
+    drop(primary);
+    eventually("it has noticed", || has_link("down"));
+    assert!(dry_run().err.contains("is a replica that lost its primary"));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_sentinel_is_followed_to_its_only_primary() {
+    let primary = Redis::start(&[]);
+    primary.ask("SET k v\nCONFIG SET requirepass secret\n");
+    let settings = tempfile::NamedTempFile::new().expect("there is a temporary directory");
+    let sentinel = Redis::start_with(settings.path().to_str(), &["--sentinel"]);
+    let dry_run = || run(&["import", &format!("redis://:secret@{}", sentinel.addr), "--dry-run"]);
+    let watch = |name| format!("SENTINEL MONITOR {name} 127.0.0.1 {} 1\n", primary.addr.port());
+    sentinel.ask(&watch("main"));
+    assert!(dry_run().with(0).out.starts_with("1 key: 1 would"));
+    sentinel.ask(&watch("other"));
+    assert!(dry_run().with(1).err.contains("a Sentinel of 2 primaries"));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_source_with_little_free_memory_evicts_nothing() {
+    let source = Redis::start(&["--maxmemory-policy", "allkeys-lru"]);
+    let fill = "local page = ('x'):rep(1e5) for at = 1, 200 do redis.call('HSET', at, 'a', 1, 'page', page) \
+        redis.call('HSET', 'hash', at, page) redis.call('RPUSH', 'list', page) end";
+    source.ask(&format!("EVAL \"{fill}\" 0\n"));
+    let info = source.ask("INFO memory\n");
+    let used = info.lines().find_map(|it| it.strip_prefix("used_memory:")).expect("it tells");
+    let limit = used.trim().parse::<u64>().expect("a number") + (5 << 20);
+    source.ask(&format!("CONFIG SET maxmemory {limit}\n"));
+    let dry_run = run(&["import", &source.url(), "--dry-run", "-b", "serial:b", "-o", "json"]);
+    assert_eq!(dry_run.with(0).json()["ok"], 202);
+    assert_eq!(source.ask("DBSIZE\n").trim(), "202");
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_collection_whose_last_page_does_not_fit_leaves_its_namesake() {
+    let source = Redis::start(&[]);
+    source.ask(&format!("RPUSH jobs{}\n", numbered(600, |it| format!(" {it}"))));
+    source.ask("EVAL \"redis.call('RPUSH', 'jobs', ('x'):rep(5e6))\" 0\n");
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    peer.typed("put jobs kept -b serial:b").with(0);
+    let ended = peer.typed(&format!("import {} -b serial:b -o json", source.url()));
+    assert_eq!(named(&ended.with(1)), ["unfit jobs"]);
+    assert_eq!(peer.typed("get jobs -b serial:b").with(0).out.trim(), "kept");
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn checks_miss_no_subcommand_and_no_database_that_has_become_empty() {
+    let source = Redis::start(&[]);
+    source.ask(
+        "CLIENT TRACKING ON\nCLIENT ID\nCONFIG SET hz 9\nCONFIG GET hz\nSELECT 3\nSET cart 1\n",
+    );
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let import = |flags: &str| peer.typed(&format!("import {} -o json{flags}", source.url()));
+    import("").with(0);
+    let lacking = serde_json::json!({"CLIENT TRACKING": 1, "CONFIG SET": 1});
+    assert_eq!(import(" --dry-run").with(0).json()["unsupported_commands"], lacking);
+    source.ask("FLUSHALL\n");
+    assert_eq!(named(&import(" --verify").with(1)), ["different cart"]);
+}
+
+/// Passes connections on to a server, but closes one in place of the second `SCAN`. From then on they go to
+/// the other server. Returns its own URL.
+fn breaking_proxy(mut server: SocketAddr, other: SocketAddr) -> std::io::Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let url = format!("redis://{}", listener.local_addr()?);
+    std::thread::spawn(move || {
+        let mut scans = 0;
+        for client in listener.incoming().take(3) {
+            let mut client = client?;
+            let mut upstream = TcpStream::connect(server)?;
+            let mut replies = (upstream.try_clone()?, client.try_clone()?);
+            std::thread::spawn(move || std::io::copy(&mut replies.0, &mut replies.1));
+            let mut buffer = [0; 4096];
+            while let length @ 1.. = client.read(&mut buffer)? {
+                let is_scan = buffer[..length].windows(4).any(|it| it == b"SCAN");
+                scans += usize::from(is_scan);
+                if is_scan && scans == 2 {
+                    server = other;
+                    client.shutdown(std::net::Shutdown::Both)?;
+                    break;
+                }
+                upstream.write_all(&buffer[..length])?;
+            }
+        }
+        Ok::<_, std::io::Error>(())
+    });
+    Ok(url)
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_broken_connection_is_opened_again_unless_the_server_is_another_process() {
+    let [source, other] = [(); 2].map(|()| Redis::start(&[]));
+    source.ask("SELECT 2\nDEBUG POPULATE 1200\n");
+    let dry_run = |then: &Redis| {
+        run(&["import", &breaking_proxy(source.addr, then.addr).unwrap(), "--dry-run"])
+    };
+    assert!(dry_run(&source).with(0).out.starts_with("1,200 keys: 1,200 would"));
+    assert!(dry_run(&other).with(1).err.contains("it has restarted"));
 }
 
 #[test]

@@ -683,12 +683,26 @@ pub enum Support {
     Nowhere,
 }
 
-/// Where Ringdove has the command with this name, in any case.
+/// Where Ringdove has the command with this name, in any case. A subcommand may follow after a space.
 pub fn support(name: &[u8]) -> Support {
-    match find(name).map(|it| it.serial_only) {
+    let words = Vec::from_iter(name.splitn(2, |it| *it == b' ').map(Bytes::copy_from_slice));
+    let command = find(&words[0]).filter(|it| words.len() == 1 || !lacks_subcommand(it, &words));
+    match command.map(|it| it.serial_only) {
         Some(SerialOnly::Command) => Support::InSerialBuckets,
         Some(SerialOnly::Nothing | SerialOnly::Plan) => Support::Everywhere,
         None => Support::Nowhere,
+    }
+}
+
+/// Whether a command refuses its subcommand whatever follows. Only its handler knows, so that is tried on a
+/// connection that belongs to no node.
+fn lacks_subcommand(command: &Command, words: &Arguments) -> bool {
+    let refusals = ["unknown subcommand", "is not supported", "settings are changed"];
+    match command.begin.map(|begin| begin(&mut Settings::new(0, 0), words)) {
+        Some(Err(Reply::Error(why)) | Ok(Step::Done(Reply::Error(why)))) => {
+            refusals.iter().any(|it| why.contains(it))
+        }
+        Some(_) | None => false,
     }
 }
 

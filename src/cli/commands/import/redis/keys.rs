@@ -4,15 +4,15 @@
 //! SCAN ─▶ TYPE and deadline ─▶ size ─▶ first page, in groups ─▶ further pages of a large collection
 //! ```
 //!
-//! Invariant: memory is bounded whatever the number of keys and members, and so is each reply of the
-//! server, unless one member is huge. A key that does not fit is found before its first page leaves,
-//! except for a long member of a large collection.
+//! Invariant: memory is bounded whatever the number of keys and members, and so are the replies that the
+//! server holds at once (`paging`).
 
 use std::io;
 
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 
+use super::paging::{ASKED_BYTES_MAX, Paging};
 use super::server::{Server, Words};
 use crate::cli::bulk::{InFlightBudget, Permit};
 use crate::cli::expiry::now_ms;
@@ -23,10 +23,8 @@ use crate::types::{Content, DataType, MEMBER_BYTES_MAX, Score};
 use crate::wire::Member;
 
 const SCAN_COUNT: u64 = 500;
-const PAGE_MEMBERS: u64 = 256;
-/// The first pages of a group of keys have about this many bytes, if a member has [`MEMBER_GUESS`].
-const GROUP_BYTES: u64 = 4 << 20;
-const MEMBER_GUESS: u64 = 4 << 10;
+/// The most members that the server looks at to tell the size of a collection. It serves nobody meanwhile.
+const SAMPLES_MAX: &str = "65536";
 
 /// A type of Redis that Ringdove has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,6 +103,9 @@ pub(super) struct KeyReader<'a> {
     pub(super) server: &'a mut Server,
     pub(super) bucket: &'a str,
     pub(super) has_field_ttls: bool,
+    /// Whether a collection of several pages is read twice, so that it is known to fit before its first page
+    /// replaces anything.
+    pub(super) checks_first: bool,
     pub(super) budget: &'a InFlightBudget,
     /// Takes what is found. It fails when the command has stopped.
     pub(super) emit: &'a mut dyn FnMut(Found) -> io::Result<()>,
@@ -117,11 +118,11 @@ fn words(command: &'static str, name: &[u8]) -> Words {
 /// Why a key could not be read.
 fn unreadable(reply: &SourceReply) -> String {
     match reply {
-        SourceReply::Error(why)
-            if ["WRONGTYPE", "MOVED", "ASK"].iter().any(|it| why.starts_with(it)) =>
-        {
-            "it has changed its type or its node while it was read; run the command again"
-                .to_owned()
+        SourceReply::Error(why) if why.starts_with("WRONGTYPE") => {
+            "it has changed its type while it was read; run the command again".to_owned()
+        }
+        SourceReply::Error(why) if why.starts_with("MOVED") || why.starts_with("ASK") => {
+            "it has moved to another node while it was read; run the command again".to_owned()
         }
         SourceReply::Error(why) => format!("the source refuses to read it: {}", why.escape_debug()),
         _ => "the source's reply for it is not understood".to_owned(),
@@ -140,12 +141,15 @@ impl KeyReader<'_> {
             let [SourceReply::Text(next), names] = reply.elements() else {
                 return Err(io::Error::other("its reply to SCAN is not understood"));
             };
+            self.server.has_cursor = true;
             let names = Vec::from_iter(names.elements().iter().filter_map(SourceReply::text));
             let headers = self.describe(&names, is_exact)?;
             let headers = self.measure(headers)?;
-            self.read_groups(headers)?;
+            let keys = self.plan_pages(headers)?;
+            self.read_groups(keys)?;
             cursor = String::from_utf8_lossy(next).into_owned();
             if cursor == "0" {
+                self.server.has_cursor = false;
                 return Ok(());
             }
         }
@@ -226,37 +230,58 @@ impl KeyReader<'_> {
         Ok(measured)
     }
 
-    fn read_groups(&mut self, headers: Vec<Header>) -> io::Result<()> {
+    /// Asks for the memory that collections take, by which their pages are sized.
+    fn plan_pages(&mut self, headers: Vec<Header>) -> io::Result<Vec<(Header, Paging)>> {
+        let is_string = |header: &Header| header.kind == Kind::Typed(DataType::String);
+        let commands = Vec::from_iter(headers.iter().filter(|it| !is_string(it)).map(|it| {
+            vec![&b"MEMORY"[..], b"USAGE", it.key.key(), b"SAMPLES", SAMPLES_MAX.as_bytes()]
+        }));
+        let mut replies = self.server.ask_all(&commands)?.into_iter();
+        let planned = headers.into_iter().map(|header| {
+            let paging = match is_string(&header) {
+                true => Paging::new(1, Some(header.size)),
+                false => {
+                    let bytes = replies.next().and_then(|it| u64::try_from(it.number()?).ok());
+                    Paging::new(header.size, bytes)
+                }
+            };
+            (header, paging)
+        });
+        Ok(planned.collect())
+    }
+
+    fn read_groups(&mut self, keys: Vec<(Header, Paging)>) -> io::Result<()> {
         let mut group = Vec::new();
         let mut bytes = 0;
-        for header in headers {
-            bytes += match header.kind {
-                Kind::Typed(DataType::String) => header.size,
-                _ => header.size.min(PAGE_MEMBERS) * MEMBER_GUESS,
-            };
-            group.push(header);
-            if bytes >= GROUP_BYTES {
+        for (header, paging) in keys {
+            bytes += paging.expected_bytes();
+            if bytes > ASKED_BYTES_MAX {
                 self.read_group(std::mem::take(&mut group))?;
-                bytes = 0;
+                bytes = paging.expected_bytes();
             }
+            group.push((header, paging));
         }
         self.read_group(group)
     }
 
-    fn read_group(&mut self, group: Vec<Header>) -> io::Result<()> {
-        let commands = Vec::from_iter(group.iter().map(|it| page_command(it, 0)));
-        for (header, reply) in group.into_iter().zip(self.server.ask_all(&commands)?) {
-            match self.page(&header, 0, &reply)? {
+    fn read_group(&mut self, group: Vec<(Header, Paging)>) -> io::Result<()> {
+        let commands = Vec::from_iter(group.iter().map(|(it, paging)| page_command(it, paging)));
+        let replies = self.server.ask_all(&commands)?;
+        for ((header, mut paging), reply) in group.into_iter().zip(replies) {
+            let mut first = self.page(&header, &mut paging, &reply)?;
+            if self.checks_first && first.as_ref().is_ok_and(|it| !it.is_last) {
+                first = self.check_rest(&header, paging)?.and(first);
+            }
+            match first {
                 Err(why) => self.unfit(&header, why)?,
-                Ok((page, _)) if page.is_last && page.members.is_empty() => {
-                    (self.emit)(Found::Gone)?
-                }
-                Ok((first, cursor)) => {
+                Ok(page) if page.is_last && page.members.is_empty() => (self.emit)(Found::Gone)?,
+                Ok(first) => {
                     let (pages, rest) = async_channel::bounded(1);
                     let large = (!first.is_last).then(|| header.clone());
+                    let first = self.counted(first);
                     (self.emit)(Found::Key(Box::new(SourceKey { header, first, rest })))?;
                     if let Some(header) = large {
-                        self.read_rest(&header, cursor, &pages)?;
+                        self.read_rest(&header, paging, &pages)?;
                     }
                 }
             }
@@ -264,18 +289,28 @@ impl KeyReader<'_> {
         Ok(())
     }
 
+    /// Reads the further pages of a collection only to learn whether they fit.
+    fn check_rest(
+        &mut self,
+        header: &Header,
+        mut paging: Paging,
+    ) -> io::Result<Result<(), String>> {
+        loop {
+            match self.next_page(header, &mut paging)? {
+                Ok(page) if !page.is_last => {}
+                ended => return Ok(ended.map(drop)),
+            }
+        }
+    }
+
     fn read_rest(
         &mut self,
         header: &Header,
-        mut cursor: u64,
+        mut paging: Paging,
         pages: &Sender<Result<Page, String>>,
     ) -> io::Result<()> {
         loop {
-            let reply = self.server.ask_all(&[page_command(header, cursor)])?.remove(0);
-            let mut page = self.page(header, cursor, &reply)?.map(|(page, next)| {
-                cursor = next;
-                page
-            });
+            let mut page = self.next_page(header, &mut paging)?.map(|it| self.counted(it));
             // The end of a collection looks the same as a page of a key that has gone.
             if let Ok(last @ Page { is_last: true, .. }) = &mut page {
                 let kind = self.server.ask_all(&[words("TYPE", header.key.key())])?.remove(0);
@@ -288,14 +323,29 @@ impl KeyReader<'_> {
         }
     }
 
-    /// The page at a cursor, with the cursor of the next; or why the key does not fit.
+    fn next_page(
+        &mut self,
+        header: &Header,
+        paging: &mut Paging,
+    ) -> io::Result<Result<Page, String>> {
+        let reply = self.server.ask_all(&[page_command(header, paging)])?.remove(0);
+        self.page(header, paging, &reply)
+    }
+
+    /// Waits until the workers have room for a page.
+    fn counted(&self, page: Page) -> Page {
+        let bytes = page.members.iter().map(member_bytes).sum();
+        Page { _permit: Some(self.budget.acquire(bytes)), ..page }
+    }
+
+    /// The page in a reply, or why the key does not fit. Moves `paging` on to the next page.
     fn page(
         &mut self,
         header: &Header,
-        cursor: u64,
+        paging: &mut Paging,
         reply: &SourceReply,
-    ) -> io::Result<Result<(Page, u64), String>> {
-        let Some((members, next)) = members_of(header.kind, cursor, reply) else {
+    ) -> io::Result<Result<Page, String>> {
+        let Some((members, next)) = members_of(header.kind, paging, reply) else {
             return Ok(Err(unreadable(reply)));
         };
         let limit = self.value_bytes_max();
@@ -312,10 +362,8 @@ impl KeyReader<'_> {
                 Err("its fields have TTLs, and Ringdove has one for a whole key".to_owned()),
             );
         }
-        let bytes = members.iter().map(|(name, content)| name.len() + content.size()).sum();
-        let _permit = Some(self.budget.acquire(bytes));
-        let page = Page { members, is_last: next == 0, is_cut_short: false, _permit };
-        Ok(Ok((page, next)))
+        paging.advance(next, members.iter().map(|it| member_bytes(it) as u64));
+        Ok(Ok(Page { members, is_last: next == 0, ..Page::default() }))
     }
 
     fn any_field_expires(&mut self, header: &Header, fields: &[Member]) -> io::Result<bool> {
@@ -338,26 +386,31 @@ fn too_long(what: &str, bytes: usize, limit: usize) -> String {
     format!("{what} has {bytes} bytes, and the limit is {}", size(limit as u64))
 }
 
-fn page_command(header: &Header, cursor: u64) -> Words {
+fn member_bytes((name, content): &Member) -> usize {
+    name.len() + content.size()
+}
+
+fn page_command(header: &Header, paging: &Paging) -> Words {
+    let Paging { cursor, count, .. } = *paging;
     let mut command = words(header.kind.commands()[1], header.key.key());
     let number = |number: u64| Bytes::from(number.to_string());
     match header.kind {
         Kind::Typed(DataType::String) => {}
-        Kind::Typed(_) => command.extend([number(cursor), "COUNT".into(), number(PAGE_MEMBERS)]),
-        Kind::List => command.extend([number(cursor), number(cursor + PAGE_MEMBERS - 1)]),
+        Kind::Typed(_) => command.extend([number(cursor), "COUNT".into(), number(count)]),
+        Kind::List => command.extend([number(cursor), number(cursor + count - 1)]),
     }
     command
 }
 
 /// The members in the reply to a [`page_command`], and the next cursor, which is 0 at the end.
-fn members_of(kind: Kind, cursor: u64, reply: &SourceReply) -> Option<(Vec<Member>, u64)> {
+fn members_of(kind: Kind, paging: &Paging, reply: &SourceReply) -> Option<(Vec<Member>, u64)> {
+    let Paging { cursor, count, .. } = *paging;
     let unnamed = |it: &SourceReply| Some((Bytes::new(), Content::Bytes(it.text()?.clone())));
     let data_type = match (kind, reply) {
         (Kind::Typed(DataType::String), SourceReply::Null) => return Some((Vec::new(), 0)),
         (Kind::Typed(DataType::String), _) => return Some((vec![unnamed(reply)?], 0)),
         (Kind::List, SourceReply::Array(elements)) => {
-            let next =
-                if elements.len() as u64 == PAGE_MEMBERS { cursor + PAGE_MEMBERS } else { 0 };
+            let next = if elements.len() as u64 == count { cursor + count } else { 0 };
             return Some((elements.iter().map(unnamed).collect::<Option<_>>()?, next));
         }
         (Kind::List, _) => return None,

@@ -8,6 +8,7 @@
 //! key replaces what the cluster has under its name, so the command can be repeated.
 
 mod keys;
+mod paging;
 mod report;
 mod server;
 mod source;
@@ -55,10 +56,14 @@ pub(super) async fn import_redis(
     let bucket = args.into.clone();
     let (source, calls) = rt::blocking(move || {
         let mut source = Source::open(&address, bucket.as_deref())?;
+        if mode == Mode::Verify && bucket.is_none() && address.database.is_none() {
+            source.add_empty_databases()?;
+        }
         let calls = if mode == Mode::DryRun { source.command_calls()? } else { None };
         Ok::<_, CliError>((source, calls))
     })
     .await?;
+    source.warnings.iter().for_each(|warning| output.note(warning));
     let mut run =
         Run { report: Report::new(mode, calls), bar: progress(source.keys(), output), output };
     let ended = match (run.all_keys(source, &target, args.pace.in_flight).await, &target) {
@@ -138,8 +143,10 @@ impl Run<'_> {
     ) -> Result<Source, CliError> {
         let (found, to_do) = async_channel::bounded(in_flight.into());
         let (done, outcomes) = async_channel::bounded(in_flight.into());
+        let checks_first = matches!(target, Target::Copy { .. });
         let reader = rt::spawn(rt::blocking(move || {
-            source.read(|database, it| found.send_blocking((database, it)).is_ok()).map(|()| source)
+            let emit = |database, it| found.send_blocking((database, it)).is_ok();
+            source.read(checks_first, emit).map(|()| source)
         }));
         for _ in 0..in_flight {
             rt::spawn(work(target.clone(), to_do.clone(), done.clone())).detach();

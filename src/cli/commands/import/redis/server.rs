@@ -4,7 +4,7 @@
 //!
 //! Invariant: callers send only commands that read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -17,15 +17,32 @@ use crate::security::{BlockingStream, connect_to_foreign_server};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the server may be silent. It may be busy with another client's slow command.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The pause before each attempt to replace a broken connection.
+const RECONNECT_PAUSES: [Duration; 4] =
+    [Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(4)];
 
 /// A command and its arguments.
 pub(super) type Words = Vec<Bytes>;
 
-pub(super) struct Server {
+type Stream = BufReader<Box<dyn BlockingStream>>;
+
+/// Where a server is.
+#[derive(Clone)]
+pub(super) struct Location {
     pub(super) address: RedisAddress,
+    /// The names that its certificate may have instead of its host, if another server has told that.
+    pub(super) other_names: Vec<String>,
+}
+
+pub(super) struct Server {
+    pub(super) location: Location,
     /// The database that the connection has selected.
-    pub(super) database: i64,
-    stream: BufReader<Box<dyn BlockingStream>>,
+    database: i64,
+    /// The ID of the server's process, if it tells that.
+    run_id: Option<String>,
+    /// Whether a cursor of `SCAN` is in use, which means nothing to another process.
+    pub(super) has_cursor: bool,
+    stream: Stream,
 }
 
 /// What `INFO keyspace` says of a database.
@@ -38,43 +55,64 @@ pub(super) struct Database {
 
 impl Server {
     /// Connects, and logs in.
-    pub(super) fn connect(address: &RedisAddress) -> io::Result<Self> {
-        let socket = dial(address)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(SILENCE_MAX))?;
-        socket.set_write_timeout(Some(SILENCE_MAX))?;
-        let stream: Box<dyn BlockingStream> = match address.uses_tls {
-            true => connect_to_foreign_server(socket, &address.host)?,
-            false => Box::new(socket),
-        };
-        let stream = BufReader::with_capacity(64 << 10, stream);
-        let mut server = Server { address: address.clone(), database: 0, stream };
-        if let Some(password) = &address.password {
-            let login = [&b"AUTH"[..], &address.user, password];
-            let login = Vec::from_iter(login.into_iter().filter(|it| !it.is_empty()));
-            // A server that does not know the command would quote the password in its error.
-            if let SourceReply::Error(why) = server.ask_all(&[login])?.remove(0) {
-                let code = why.split(' ').next().unwrap_or_default();
-                return Err(io::Error::other(format!("it refuses the login with {code}")));
-            }
-        }
-        Ok(server)
+    pub(super) fn connect(location: &Location) -> io::Result<Self> {
+        let mut stream = log_in(location)?;
+        let run_id = run_id(&mut stream)?;
+        Ok(Server { location: location.clone(), database: 0, run_id, has_cursor: false, stream })
     }
 
-    /// Sends commands at once, and returns their replies.
+    /// Sends commands at once, and returns their replies. Servers close idle connections, so the commands
+    /// are repeated on a new one if need be.
     pub(super) fn ask_all<A: AsRef<[u8]>>(
         &mut self,
         commands: &[Vec<A>],
     ) -> io::Result<Vec<SourceReply>> {
-        let mut out = Vec::new();
-        commands.iter().for_each(|command| write_command(&mut out, command));
-        let explained = |error: io::Error| match error.kind() {
-            io::ErrorKind::WouldBlock => io::Error::other("it has not answered for a minute"),
-            _ => error,
-        };
-        let stream = self.stream.get_mut();
-        stream.write_all(&out).and_then(|()| stream.flush()).map_err(explained)?;
-        commands.iter().map(|_| SourceReply::read(&mut self.stream).map_err(explained)).collect()
+        let mut replies = exchange(&mut self.stream, commands);
+        for pause in RECONNECT_PAUSES {
+            if !replies.as_ref().is_err_and(is_disconnected) {
+                break;
+            }
+            std::thread::sleep(pause);
+            replies = self.reconnect().and_then(|()| exchange(&mut self.stream, commands));
+        }
+        replies
+    }
+
+    fn reconnect(&mut self) -> io::Result<()> {
+        let mut stream = log_in(&self.location)?;
+        let run_id = run_id(&mut stream)?;
+        if self.has_cursor && (run_id.is_none() || run_id != self.run_id) {
+            return Err(io::Error::other(match run_id {
+                Some(_) => "it has restarted or failed over while its keys were listed",
+                None => {
+                    "its connection broke while its keys were listed, and it may have restarted"
+                }
+            }));
+        }
+        if self.database != 0 {
+            let select = vec!["SELECT".to_owned(), self.database.to_string()];
+            accepted("SELECT", exchange(&mut stream, &[select])?.remove(0))?;
+        }
+        (self.stream, self.run_id) = (stream, run_id);
+        Ok(())
+    }
+
+    /// Changes the connection's database. Servers that have only database 0 may refuse `SELECT`.
+    pub(super) fn select(&mut self, number: i64) -> io::Result<()> {
+        if self.database != number {
+            self.ask(&format!("SELECT {number}"))?;
+            self.database = number;
+        }
+        Ok(())
+    }
+
+    /// Like [`Server::select`], but returns whether the server lets this user have that database.
+    pub(super) fn try_select(&mut self, number: i64) -> io::Result<bool> {
+        let is_selected = self.try_ask(&format!("SELECT {number}"))?.text().is_some();
+        if is_selected {
+            self.database = number;
+        }
+        Ok(is_selected)
     }
 
     /// Sends a command whose words are separated by blanks.
@@ -84,27 +122,57 @@ impl Server {
 
     /// Like [`Server::try_ask`], for a command without which nothing goes on.
     pub(super) fn ask(&mut self, command: &str) -> io::Result<SourceReply> {
-        match self.try_ask(command)? {
-            SourceReply::Error(why) => {
-                Err(io::Error::other(format!("it refuses {command}: {}", why.escape_debug())))
-            }
-            reply => Ok(reply),
-        }
+        accepted(command, self.try_ask(command)?)
     }
 
     /// The fields of a section of `INFO`; `None` if the server refuses it.
-    fn info(&mut self, section: &str) -> io::Result<Option<Vec<(String, String)>>> {
-        let reply = self.try_ask(&format!("INFO {section}"))?;
-        let field = |line: &str| line.split_once(':').map(|(a, b)| (a.to_owned(), b.to_owned()));
-        Ok(reply.text().map(|it| String::from_utf8_lossy(it).lines().filter_map(field).collect()))
+    fn info(&mut self, section: &str) -> io::Result<Option<BTreeMap<String, String>>> {
+        Ok(info_fields(&self.try_ask(&format!("INFO {section}"))?))
     }
 
-    /// Whether this is a replica that has never had its primary's keys, and so seems empty.
-    pub(super) fn is_unsynced_replica(&mut self) -> io::Result<bool> {
-        let never_linked = |(name, value): &(String, String)| {
-            name == "master_link_down_since_seconds" && value == "-1"
+    /// A warning if this is a replica that has lost its primary. One that has never had its primary's keys
+    /// seems empty, and is an error.
+    pub(super) fn check_replication(&mut self) -> io::Result<Option<String>> {
+        let fields = self.info("replication")?.unwrap_or_default();
+        if fields.get("master_link_status").is_none_or(|it| it == "up") {
+            return Ok(None);
+        }
+        let seconds = fields.get("master_link_down_since_seconds");
+        let Some(seconds) = seconds.and_then(|it| it.parse::<u64>().ok()) else {
+            return Err(io::Error::other("it is a replica that has not copied its primary yet"));
         };
-        Ok(self.info("replication")?.is_some_and(|fields| fields.iter().any(never_linked)))
+        Ok(Some(format!(
+            "the source at {} is a replica that lost its primary {seconds} s ago, so its keys may be \
+             outdated; import from the primary if that still runs",
+            self.location.address
+        )))
+    }
+
+    /// The primary that this server watches, if it is a Sentinel.
+    pub(super) fn watched_primary(&mut self) -> io::Result<Option<Location>> {
+        let fields = self.info("server")?.unwrap_or_default();
+        let mode = fields.get("redis_mode").or(fields.get("server_mode"));
+        if mode.is_none_or(|it| it != "sentinel") {
+            return Ok(None);
+        }
+        let reply = self.ask("SENTINEL MASTERS")?;
+        let primary = |fields: &SourceReply| {
+            let port = value_in(fields, "port")?.parse().ok()?;
+            Some((value_in(fields, "name")?, self.beside(value_in(fields, "ip")?, port)))
+        };
+        let mut primaries = Vec::from_iter(reply.elements().iter().filter_map(primary));
+        if primaries.len() == 1 {
+            return Ok(primaries.pop().map(|(_, location)| location));
+        }
+        let named = primaries.iter().map(|(name, it)| format!(", {name} at {}", it.address));
+        let named = String::from_iter(named);
+        Err(io::Error::other(format!("it is a Sentinel of {} primaries{named}", primaries.len())))
+    }
+
+    /// Where a server is that this one has named. Both have the same login, and may share a certificate.
+    fn beside(&self, host: String, port: u16) -> Location {
+        let address = RedisAddress { host, port, ..self.location.address.clone() };
+        Location { address, other_names: vec![self.location.address.host.clone()] }
     }
 
     /// The databases that have keys; `None` if the server does not tell.
@@ -120,49 +188,148 @@ impl Server {
         Ok(self.info("keyspace")?.map(|fields| fields.into_iter().filter_map(database).collect()))
     }
 
-    /// How often each command has been called, by its name in capitals; `None` if the server does
-    /// not tell.
+    /// How often each command has been called, by its name and subcommand in capitals; `None` if
+    /// the server does not tell.
     pub(super) fn command_calls(&mut self) -> io::Result<Option<Vec<(String, u64)>>> {
         let calls = |(name, figures): (String, String)| {
-            let name = name.strip_prefix("cmdstat_")?.split('|').next()?.to_ascii_uppercase();
+            let name = name.strip_prefix("cmdstat_")?.replace('|', " ").to_ascii_uppercase();
             Some((name.escape_debug().to_string(), figure(&figures, "calls")?))
         };
         Ok(self.info("commandstats")?.map(|fields| fields.into_iter().filter_map(calls).collect()))
     }
 
     /// The primaries of the cluster, if this server is a node of one.
-    pub(super) fn primaries(&mut self) -> io::Result<Option<Vec<RedisAddress>>> {
-        let is_enabled =
-            |(name, value): &(String, String)| name == "cluster_enabled" && value == "1";
+    pub(super) fn primaries(&mut self) -> io::Result<Option<Vec<Location>>> {
         // A proxy may answer `CLUSTER SLOTS` although each of its nodes lists all keys. Without `INFO`,
         // only that command can tell.
         let slots = match self.info("cluster")? {
-            Some(fields) if fields.iter().any(is_enabled) => self.ask("CLUSTER SLOTS")?,
+            Some(fields) if fields.get("cluster_enabled").is_some_and(|it| it == "1") => {
+                self.ask("CLUSTER SLOTS")?
+            }
             Some(_) => return Ok(None),
             None => self.try_ask("CLUSTER SLOTS")?,
         };
         let SourceReply::Array(ranges) = slots else { return Ok(None) };
         let mut served = 0;
-        let mut primaries = BTreeSet::new();
+        let mut primaries = BTreeMap::new();
         for range in &ranges {
             let [SourceReply::Number(first), SourceReply::Number(last), primary, ..] =
                 range.elements()
             else {
                 continue;
             };
-            let [host, SourceReply::Number(port), ..] = primary.elements() else { continue };
+            let [host, SourceReply::Number(port), rest @ ..] = primary.elements() else { continue };
             // A node that does not know its own name leaves it out.
             let host = host.text().filter(|it| !it.is_empty());
-            let host = host.map_or(self.address.host.clone(), |it| it.escape_ascii().to_string());
-            primaries.insert((host, *port as u16));
+            let own = &self.location.address.host;
+            let host = host.map_or(own.clone(), |it| it.escape_ascii().to_string());
+            let mut location = self.beside(host.clone(), *port as u16);
+            location.other_names.extend(rest.get(1).and_then(|it| value_in(it, "hostname")));
+            primaries.insert((host, *port), location);
             served = last.saturating_sub(*first).saturating_add(1).saturating_add(served);
         }
         if served != 16_384 {
             return Err(io::Error::other(format!("its cluster serves {served} of 16384 slots")));
         }
-        let address = |(host, port)| RedisAddress { host, port, ..self.address.clone() };
-        Ok(Some(primaries.into_iter().map(address).collect()))
+        Ok(Some(primaries.into_values().collect()))
     }
+}
+
+/// Opens a connection, and logs in.
+fn log_in(location: &Location) -> io::Result<Stream> {
+    let Location { address, other_names } = location;
+    let mut opened = open(address, &address.host);
+    for name in other_names.iter().filter(|it| !it.is_empty()) {
+        if opened.as_ref().is_err_and(is_wrong_name) {
+            opened = open(address, name);
+        }
+    }
+    let mut stream = opened?;
+    if let Some(password) = &address.password {
+        let login = [&b"AUTH"[..], &address.user, password];
+        let login = Vec::from_iter(login.into_iter().filter(|it| !it.is_empty()));
+        // A Sentinel often has no password, although its primary has.
+        if let SourceReply::Error(why) = exchange(&mut stream, &[login])?.remove(0)
+            && !why.contains("without any password configured")
+        {
+            // A server that does not know the command would quote the password in its error.
+            let code = why.split(' ').next().unwrap_or_default();
+            return Err(io::Error::other(format!("it refuses the login with {code}")));
+        }
+    }
+    Ok(stream)
+}
+
+/// Opens a connection. With TLS, the server's certificate must have this name.
+fn open(address: &RedisAddress, name: &str) -> io::Result<Stream> {
+    let socket = dial(address)?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(SILENCE_MAX))?;
+    socket.set_write_timeout(Some(SILENCE_MAX))?;
+    let mut stream: Box<dyn BlockingStream> = match address.uses_tls {
+        true => connect_to_foreign_server(socket, name)?,
+        false => Box::new(socket),
+    };
+    // This does the handshake.
+    stream.flush().map_err(explained)?;
+    Ok(BufReader::with_capacity(64 << 10, stream))
+}
+
+fn exchange<A: AsRef<[u8]>>(
+    stream: &mut Stream,
+    commands: &[Vec<A>],
+) -> io::Result<Vec<SourceReply>> {
+    let mut out = Vec::new();
+    commands.iter().for_each(|command| write_command(&mut out, command));
+    let socket = stream.get_mut();
+    socket.write_all(&out).and_then(|()| socket.flush()).map_err(explained)?;
+    commands.iter().map(|_| SourceReply::read(stream).map_err(explained)).collect()
+}
+
+fn explained(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::WouldBlock => io::Error::other("it has not answered for a minute"),
+        _ => error,
+    }
+}
+
+fn is_disconnected(error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, UnexpectedEof,
+    };
+    [UnexpectedEof, BrokenPipe, ConnectionReset, ConnectionAborted, ConnectionRefused]
+        .contains(&error.kind())
+}
+
+/// Whether a server's certificate is valid, but for other names.
+pub(super) fn is_wrong_name(error: &io::Error) -> bool {
+    error.to_string().contains("not valid for name")
+}
+
+fn accepted(command: &str, reply: SourceReply) -> io::Result<SourceReply> {
+    match reply {
+        SourceReply::Error(why) => {
+            Err(io::Error::other(format!("it refuses {command}: {}", why.escape_debug())))
+        }
+        reply => Ok(reply),
+    }
+}
+
+fn run_id(stream: &mut Stream) -> io::Result<Option<String>> {
+    let reply = exchange(stream, &[vec!["INFO", "server"]])?.remove(0);
+    Ok(info_fields(&reply).and_then(|mut fields| fields.remove("run_id")))
+}
+
+fn info_fields(reply: &SourceReply) -> Option<BTreeMap<String, String>> {
+    let field = |line: &str| line.split_once(':').map(|(a, b)| (a.to_owned(), b.to_owned()));
+    reply.text().map(|it| String::from_utf8_lossy(it).lines().filter_map(field).collect())
+}
+
+/// The value with this name in an array of names and values.
+fn value_in(pairs: &SourceReply, name: &str) -> Option<String> {
+    let mut pairs = pairs.elements().chunks_exact(2);
+    let pair = pairs.find(|pair| pair[0].text().is_some_and(|it| it == name))?;
+    Some(pair[1].text()?.escape_ascii().to_string())
 }
 
 fn dial(address: &RedisAddress) -> io::Result<TcpStream> {

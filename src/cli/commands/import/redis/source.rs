@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::keys::{Found, KeyReader};
-use super::server::{Database, Server};
+use super::server::{Database, Location, Server, is_wrong_name};
 use crate::cli::bulk::InFlightBudget;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -17,47 +17,64 @@ pub(super) struct Source {
     servers: Vec<(Server, BTreeMap<i64, Database>)>,
     /// The bucket of each of these databases.
     pub(super) buckets: BTreeMap<i64, String>,
+    /// Why its keys may be outdated.
+    pub(super) warnings: Vec<String>,
 }
 
+/// Words of an error, and the advice for it. The first that matches counts.
+const ADVICE: [(&str, &str); 14] = [
+    (
+        "CaUsedAsEndEntity",
+        "give the server a certificate that is not that of an authority: basicConstraints=CA:FALSE",
+    ),
+    ("certificate expired", "renew the server's certificate, or correct this machine's clock"),
+    ("CertificateRequired", "let the server accept clients without a certificate of their own"),
+    ("certificate", "name the authority that has signed the server's certificate in SSL_CERT_FILE"),
+    ("NOAUTH", "put the password into REDISCLI_AUTH, or write redis://USER:PASSWORD@HOST"),
+    ("refuses the login", "check the user and the password, in the URL and in REDISCLI_AUTH"),
+    ("NOPERM", "give the user +@read +@connection +info +cluster|slots"),
+    ("LOADING", "wait until the server has loaded its data, and run the command again"),
+    ("restarted", "run the command again"),
+    ("it is a Sentinel", "put the address of the primary into the URL"),
+    ("it is a replica", "wait for it, or put the address of its primary into the URL"),
+    ("MASTERDOWN", "put the address of its primary into the URL"),
+    ("its cluster", "repair the cluster, and run the command again"),
+    ("it refuses", "change that in the source or in the URL, and run the command again"),
+];
+
 /// The error for a server that cannot be read.
-fn failed(address: &RedisAddress, error: &io::Error) -> CliError {
-    let what = format!("the source at {address} cannot be read: {error}");
-    let next = if what.contains("CaUsedAsEndEntity") {
-        "give the server a certificate that is not that of an authority: basicConstraints=CA:FALSE"
-    } else if what.contains("NOAUTH") || what.contains("refuses the login") {
-        "put the password into REDISCLI_AUTH, or write redis://USER:PASSWORD@HOST"
-    } else if what.contains("certificate") {
-        "name the server as its certificate does, and a private authority in SSL_CERT_FILE"
-    } else if ["it refuses", "its cluster", "it is a replica"].iter().any(|it| what.contains(it)) {
-        "change that in the source or in the URL, and run the command again"
-    } else {
-        "check that the server runs, and the URL, with rediss:// only for TLS; then try again"
+fn failed(location: &Location, error: &io::Error) -> CliError {
+    let why = error.to_string();
+    let next = match ADVICE.iter().find(|(words, _)| why.contains(words)) {
+        _ if is_wrong_name(error) => "name the server as its certificate does",
+        Some((_, advice)) => advice,
+        None => {
+            "check that the server runs, and the URL, with rediss:// only for TLS; then try again"
+        }
     };
+    let what = format!("the source at {} cannot be read: {why}", location.address);
     CliError::new(Exit::Error, what, "the source is unchanged", next)
 }
 
 impl Source {
     /// Connects to all servers. With a `bucket`, the only database goes there. Blocks.
     pub(super) fn open(address: &RedisAddress, bucket: Option<&str>) -> Result<Self, CliError> {
-        let first = || {
-            let mut server = Server::connect(address)?;
-            // It fails with the reason if a password is needed. A user may lack the command.
-            match server.try_ask("PING")? {
-                SourceReply::Error(why) if !why.starts_with("NOPERM") => {
-                    Err(io::Error::other(why.escape_debug().to_string()))
-                }
-                _ => server.primaries(),
-            }
-        };
-        let primaries = first().map_err(|error| failed(address, &error))?;
+        let named = Location { address: address.clone(), other_names: Vec::new() };
         let mut servers = Vec::new();
-        for address in primaries.unwrap_or_else(|| vec![address.clone()]) {
-            servers.push(open_server(&address).map_err(|error| failed(&address, &error))?);
+        let mut warnings = Vec::new();
+        for location in servers_behind(&named).map_err(|error| failed(&named, &error))? {
+            let opened = Server::connect(&location).and_then(|mut server| {
+                warnings.extend(server.check_replication()?);
+                let databases = databases_of(&mut server)?;
+                Ok((server, databases))
+            });
+            servers.push(opened.map_err(|error| failed(&location, &error))?);
         }
-        let mut numbers = BTreeSet::from_iter(servers.iter().flat_map(|it| it.1.keys().copied()));
-        if numbers.is_empty() {
-            numbers.insert(0);
+        // A proxy may tell of no database although it has keys.
+        if servers.iter().all(|(_, databases)| databases.is_empty()) {
+            servers.iter_mut().for_each(|it| it.1 = [(0, Database::default())].into());
         }
+        let numbers = BTreeSet::from_iter(servers.iter().flat_map(|it| it.1.keys().copied()));
         if bucket.is_some() && numbers.len() > 1 {
             let numbers = list(&Vec::from_iter(numbers.iter().map(i64::to_string)));
             return Err(CliError::usage(
@@ -74,7 +91,21 @@ impl Source {
             )),
         };
         let buckets = numbers.into_iter().map(bucket_of).collect::<Result<_, _>>()?;
-        Ok(Source { servers, buckets })
+        Ok(Source { servers, buckets, warnings })
+    }
+
+    /// Adds the buckets of the databases that have no keys, because they may have had some. Blocks.
+    pub(super) fn add_empty_databases(&mut self) -> Result<(), CliError> {
+        let (server, _) = &mut self.servers[0];
+        for (number, bucket) in (0..).map_while(|it| Some((it, bucket_of_database(it)?))) {
+            if number > 0
+                && !server.try_select(number).map_err(|it| failed(&server.location, &it))?
+            {
+                break;
+            }
+            self.buckets.insert(number, bucket);
+        }
+        Ok(())
     }
 
     /// The number of keys when the source was opened.
@@ -86,7 +117,7 @@ impl Source {
     pub(super) fn command_calls(&mut self) -> Result<Option<BTreeMap<String, u64>>, CliError> {
         let mut sums = BTreeMap::new();
         for (server, _) in &mut self.servers {
-            let calls = server.command_calls().map_err(|error| failed(&server.address, &error))?;
+            let calls = server.command_calls().map_err(|error| failed(&server.location, &error))?;
             let Some(calls) = calls else { return Ok(None) };
             calls.into_iter().for_each(|(name, calls)| *sums.entry(name).or_default() += calls);
         }
@@ -94,18 +125,21 @@ impl Source {
     }
 
     /// Passes every key to `emit`, with its database, until that returns `false`. Blocks.
+    /// For `checks_first`, see [`KeyReader`].
     pub(super) fn read(
         &mut self,
+        checks_first: bool,
         mut emit: impl FnMut(i64, Found) -> bool,
     ) -> Result<(), CliError> {
         let budget = InFlightBudget::default();
         for (server, databases) in &mut self.servers {
             for (&number, database) in databases.iter() {
-                let read = select(server, number).and_then(|()| {
+                let read = server.select(number).and_then(|()| {
                     let reader = KeyReader {
                         server,
                         bucket: &self.buckets[&number],
                         has_field_ttls: database.has_field_ttls,
+                        checks_first,
                         budget: &budget,
                         emit: &mut |found| match emit(number, found) {
                             true => Ok(()),
@@ -114,7 +148,7 @@ impl Source {
                     };
                     reader.run()
                 });
-                read.map_err(|error| failed(&server.address, &error))?;
+                read.map_err(|error| failed(&server.location, &error))?;
             }
         }
         Ok(())
@@ -126,51 +160,65 @@ impl Source {
         database: i64,
         mut names: Vec<Vec<u8>>,
     ) -> Result<Vec<Vec<u8>>, CliError> {
-        // The nodes of a cluster answer `MOVED` for the keys of others.
         for (server, _) in &mut self.servers {
-            let commands = Vec::from_iter(names.iter().map(|name| vec![&b"TYPE"[..], name]));
-            let replies = select(server, database).and_then(|()| server.ask_all(&commands));
-            let mut replies = replies.map_err(|error| failed(&server.address, &error))?.into_iter();
-            names.retain(|_| {
-                replies.next().is_none_or(|it| it.text().is_none_or(|it| it == "none"))
-            });
+            names = server
+                .select(database)
+                .and_then(|()| lacking_at(server, names))
+                .map_err(|error| failed(&server.location, &error))?;
         }
         Ok(names)
     }
 }
 
-/// Connects to a server, and asks for the databases that the address stands for.
-fn open_server(address: &RedisAddress) -> io::Result<(Server, BTreeMap<i64, Database>)> {
-    let mut server = Server::connect(address)?;
-    if server.is_unsynced_replica()? {
-        return Err(io::Error::other("it is a replica that has not copied its primary yet"));
+fn lacking_at(server: &mut Server, names: Vec<Vec<u8>>) -> io::Result<Vec<Vec<u8>>> {
+    let replies = server.ask_all(&Vec::from_iter(names.iter().map(|it| vec![&b"TYPE"[..], it])))?;
+    let mut lacking = Vec::new();
+    for (name, reply) in names.into_iter().zip(replies) {
+        match reply {
+            // The nodes of a cluster answer so for the keys of others.
+            SourceReply::Error(why) if why.starts_with("MOVED") || why.starts_with("ASK") => {
+                lacking.push(name)
+            }
+            SourceReply::Error(why) => {
+                return Err(io::Error::other(format!("it refuses TYPE: {}", why.escape_debug())));
+            }
+            reply => lacking.extend(reply.text().is_none_or(|it| it == "none").then_some(name)),
+        }
     }
-    let databases = match (address.database, server.databases()?) {
-        (None, Some(all)) => all,
+    Ok(lacking)
+}
+
+/// The servers that have the keys: the named one, the primaries of its cluster, or the one that it watches.
+fn servers_behind(named: &Location) -> io::Result<Vec<Location>> {
+    let mut server = Server::connect(named)?;
+    // It fails with the reason if a password is needed. A user may lack the command.
+    if let SourceReply::Error(why) = server.try_ask("PING")?
+        && !why.starts_with("NOPERM")
+    {
+        return Err(io::Error::other(why.escape_debug().to_string()));
+    }
+    if let Some(primary) = server.watched_primary()? {
+        return Ok(vec![primary]);
+    }
+    Ok(server.primaries()?.unwrap_or_else(|| vec![named.clone()]))
+}
+
+/// The databases that a server's address stands for.
+fn databases_of(server: &mut Server) -> io::Result<BTreeMap<i64, Database>> {
+    match (server.location.address.database, server.databases()?) {
+        (None, Some(all)) => Ok(all),
         (Some(number), Some(all)) => {
-            [(number, all.get(&number).copied().unwrap_or_default())].into()
+            Ok([(number, all.get(&number).copied().unwrap_or_default())].into())
         }
         // Without `INFO`, a server that has the command is asked for the TTLs of all fields.
         (Some(number), None) => {
             let probe = server.try_ask("HPTTL probe FIELDS 1 probe")?;
             let has_field_ttls =
                 !matches!(probe, SourceReply::Error(why) if why.starts_with("ERR"));
-            [(number, Database { keys: 0, has_field_ttls })].into()
+            Ok([(number, Database { keys: 0, has_field_ttls })].into())
         }
         (None, None) => {
-            return Err(io::Error::other(
-                "it refuses INFO, so the URL must end with a database's number",
-            ));
+            Err(io::Error::other("it refuses INFO, so the URL must end with a database's number"))
         }
-    };
-    Ok((server, databases))
-}
-
-/// Changes the connection's database. Servers that have only database 0 may refuse `SELECT`.
-fn select(server: &mut Server, number: i64) -> io::Result<()> {
-    if server.database != number {
-        server.ask(&format!("SELECT {number}"))?;
-        server.database = number;
     }
-    Ok(())
 }

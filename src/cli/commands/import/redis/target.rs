@@ -203,10 +203,13 @@ impl Cluster {
         if !is_string {
             self.send(header, [Command::Delete]).await?;
         }
-        let written = self.write_pages(header, pages).await;
+        let mut written = self.write_pages(header, pages).await;
         // A part of a collection must not pass for all of it.
         if !is_string && matches!(written, Err(Stop::Key(_) | Stop::Source)) {
             self.send(header, [Command::Delete]).await?;
+            if let Err(Stop::Key(Outcome::Unfit(why))) = &mut written {
+                why.push_str("; its copy had begun, so the cluster's key of that name is deleted");
+            }
         }
         written
     }
