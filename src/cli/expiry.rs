@@ -1,7 +1,6 @@
 //! The expiry of a value that is copied from a file, a directory or another value.
 //!
-//! A write carries a TTL, which a node counts from the moment when it accepts the write. So a
-//! deadline is converted to a TTL just before each attempt, by the clock of this machine.
+//! A write carries its deadline, and for nodes of earlier releases also the TTL that is left when it is sent.
 //!
 //! Invariant: neither waiting nor retrying moves a deadline, and a value whose deadline has passed
 //! is not sent.
@@ -10,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use crate::wire::{Ttl, Write};
 
-/// Deadlines that differ by less than this count as the same. Copying a value shifts its deadline
-/// by the duration of the write, and by the skew between two clocks.
+/// Deadlines that differ by less than this count as the same. Earlier releases shift the deadline of a
+/// copy by the duration of the write, and by the skew between two clocks.
 const SAME_DEADLINE_MS: u64 = 5_000;
 
 /// When a value expires.
@@ -25,13 +24,13 @@ pub(crate) enum Expiry {
 
 impl Expiry {
     /// The TTL of a write that is sent now; `None` if the value has expired.
-    pub(crate) fn ttl(self) -> Option<Duration> {
+    pub(crate) fn ttl(self) -> Option<Ttl> {
         match self {
             Expiry::At(deadline) => {
-                let left = deadline.saturating_sub(now_ms());
-                (left > 0).then(|| Duration::from_millis(left))
+                let now = now_ms();
+                (deadline > now).then(|| Ttl::until(deadline, now))
             }
-            Expiry::After(ttl) => Some(ttl),
+            Expiry::After(ttl) => Some(Ttl::of_ms(milliseconds(ttl))),
         }
     }
 
@@ -52,7 +51,7 @@ impl Expiry {
 /// One attempt at a write, with the TTL that remains now; `None` if the value has expired.
 pub(crate) fn attempt(write: &Write, expiry: Option<Expiry>) -> Option<Write> {
     Some(match expiry {
-        Some(expiry) => write.clone().with_ttl(Ttl::of_ms(milliseconds(expiry.ttl()?))),
+        Some(expiry) => write.clone().with_ttl(expiry.ttl()?),
         None => write.clone(),
     })
 }

@@ -208,8 +208,13 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     ///
     /// The TTL is measured by the clocks of the nodes, and must be at least one millisecond. All
     /// nodes must support TTLs: a write through a node that does not is refused.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = Some(Ttl::of_ms(whole_millis(ttl)));
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.with_ttl(Ttl::of_ms(whole_millis(ttl)))
+    }
+
+    /// Like [`PutRequest::ttl`], for a TTL that may be a deadline.
+    pub(crate) fn with_ttl(mut self, ttl: Ttl) -> Self {
+        self.ttl = Some(ttl);
         self
     }
 

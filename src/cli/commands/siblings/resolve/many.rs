@@ -180,7 +180,7 @@ async fn resolve_one(
         let Some(ttl) = expiry.ttl() else {
             return left("the new value would have expired already");
         };
-        request = request.ttl(ttl);
+        request = request.with_ttl(ttl);
     }
     match request.await?.siblings {
         0 | 1 => Ok(Resolution::Resolved),

@@ -145,7 +145,8 @@ pub(super) async fn resolve(
     let sources = picked.map_or(&shown.values[..], |index| &shown.values[index..=index]);
     let deadline = ttl::inherited(sources).filter(|_| inherits);
     if let Some(expiry) = args.ttl.map(Expiry::After).or(deadline.map(Expiry::At)) {
-        request = request.ttl(expiry.ttl().ok_or_else(|| expired(&key, expiry, draft.as_ref()))?);
+        request =
+            request.with_ttl(expiry.ttl().ok_or_else(|| expired(&key, expiry, draft.as_ref()))?);
     }
     match (write(&key, request, None, output, "resolved").await, draft) {
         (Err(mut error), draft) => {
