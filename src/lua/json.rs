@@ -99,7 +99,8 @@ impl Encoder<'_> {
         for pair in table.pairs::<Value, Value>() {
             self.meter.take(1)?;
             match pair?.0 {
-                Value::Integer(index @ 1..) => highest = highest.max(index as usize),
+                // Redis keeps the highest index in a C `int`, and writes an object if it does not fit.
+                Value::Integer(index @ 1..=0x7fff_ffff) => highest = highest.max(index as usize),
                 _ => return Ok(0),
             }
             count += 1;

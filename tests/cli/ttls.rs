@@ -79,6 +79,8 @@ fn a_ttl_that_does_not_travel_is_reported() {
     let csv = ["put", "--lines", "-", "--format", "csv", "--skip-header"];
     peer.fed(&csv, table.as_bytes()).with(0);
     assert_eq!([values(&peer, "b"), values(&peer, "c")], [["2 2201-06-15"], ["3 never"]]);
+    let stored = peer.typed("get b -o json").json();
+    assert_eq!(stored["values"][0]["expires_at"], LATER.replace('Z', ".000Z"));
     let unitless = peer.fed(&csv, b"key,value,ttl\nd,4,3600\n").with(1);
     assert!(
         unitless.err.contains("line 2: failed: `ttl` is 3600, without a unit"),

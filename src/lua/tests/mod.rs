@@ -78,6 +78,7 @@ fn values_are_converted_as_in_redis() {
         ("return setmetatable({}, {__index = function() while true do end end})", Array(vec![])),
         ("return redis.sha1hex('')", bulk("da39a3ee5e6b4b0d3255bfef95601890afd80709")),
         ("#!lua\nreturn 1", Integer(1)),
+        ("return cjson.encode({[2^31] = 1})", bulk(r#"{"2147483648":1}"#)),
         (
             "local t = {'c', 'a'} table.insert(t, 'd') table.insert(t, 1, 'e') table.insert(t, 2, 'b')
              table.remove(t, 1) table.sort(t) table.remove(t)

@@ -72,6 +72,11 @@ fn a_blocked_client_is_counted_listed_and_killed_from_another_shard() {
     assert!(fields.split(' ').all(|it| line.split(' ').any(|other| other == it)), "{line}");
     assert_eq!(operator.ask("CLIENT LIST TYPE pubsub").text(), "");
     assert_eq!(operator.ask("CLIENT KILL 127.0.0.1:1"), Reply::Error("ERR No such client".into()));
+    assert_eq!(operator.ask("CLIENT LIST ID 0").text(), "");
+    for age in ["0", "-1"] {
+        let refused = operator.ask(&format!("CLIENT KILL MAXAGE {age}"));
+        assert_eq!(refused.text(), "ERR maxage should be greater than 0");
+    }
     assert_eq!(operator.ask("CLIENT KILL TYPE normal"), Reply::Number(1));
     assert!(worker.is_closed());
     wait_for_info(&mut operator, "blocked_clients", "0");

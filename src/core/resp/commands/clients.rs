@@ -48,9 +48,10 @@ struct Filter {
 
 impl Filter {
     fn set_kind(&mut self, kind: &Bytes) -> Result<(), Reply> {
-        let kind = text(kind)?.to_ascii_uppercase();
+        let given = text(kind)?;
+        let kind = given.to_ascii_uppercase();
         if !["NORMAL", "PUBSUB", "MASTER", "REPLICA", "SLAVE"].contains(&kind.as_str()) {
-            return Err(Reply::error(format!("Unknown client type '{}'", kind.to_lowercase())));
+            return Err(Reply::error(format!("Unknown client type '{given}'")));
         }
         self.kind = Some(kind);
         Ok(())
@@ -82,6 +83,14 @@ impl Filter {
 fn client_id(argument: &Bytes) -> Result<u64, Reply> {
     let id = number(argument).ok().and_then(|it| u64::try_from(it).ok());
     id.filter(|it| *it > 0).ok_or_else(|| Reply::error("client-id should be greater than 0"))
+}
+
+fn age_ms(seconds: &Bytes) -> Result<u64, Reply> {
+    match number(seconds) {
+        Ok(seconds @ 1..) => Ok((seconds as u64).saturating_mul(1_000)),
+        Ok(_) => Err(Reply::error("maxage should be greater than 0")),
+        Err(_) => Err(Reply::error("maxage is not an integer or out of range")),
+    }
 }
 
 /// The line of a connection. Fields of Redis that have no counterpart are left out.
@@ -120,7 +129,10 @@ pub fn list(settings: &Settings, options: &[Bytes], names: CommandNames) -> Resu
         [] => {}
         [option, kind] if option.eq_ignore_ascii_case(b"TYPE") => filter.set_kind(kind)?,
         [option, ids @ ..] if option.eq_ignore_ascii_case(b"ID") && !ids.is_empty() => {
-            filter.ids = ids.iter().map(client_id).collect::<Result<_, _>>()?;
+            // No connection has the ID 0, so that stands for all that are not positive.
+            let id = |it: &Bytes| number(it).map(|it| it.max(0) as u64);
+            let ids = ids.iter().map(id).collect::<Result<_, _>>();
+            filter.ids = ids.map_err(|_| Reply::error("Invalid client ID"))?;
             filter.ids.sort_unstable();
         }
         _ => return Err(syntax()),
@@ -161,7 +173,7 @@ fn kill_filter(arguments: &Arguments) -> Result<Filter, Reply> {
             "ADDR" => filter.address = Some(text(value)?.to_owned()),
             "LADDR" => filter.local_address = Some(text(value)?.to_owned()),
             "TYPE" => filter.set_kind(value)?,
-            "MAXAGE" => filter.age_min_ms = (number(value)?.max(0) as u64).saturating_mul(1_000),
+            "MAXAGE" => filter.age_min_ms = age_ms(value)?,
             "SKIPME" if value.eq_ignore_ascii_case(b"yes") => filter.skips_own = true,
             "SKIPME" if value.eq_ignore_ascii_case(b"no") => filter.skips_own = false,
             "USER" => {
