@@ -1,7 +1,7 @@
 //! Tests that run a few thousand cluster histories, and check every promise on each.
 //!
 //! The ranges of seeds are fixed, so the tests are deterministic. A plain `cargo test` runs the
-//! first few seeds of each range, `RINGDOVE_TESTS=all` runs all of them, and `ringdove-sim run`
+//! first few seeds of each range, `RINGDOVE_TESTS=all` runs all of them and some new ones, and `ringdove-sim run`
 //! goes further. A failure prints the command that replays it.
 
 #[path = "../../../src/core/histories.rs"]
@@ -250,6 +250,18 @@ fn a_seed_replays_byte_for_byte() {
         assert!(once.trace.lines().count() > 100, "seed {seed} hardly did anything");
         assert!(once.trace == again.trace, "seed {seed} took another course the second time");
         assert_eq!(once.counts, run(seed, Options::default()).counts, "the trace changed the run");
+    }
+}
+
+/// The fixed ranges have long been mended, so each full run also tries seeds that nobody has tried.
+#[test]
+fn new_seeds_of_every_profile_keep_every_promise() {
+    // An ordinary run stays deterministic, so that no change fails for a fault that it has not caused.
+    let first =
+        if count::all() { 100_000_000 + u64::from(rand::random::<u32>()) } else { 100_000_000 };
+    println!("the seeds begin at {first}");
+    for of in <Profile as clap::ValueEnum>::value_variants() {
+        clean(first..first + if count::all() { 100 } else { 1 }, profile(*of));
     }
 }
 

@@ -48,13 +48,20 @@ impl Observed {
     ) -> Option<String> {
         for effect in effects {
             let Effect::Send(_, Frame { message, .. }) = effect else { continue };
-            let (Payload::Peer(PeerMessage::Store(store)) | Payload::Relay(Relay { store, .. })) =
-                message
-            else {
-                continue;
+            // A step may replace a renewal that it has minted, which then shows only in its frames.
+            let sent = match message {
+                Payload::Peer(PeerMessage::Store(store)) | Payload::Relay(Relay { store, .. }) => {
+                    vec![(&store.key, &store.delta)]
+                }
+                Payload::WriteBatch(batch) => {
+                    batch.deltas.iter().map(|(key, it)| (key, it)).collect()
+                }
+                _ => continue,
             };
-            if let Some(key) = history.keys.iter().position(|place| place.key == store.key) {
-                self.note(key, &store.delta.renewals, now);
+            for (stored, delta) in sent {
+                if let Some(key) = history.keys.iter().position(|place| place.key == *stored) {
+                    self.note(key, &delta.renewals, now);
+                }
             }
         }
         let mut violation = None;

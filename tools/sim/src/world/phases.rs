@@ -12,6 +12,8 @@
 
 use std::time::Duration;
 
+use crate::mix::Mix;
+
 use ringdove::storage::{DiskCall, MemoryDisk};
 
 use crate::Options;
@@ -185,6 +187,17 @@ impl World {
     }
 
     pub(super) fn settle(&mut self) {
+        // A routed renewal can end as a TTL record. One whose writer had seen a dot that is lost stays
+        // until that actor is retired, as it always is in a real cluster.
+        let Mix { is_routing, workload, retirement, .. } = &self.cluster.mix;
+        if *is_routing
+            && workload.renewals > 0.0
+            && retirement.is_none()
+            && !self.cluster.disks_kept()
+        {
+            self.cluster.mix.retirement = Some(Duration::from_secs(1));
+            self.actor_gc.schedule_next_round(&mut self.cluster);
+        }
         let deadline = self.cluster.now + QUIET_WITHIN;
         let (mut checker, mut why) = ("convergence", String::new());
         while self.cluster.now < deadline && self.cluster.has_no_violation() {
@@ -242,6 +255,14 @@ impl World {
                 }
                 if running.shard.store().has_deadlines() {
                     return Some(format!("n{} has a value that will expire", node.number));
+                }
+                // A routed renewal can leave one. Runs with commands have `unswept` for theirs.
+                let has_ttl_record = running.shard.store().due_collections(None).next().is_some();
+                if has_ttl_record
+                    && self.cluster.mix.commands.is_none()
+                    && self.cluster.mix.bank.is_none()
+                {
+                    return Some(format!("n{} has a TTL record that will end", node.number));
                 }
                 if running.syncing || running.unsynced.is_some() {
                     return Some(format!("n{} has an fsync in flight", node.number));
