@@ -119,15 +119,16 @@ pub(super) fn note_line(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Function> {
     })
 }
 
-/// `redis.call` and `redis.pcall`, which last for one run.
+/// `redis.call` and `redis.pcall`, which last for one run. If they are `packed`, they take their
+/// arguments as a table and its length.
 pub(super) fn commands<'scope>(
     scope: &'scope Scope<'scope, '_>,
     meter: &'scope Meter,
     call: &'scope RefCell<&mut RedisCall<'_>>,
-) -> mlua::Result<(Function, Function)> {
+    packed: bool,
+) -> mlua::Result<(Function, Function, bool)> {
     let command = |raises: bool| {
-        scope.create_function(move |lua, arguments| {
-            let reply = run_command(meter, call, arguments)?;
+        let answer = move |lua: &Lua, reply: ScriptValue| {
             if matches!(reply, ScriptValue::Refusal(_)) {
                 meter.note_refusal();
             }
@@ -135,9 +136,18 @@ pub(super) fn commands<'scope>(
                 ScriptValue::Error(line) | ScriptValue::Refusal(line) if raises => Err(coded(line)),
                 reply => values::to_lua(lua, meter, reply),
             }
-        })
+        };
+        if packed {
+            scope.create_function(move |lua, (table, count): (Table, usize)| {
+                answer(lua, run_command(meter, call, (0..count).map(|at| table.raw_get(at + 1)))?)
+            })
+        } else {
+            scope.create_function(move |lua, arguments: MultiValue| {
+                answer(lua, run_command(meter, call, arguments.into_iter().map(Ok))?)
+            })
+        }
     };
-    Ok((command(true)?, command(false)?))
+    Ok((command(true)?, command(false)?, packed))
 }
 
 /// Seeds or advances the generator, and returns a fraction below 1. It is `lrand48` of POSIX, so a
@@ -173,7 +183,7 @@ fn bits(name: &str, one: f64, other: f64) -> i32 {
 fn run_command(
     meter: &Meter,
     call: &RefCell<&mut RedisCall<'_>>,
-    arguments: MultiValue,
+    arguments: impl ExactSizeIterator<Item = mlua::Result<Value>>,
 ) -> mlua::Result<ScriptValue> {
     meter.take(CALL_STEPS + arguments.len() as u64)?;
     let error = |text: &str| Ok(ScriptValue::Error(format!("ERR {text}")));

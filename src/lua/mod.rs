@@ -111,8 +111,11 @@ impl Lua51 {
         let xpcall: Function = lua.globals().raw_get("xpcall")?;
         let call = RefCell::new(call);
         let meter = &run.meter;
+        // Rust can hold fewer strings of Lua at once than `unpack` can give. Other scripts are spared
+        // the wrapper that packs them, because it hides the line of a tail call.
+        let packs = program.source.windows(6).any(|it| it == b"unpack");
         let ended: Result<(bool, Value), String> = lua.scope(|scope| {
-            begin_run.call::<()>(library::commands(scope, meter, &call)?)?;
+            begin_run.call::<()>(library::commands(scope, meter, &call, packs)?)?;
             let script = match compile(lua, meter, program.source) {
                 Ok(script) => script,
                 Err(error) => return Ok(Err(errors::of_compiler(&error))),

@@ -520,7 +520,12 @@ globals._G = read_only(setmetatable(globals, { __index = missing_global }))
 shown_metatables[globals._G] = read_only({ __index = missing_global })
 getmetatable("").__metatable = read_only({ __index = globals.string })
 
-local function begin_run(call, protected_call)
+local function packing(call)
+  return function(...) return (call({ ... }, select("#", ...))) end
+end
+
+local function begin_run(call, protected_call, packs)
+  if packs then call, protected_call = packing(call), packing(protected_call) end
   redis.call, redis.pcall = call, protected_call
   pace, has_old_garbage = { setpause = 200, setstepmul = 200 }, true
 end

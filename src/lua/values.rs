@@ -3,7 +3,7 @@
 //! Invariant: tables are read without their metamethods, so no code of the script runs here.
 
 use bytes::Bytes;
-use mlua::{Lua, MultiValue, Table, Value};
+use mlua::{Lua, Table, Value};
 
 use super::meter::Meter;
 use crate::resp::{Arguments, ScriptValue};
@@ -50,10 +50,13 @@ pub(super) fn to_lua(lua: &Lua, meter: &Meter, reply: ScriptValue) -> mlua::Resu
 }
 
 /// The arguments of a command, or `None` if one is neither a string nor a number.
-pub(super) fn arguments(meter: &Meter, values: MultiValue) -> mlua::Result<Option<Arguments>> {
+pub(super) fn arguments(
+    meter: &Meter,
+    values: impl Iterator<Item = mlua::Result<Value>>,
+) -> mlua::Result<Option<Arguments>> {
     let (mut arguments, mut bytes) = (Arguments::new(), 0);
     for value in values {
-        let argument: Bytes = match value {
+        let argument: Bytes = match value? {
             Value::String(text) => Bytes::copy_from_slice(&text.as_bytes()),
             Value::Integer(number) => number.to_string().into(),
             Value::Number(number) => ScriptValue::text_of(number).into(),

@@ -92,6 +92,15 @@ fn values_are_converted_as_in_redis() {
 }
 
 #[test]
+fn a_command_takes_all_values_that_unpack_can_give() {
+    let source =
+        "local m = {} for i = 1, 7999 do m[i] = 'x' end return #redis.call('echo', 'k', unpack(m))";
+    assert_eq!(run(source), Ok(ScriptValue::Integer(8_000)));
+    assert!(error_of("redis.call('echo', unpack({'a'}, 1, 2))").contains("must be strings"));
+    assert!(error_of("\nredis.call('fail', unpack({}))").ends_with("on @user_script:2."));
+}
+
+#[test]
 fn errors_name_the_script_and_the_line() {
     let table = [
         ("\nreturn redis.call('fail')", "WRONGTYPE no", 2),
