@@ -4,6 +4,7 @@
 //! are reported in the order of the keys, and an interrupt lets the keys in flight finish.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use super::termination;
 use crate::client::RequestError;
 use crate::key::Key;
 use crate::rt;
-use crate::wire::{CommandError, FailureCode, HistoryError, TypedKey};
+use crate::wire::{CommandError, FailureCode, FailureReason, HistoryError, TypedKey};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -188,8 +189,24 @@ pub(super) fn is_about_one_key(error: &RequestError) -> bool {
         RequestError::Command(_) | RequestError::Unknown(_) => true,
         RequestError::Refused(reason) => {
             matches!(reason.code(), FailureCode::Damaged | FailureCode::TooManySiblings)
+                || matches!(
+                    reason,
+                    FailureReason::SerialTooLarge { .. }
+                        | FailureReason::TransactionTooLarge { .. }
+                        | FailureReason::ValueTooLarge { .. }
+                        | FailureReason::WrongType { .. }
+                        | FailureReason::IsList
+                        | FailureReason::SerialNotDecided
+                )
         }
         _ => false,
+    }
+}
+
+/// Says that an empty prefix selects every key. It usually comes from a variable that is not set.
+pub(super) fn note_empty_prefix(prefix: Option<&OsStr>, bucket: &str, output: &mut Output) {
+    if prefix.is_some_and(OsStr::is_empty) {
+        output.note(&format!("--prefix is empty, so this acts on the whole bucket {bucket}"));
     }
 }
 

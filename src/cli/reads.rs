@@ -1,13 +1,41 @@
-//! The errors and notes that the commands which read one key share.
+//! What the commands which read one key share: the read of all its values, and their errors and notes.
 
+use bytes::Bytes;
+
+use super::connection::Client;
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
 use super::render;
 use super::words::count;
-use crate::client::GetResponse;
+use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
-use crate::wire::Source;
+use crate::wire::{Consistency, Source};
+
+/// Reads the values that did not fit into the answer `got`, and adds them to it. Returns the contexts
+/// that cover them.
+pub(crate) async fn read_omitted(
+    client: &Client,
+    key: &Key,
+    chosen: Consistency,
+    got: &mut GetResponse,
+) -> Result<Vec<Bytes>, RequestError> {
+    let mut contexts: Vec<Bytes> = Vec::new();
+    while got.omitted > 0 {
+        let floor = contexts.last().unwrap_or(&got.context).clone();
+        let mut page = client.get(key).consistency(chosen).floor(floor).await?;
+        let all = page.values.len() + usize::from(page.omitted);
+        page.values.retain(|(dot, _)| got.values.iter().all(|(known, _)| known != dot));
+        // A node of an earlier release shows the same values again.
+        if page.values.is_empty() {
+            break;
+        }
+        got.values.append(&mut page.values);
+        got.omitted = all.saturating_sub(got.values.len()) as u16;
+        contexts.push(page.context);
+    }
+    Ok(contexts)
+}
 
 pub(crate) fn not_found(key: &Key, got: &GetResponse) -> CliError {
     let said = match got.source {
@@ -63,6 +91,6 @@ pub(crate) fn note_short(got: &GetResponse, output: &mut Output) {
 pub(crate) fn note_omitted(got: &GetResponse, output: &mut Output) {
     if got.omitted > 0 {
         let more = count(got.omitted.into(), "more value does", "more values do");
-        output.note(&format!("{more} not fit into one answer; resolve these, then read again"));
+        output.note(&format!("{more} not fit into the answer; upgrade the node to read all"));
     }
 }

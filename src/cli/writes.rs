@@ -31,6 +31,17 @@ pub(crate) async fn write(
         Some(at_most) => request.until_stable(at_most).send().await,
         None => request.send().await,
     };
+    report(key, ended, wait, output, verb)
+}
+
+/// Reports the outcome of a write.
+pub(crate) fn report(
+    key: &Key,
+    ended: Result<PutResponse, RequestError>,
+    wait: Option<Duration>,
+    output: &mut Output,
+    verb: &str,
+) -> Result<PutResponse, CliError> {
     let done = match ended {
         Ok(done) => done,
         Err(error) => {

@@ -16,7 +16,7 @@ pub struct GetResponse {
     /// which had seen the others.
     pub values: Vec<(Dot, Value)>,
     /// The number of further values that did not fit into one reply. The context does not cover
-    /// them, so replace the values shown and then read again.
+    /// them. A read with that context as its floor shows the next ones.
     pub omitted: u16,
     /// The causal context. A write of this key that passes it replaces exactly the values shown.
     pub context: Bytes,

@@ -14,10 +14,16 @@ use std::path::Path;
 /// flag and [`path`] for a file, and put `--` before other arguments that begin with a dash.
 pub fn quote(word: impl AsRef<[u8]>) -> String {
     let word = word.as_ref();
-    let plain = |c: char| c.is_alphanumeric() || "._-/:@+,=".contains(c);
+    // A tilde is expanded only at the start of a word, or after `=` or `:`. A dot has one after a digit.
+    let is_plain = |(at, c): (usize, char)| match c {
+        '~' => word[..at].last().is_some_and(u8::is_ascii_digit),
+        _ => c.is_alphanumeric() || "._-/:@+,=".contains(c),
+    };
     match std::str::from_utf8(word) {
         // zsh expands a word that begins with `=`.
-        Ok(text) if !text.is_empty() && !text.starts_with('=') && text.chars().all(plain) => {
+        Ok(text)
+            if !text.is_empty() && !text.starts_with('=') && text.char_indices().all(is_plain) =>
+        {
             text.to_owned()
         }
         Ok(text) if text.chars().all(survives_copying) => {

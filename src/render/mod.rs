@@ -59,15 +59,16 @@ pub(crate) use policies::{policies_json, policies_text, policy_command};
 pub(crate) use rebalancing::{RemainingWork, aborted_copies_text, bars, changed_text};
 pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};
 pub(crate) use ring::{partitions_text, ring_text};
-pub(crate) use siblings::{siblings_json, siblings_text};
+pub(crate) use siblings::{siblings_caveat, siblings_json, siblings_text};
 pub(crate) use status::{StatusDetails, status_json, status_text};
 pub(crate) use top::{DEFAULT_TOP, top_json, top_text};
 pub(crate) use transactions::{StepResult, committed_json};
 #[cfg(feature = "http")]
 pub(crate) use values::get_json;
 pub(crate) use values::{
-    LiveValue, NumberedValues, get_form, key_argument, key_command, put_command, put_json,
-    siblings_lines, state_form, versioned_get_json, versioned_put_json, with_version,
+    LiveValue, NumberedValues, get_form, key_argument, key_command, pick_first_command,
+    put_command, put_command_with, put_json, resolve_command, siblings_lines, state_form,
+    versioned_get_json, versioned_put_json, with_version,
 };
 pub(crate) use watches::{feed_json, feed_text, state_json, state_line};
 

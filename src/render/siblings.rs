@@ -33,14 +33,22 @@ pub(crate) fn siblings_text(
         text.push_str(&format!("{keys} conflicting values{more}.\n"));
         let show = command_with_key("siblings show", (&first.bucket, &first.key), "", "");
         text.push_str(&format!("next:  {}\n", complete(&show)));
-    } else {
+    } else if answer.missing.is_empty() {
         text.push_str("No key has conflicting values.\n");
+    } else {
+        text.push_str("No conflict was found.\n");
     }
-    if !answer.missing.is_empty() {
-        let missing = list(&answer.missing);
-        text.push_str(&format!("No answer from {missing}, so some keys may be missing here.\n"));
-    }
+    text.extend(siblings_caveat(answer).map(|it| format!("N{} here.\n", &it[1..])));
     text
+}
+
+/// A note on the members because of which the list may be incomplete, if there are any.
+pub(crate) fn siblings_caveat(answer: &SiblingList) -> Option<String> {
+    let they = if answer.missing.len() == 1 { "it is" } else { "they are" };
+    let names = list(&answer.missing);
+    (!answer.missing.is_empty()).then(|| {
+        format!("no answer from {names}, or {they} still catching up, so some keys may be missing")
+    })
 }
 
 /// The keys with conflicting values, as an array of `{bucket, key, siblings}`. A key that is not

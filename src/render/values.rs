@@ -57,6 +57,23 @@ impl NumberedValues {
         sorted.sort_by_key(|(dot, value)| (value.meta.stamp, *dot));
         NumberedValues { values: sorted.into_iter().map(value).collect() }
     }
+
+    /// The dots of the values.
+    pub(crate) fn dots(&self) -> Vec<&str> {
+        self.values.iter().map(|value| value.dot.as_str()).collect()
+    }
+}
+
+/// The command that resolves a conflict with these flags, unless the key has a value by then whose
+/// dot is not among `seen`.
+pub(crate) fn resolve_command(key: &Key, flags: &str, seen: &[&str]) -> String {
+    let seen = shell::option("--seen", seen.join(","));
+    key_command("siblings resolve", key, &format!("{flags} {seen}"))
+}
+
+/// The command that keeps the first of the values with these dots.
+pub(crate) fn pick_first_command(key: &Key, seen: &[&str]) -> String {
+    resolve_command(key, &shell::option("--pick", seen[0]), seen)
 }
 
 /// The command `ringdove VERB KEY FLAGS` for a shell, with the key's bucket unless that is the
@@ -67,7 +84,12 @@ pub(crate) fn key_command(verb: &str, key: &Key, flags: &str) -> String {
 
 /// The command that writes a value to a key. `value` must already be quoted for a shell.
 pub(crate) fn put_command(key: &Key, value: &str) -> String {
-    command_with_key("put", (key.bucket(), key.key()), value, "")
+    put_command_with(key, value, "")
+}
+
+/// Like [`put_command`], with further flags.
+pub(crate) fn put_command_with(key: &Key, value: &str, flags: &str) -> String {
+    command_with_key("put", (key.bucket(), key.key()), value, flags)
 }
 
 pub(super) fn command_with_key(

@@ -358,3 +358,87 @@ fn siblings_under_increments_are_no_conflict() {
     let refused = peer.typed("siblings resolve after --value 2").with(7);
     assert!(refused.err.contains("ringdove put after"), "{}", refused.err);
 }
+
+/// The arguments of the advised command that has this flag.
+fn advised(text: &str, flag: &str) -> String {
+    let line = text.lines().find(|it| it.contains(flag)).unwrap_or_else(|| panic!("{text}"));
+    let command = line.split_once("ringdove ").expect("a command").1;
+    command.split(" --endpoint").next().expect("a first part").to_owned()
+}
+
+#[test]
+fn an_advised_command_discards_no_value_that_came_after_it_was_printed() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let advice = [
+        ("siblings show", "--pick", "good"),
+        ("siblings show", "--value", "MERGED"),
+        ("explain", "--pick", "good"),
+        ("explain", "--value", "MERGED"),
+        ("get", "--pick", "good"),
+    ];
+    for (at, (command, flag, result)) in advice.into_iter().enumerate() {
+        let key = format!("k{at}");
+        let advise = || {
+            let told = peer.typed(&format!("{command} {key}"));
+            advised(&(told.out + &told.err), flag)
+        };
+        let values = || peer.typed(&format!("get {key} --all")).with(0).out;
+        let first = peer.run(&["put", &key, "first", "-o", "json"]).with(0).json();
+        conflict(&peer, &key, &["bad"]);
+        let before_update = advise();
+        peer.run(&["put", &key, "update", "--context", first["context"].as_str().expect("text")]);
+        assert!(peer.typed(&before_update).with(4).err.contains("nothing was written"));
+        assert_eq!(values(), "bad\nupdate\n");
+
+        peer.run(&["put", &key, "good"]).with(0);
+        conflict(&peer, &key, &["bad"]);
+        let before_third = advise();
+        conflict(&peer, &key, &["third"]);
+        peer.typed(&before_third).with(4);
+        assert_eq!(values(), "good\nbad\nthird\n");
+        peer.typed(&advise()).with(0);
+        assert_eq!(values(), result);
+    }
+}
+
+#[test]
+fn siblings_that_do_not_fit_into_one_answer_are_shown_and_resolved() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    for (how, kept) in [("doc --pick 2", "b"), ("--all --pick latest --yes", "c")] {
+        peer.typed("delete doc").with(0);
+        for letter in *b"abc" {
+            peer.fed(&["put", "doc", "-", "--blind"], &vec![letter; 5 << 20]).with(0);
+        }
+        let shown = peer.typed("siblings show doc").with(0).out;
+        assert!(
+            ["#1  \"aa", "#2  \"bb", "#3  \"cc"].iter().all(|it| shown.contains(it)),
+            "{shown}"
+        );
+        peer.typed(&format!("siblings resolve {how}")).with(0);
+        assert!(peer.typed("get doc").with(0).out == kept.repeat(5 << 20), "{how}");
+    }
+}
+
+#[test]
+fn a_list_after_a_cut_has_the_conflict_or_says_that_replicas_catch_up() {
+    let mut three = Three::start();
+    let alone = |three: &Three, peer: usize, value: &str| {
+        let line = format!("put k {value} --blind -w one --available");
+        super::history::eventually(three.at(peer), &line, |it| it.code == 0);
+    };
+    three.peers[1] = None;
+    three.peers[2] = None;
+    alone(&three, 0, "ann");
+    three.peers[0] = None;
+    three.revive(1);
+    alone(&three, 1, "bob");
+    three.revive(2);
+    three.restart(0);
+    super::history::eventually(three.at(2), "siblings list", |it| {
+        let has_key = it.out.contains("default  k");
+        assert!(has_key || it.out.contains("catching up"), "{}", it.out);
+        has_key && !it.out.contains("catching up")
+    });
+}

@@ -97,6 +97,15 @@ test('the list says when its stream is broken, and catches up afterwards', async
   for (const error of errors.splice(0)) assert.match(error, /ERR_FAILED/);
 });
 
+test('siblings that do not fit into one answer are all shown, and all replaced', async (t) => {
+  const { page, run, visit } = await open(t);
+  for (const byte of [0xfd, 0xfe]) run(['put', 'large', '-', '--blind'], Buffer.alloc(5 << 20, byte));
+  await visit('#/key/default/large');
+  await page.getByRole('button', { name: 'Keep this value' }).nth(1).click();
+  await page.getByText('The key has one value').waitFor();
+  assert.deepEqual(JSON.parse(run(['siblings', 'list', '-o', 'json'])), []);
+});
+
 test('hostile keys and values stay text, and a kept value keeps its bytes and its TTL', async (t) => {
   const { page, run, visit } = await open(t);
   const markup = '<img src=x onerror=alert(1)>';

@@ -394,6 +394,7 @@ mod tests {
         "reverse",
         "role",
         "salvage",
+        "seen",
         "since",
         "skip",
         "skip_existing",

@@ -37,8 +37,8 @@ Examples:
   ringdove siblings list
   ringdove siblings list -b carts --limit 10 -o json
 
-A conflict may be known to one member only. If members do not answer, the command names them, and
-exits with 0 all the same.")]
+A conflict may be known to one member only. If members do not answer, or are still catching up after
+a split or a restart, the command names them, and exits with 0 all the same.")]
     List {
         /// Only keys in this bucket
         #[arg(short, long, value_name = "NAME", env = "RINGDOVE_BUCKET", hide_env = true)]
@@ -95,7 +95,8 @@ Examples:
   ringdove siblings resolve cart/ann --edit --base before.txt
 
 It replaces exactly the values that it read. A value that is written meanwhile stays as a sibling,
-and the command exits with 4.
+and the command exits with 4. The numbers of the values change with each write, so the commands that
+`siblings show` prints name them by their dots. With --seen they refuse if another value has come.
 
 A picked value keeps its TTL. Any other new value expires when the last of the replaced values would
 have, so never if one of them has no TTL. --ttl and --no-ttl choose otherwise.
@@ -151,6 +152,9 @@ pub(crate) struct ResolveArgs {
     /// Keep this value, as `siblings show` names it, or the latest one
     #[arg(long, value_name = "N|DOT|latest")]
     pub pick: Option<String>,
+    /// Write nothing if the key has a value other than those with these dots
+    #[arg(long, value_name = "DOT,DOT", value_delimiter = ',', conflicts_with = "many")]
+    pub seen: Vec<String>,
     /// Write this value instead; `-` reads standard input
     #[arg(long, value_name = "VALUE|-", allow_hyphen_values = true)]
     pub value: Option<OsString>,

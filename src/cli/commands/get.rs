@@ -2,12 +2,14 @@
 
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;
-use crate::cli::connection::{Client, connect, context_of, member_names, named_key, read_error};
+use crate::cli::connection::{
+    Client, connect, context_of, key_error, member_names, named_key, read_error,
+};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::past::{contents, past_error};
-use crate::cli::reads::{not_found, note_omitted, note_short};
+use crate::cli::reads::{not_found, note_omitted, note_short, read_omitted};
 use crate::cli::render::{self, NumberedValues, json_line, key_command};
 use crate::cli::serial::serial_error;
 use crate::cli::typed::lines::key_lines;
@@ -37,7 +39,8 @@ pub(crate) async fn get(
     let Some(chosen) = args.consistency() else {
         return get_serial(&client, &key, args, output).await;
     };
-    let got = match client.get(&key).consistency(chosen).floor(floor.unwrap_or_default()).await {
+    let mut got = match client.get(&key).consistency(chosen).floor(floor.unwrap_or_default()).await
+    {
         Ok(got) => got,
         Err(error) => return Err(read_error(&client, &key, chosen, error).await),
     };
@@ -52,6 +55,7 @@ pub(crate) async fn get(
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
+    read_omitted(&client, &key, chosen, &mut got).await.map_err(|error| key_error(&key, error))?;
     print_values(&client, &key, &got, args.all, output).await
 }
 
@@ -180,18 +184,19 @@ async fn print_values(
 /// The error for a key with several values where one was expected. The error lists the values.
 async fn conflict(client: &Client, key: &Key, got: &GetResponse, output: &Output) -> CliError {
     let all = got.values.len() + usize::from(got.omitted);
+    let shown = NumberedValues::of(got);
     let mut error = CliError::new(
         Exit::Conflict,
         format!("{key} has {all} conflicting values"),
         "all of them are kept until one write replaces them",
         explained(&[
             (key_command("explain", key, ""), "how it came about"),
-            (key_command("siblings resolve", key, "--pick 1"), "keep value #1"),
+            (render::pick_first_command(key, &shown.dots()), "keep value #1"),
             (key_command("get", key, "--all"), "print all values"),
         ]),
     );
     let names = member_names(client).await;
     let width = output.width.saturating_sub(10);
-    error.lines = render::siblings_lines(&NumberedValues::of(got), &names, width, output.paint_err);
+    error.lines = render::siblings_lines(&shown, &names, width, output.paint_err);
     error
 }

@@ -341,8 +341,8 @@ pub struct Counted {
     pub siblings: Vec<(Key, u16)>,
     /// Whether the list was cut at the limit.
     pub more: bool,
-    /// Slots in which the member knows that it missed writes, and has not pulled them yet. Since
-    /// protocol 5.
+    /// Slots in which the member knows that it missed writes, and has not pulled them yet. With a
+    /// list of siblings it is at least 1 if the member may have. Since protocol 5.
     pub behind: u64,
 }
 

@@ -119,7 +119,7 @@ pub struct SiblingList {
     pub keys: Vec<SiblingInfo>,
     /// Whether the list was cut at the limit.
     pub more: bool,
-    /// The names of members that did not answer. Keys that only they hold are missing.
+    /// The names of members that did not answer, or are catching up. Keys may then be missing.
     pub missing: Vec<String>,
 }
 

@@ -16,7 +16,7 @@ use self::history::History;
 pub(crate) use self::json::explain_json;
 use self::reasons::reasons;
 use self::timeline::timeline;
-use super::{ancestor_text, key_command};
+use super::{ancestor_text, pick_first_command, resolve_command};
 use crate::causality::DotSet;
 use crate::key::Key;
 use crate::render::columns::{columns, folded};
@@ -81,9 +81,13 @@ pub(crate) fn explain_text(
         outlook.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
     }
     if history.live_writes() > 1 {
-        let resolve = |flags| complete(&key_command("siblings resolve", key, flags));
-        let _ = writeln!(text, "\n{} {}", paint.bold("next:"), resolve("--pick 1"));
-        let _ = writeln!(text, "      {}", resolve("--value MERGED"));
+        let mut live = Vec::from_iter(history.values.iter().filter(|it| it.live));
+        live.sort_by_key(|it| it.label != "#1");
+        let seen = Vec::from_iter(live.iter().map(|it| it.shown.dot.as_str()));
+        let pick = complete(&pick_first_command(key, &seen));
+        let _ = writeln!(text, "\n{} {pick}", paint.bold("next:"));
+        let _ =
+            writeln!(text, "      {}", complete(&resolve_command(key, "--value MERGED", &seen)));
     }
     text
 }

@@ -9,9 +9,8 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::past::{is_of, shown_ancestry};
-use crate::cli::reads::{not_found, note_omitted, note_short};
+use crate::cli::reads::{not_found, note_omitted, note_short, read_omitted};
 use crate::cli::render::{self, NumberedValues};
-use crate::cli::words;
 use crate::key::Key;
 use crate::merge::merge_by_history;
 use crate::wire::{Answer, Consistency, Question};
@@ -52,9 +51,8 @@ async fn list(
         }
         Format::Json => render::siblings_json(&found),
     });
-    if output.format == Format::Json && !found.missing.is_empty() {
-        let missing = words::list(&found.missing);
-        output.note(&format!("no answer from {missing}, so some keys may be missing"));
+    if let Some(why) = render::siblings_caveat(&found).filter(|_| output.format == Format::Json) {
+        output.note(&why);
     }
     Ok(Exit::Ok)
 }
@@ -67,8 +65,10 @@ async fn show_one(
 ) -> Result<Exit, CliError> {
     let key = key_of(key)?;
     let client = connect(common).await?;
-    let got = client.get(&key).consistency(chosen).await.map_err(|error| key_error(&key, error))?;
+    let failed = |error| key_error(&key, error);
+    let mut got = client.get(&key).consistency(chosen).await.map_err(failed)?;
     note_short(&got, output);
+    read_omitted(&client, &key, chosen, &mut got).await.map_err(failed)?;
     let ancestry =
         if got.is_conflict() { shown_ancestry(&client, &key, output).await } else { None };
     let ancestry = ancestry.filter(|it| is_of(it, &got));
@@ -88,7 +88,8 @@ async fn show_one(
     };
     output.print(heading);
     let width = output.width.saturating_sub(10);
-    for line in render::siblings_lines(&NumberedValues::of(&got), &names, width, output.paint) {
+    let shown = NumberedValues::of(&got);
+    for line in render::siblings_lines(&shown, &names, width, output.paint) {
         output.print(format!("  {line}\n"));
     }
     if let Some(ancestry) = &ancestry {
@@ -97,12 +98,17 @@ async fn show_one(
         }));
     }
     if all > 1 {
-        let resolve =
-            |flags| output.advice.complete(&render::key_command("siblings resolve", &key, flags));
-        let merge = ancestry.filter(|it| merge_by_history(it).is_ok()).map(|_| "--merge json");
-        let commands = Vec::from_iter(
-            merge.into_iter().chain(["--pick 1", "--value MERGED", "--edit"]).map(resolve),
-        );
+        // A merge and an edit begin with the values as they are then, so they discard none unseen.
+        let anew = |flags| render::key_command("siblings resolve", &key, flags);
+        let merge =
+            ancestry.filter(|it| merge_by_history(it).is_ok()).map(|_| anew("--merge json"));
+        let seen = shown.dots();
+        let commands = merge.into_iter().chain([
+            render::pick_first_command(&key, &seen),
+            render::resolve_command(&key, "--value MERGED", &seen),
+            anew("--edit"),
+        ]);
+        let commands = Vec::from_iter(commands.map(|it| output.advice.complete(&it)));
         output.print(format!("\nnext:  {}\n", commands.join("\n       ")));
     }
     note_omitted(&got, output);

@@ -115,6 +115,10 @@ pub(super) struct AntiEntropy {
     /// From this node's return until it has caught up: the rounds that have begun with nothing left to
     /// compare or pull.
     rounds_since_return: Option<usize>,
+    /// The same, from the end of any cut between this node and a peer.
+    rounds_since_cut: Option<usize>,
+    /// The peers that have been up, and whether each still is.
+    known_peers: BTreeMap<MemberNumber, bool>,
     /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
     /// The exchange of each slot in `in_flight`.
@@ -178,14 +182,31 @@ impl AntiEntropy {
         self.rounds_since_return.is_some() && !self.shared.is_empty()
     }
 
-    fn count_round_since_return<D: Disk>(&mut self, core: &Core<D>) {
-        let Some(rounds) = self.rounds_since_return else { return };
+    /// Whether this shard may lack writes that no comparison has shown yet, after a restart or a cut.
+    pub(super) fn may_have_missed_writes(&self) -> bool {
+        self.may_be_behind() || self.rounds_since_cut.is_some() && !self.shared.is_empty()
+    }
+
+    /// Notes the peers that are up again.
+    fn note_ended_cuts(&mut self, view: &View) {
+        self.known_peers.retain(|peer, _| self.shared.contains_key(peer));
+        for peer in self.shared.keys() {
+            if !view.is_up(*peer) {
+                self.known_peers.entry(*peer).and_modify(|is_up| *is_up = false);
+            } else if self.known_peers.insert(*peer, true) == Some(false) {
+                self.rounds_since_cut = Some(0);
+            }
+        }
+    }
+
+    fn count_catch_up_round<D: Disk>(&mut self, core: &Core<D>) {
         let is_busy = core.is_returning
             || self.is_pulling()
             || self.rounds.values().any(|round| !round.deferred.is_empty());
-        let rounds = rounds + usize::from(!is_busy);
-        self.rounds_since_return =
-            (rounds <= CATCH_UP_ROUNDS * self.shared.len()).then_some(rounds);
+        let needed = CATCH_UP_ROUNDS * self.shared.len();
+        for rounds in [&mut self.rounds_since_return, &mut self.rounds_since_cut] {
+            *rounds = rounds.map(|it| it + usize::from(!is_busy)).filter(|it| *it <= needed);
+        }
     }
 
     /// Whether this shard has recently served enough requests that copying must spare them.
@@ -251,7 +272,7 @@ impl AntiEntropy {
             self.recent_frames = frames - std::mem::replace(&mut self.frames, frames);
             self.next_round = None;
             self.healing.on_round();
-            self.count_round_since_return(core);
+            self.count_catch_up_round(core);
             self.schedule(core, outgoing);
         }
         due
@@ -311,6 +332,7 @@ impl AntiEntropy {
     pub(super) fn on_view<D: Disk>(&mut self, core: &mut Core<D>, outgoing: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
         self.update_shared(&view);
+        self.note_ended_cuts(&view);
         let has_healed = self.healing.on_view(&view, self.shared.keys().copied());
         // A replica set change should not wait for the next ordinary round.
         if self.next_round.is_none()

@@ -99,6 +99,8 @@ pub(in crate::shard) fn local_counts<D: Disk>(
     }
     if count.limit > 0 {
         (counted.siblings, counted.more) = list_siblings(core, count);
+        // A conflict between two replicas is in neither's list until one has pulled the other's value.
+        counted.behind = behind.max(anti_entropy.may_have_missed_writes().into());
     } else {
         // A status wants no siblings, so these two fields carry other news in its answer.
         counted.set_problems(&ShardProblems {

@@ -198,6 +198,9 @@ impl Gathers {
                 Gathering::Explain(..) => {}
                 Gathering::Siblings { keys, more, .. } => {
                     *more |= counted.more;
+                    if counted.behind > 0 || counted.recovering > 0 {
+                        gather.missing.insert(from);
+                    }
                     for (key, count) in counted.siblings {
                         // Replicas may disagree until they converge. The highest count is shown.
                         let most = keys.entry(key).or_default();

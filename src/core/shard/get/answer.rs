@@ -56,6 +56,7 @@ pub(super) fn readiness<D: Disk>(core: &Core<D>, get: &GetRequest, joined: &Seen
     }
     if wanted.is_empty() {
         let omitted = dots.len() - shown.len();
+        shown.sort_unstable();
         Readiness::Ready(shown, omitted)
     } else {
         Readiness::Load(wanted)

@@ -103,7 +103,12 @@ impl GetRequest {
     /// few of them.
     pub(super) fn values_to_load<D: Disk>(&self, core: &Core<D>, joined: &Seen<()>) -> Vec<Dot> {
         if matches!(self.purpose, Purpose::Show | Purpose::ShowPlain) {
-            return joined.dots().collect();
+            // Not all may fit into the reply. Beginning after those that the floor covers lets a
+            // client page through them, with the context of each reply as the next floor.
+            let mut dots = Vec::from_iter(joined.dots());
+            let seen = dots.iter().rposition(|dot| self.floor.contains(*dot));
+            dots.rotate_left(seen.map_or(0, |last| last + 1));
+            return dots;
         }
         let hides_all = joined.dots().all(|dot| self.hides(core, joined, dot));
         let is_wanted = |dot: &Dot| match self.hides(core, joined, *dot) {

@@ -10,7 +10,7 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{hot_keys: (Named & {requests_per_second: number})[], slow_requests: SlowRequest[], missing: string[]}} Top
  * @typedef {{role: string | null, buckets: string | null, token: string | null, problem: string | null}} Rights
  * @typedef {{value?: string, value_base64?: string, dot: string, written_by: string, written_at: string, expires_at?: string}} Value
- * @typedef {{context: string, values: Value[], omitted: number, short?: boolean}} Read
+ * @typedef {{context: string, values: Value[], omitted: number, short?: boolean, further?: string[]}} Read `further` has the contexts of later pages
  * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
  * @typedef {{values: Value[], sides: {dot: string, changes: string[]}[], merged?: string, conflicts: string[]}} Ancestor
  * @typedef {{written_at: string, written_by: string, change: string, live: boolean, data_type?: string, member?: string, member_base64?: string,
@@ -117,14 +117,32 @@ export async function conflictEvents(bucket, signal, onEvent) {
 
 /**
  * Reads through a batch, which gives a key without a value the same form as any other.
- * @type {(key: Key, level?: string) => Promise<Read>}
+ * @type {(key: Key, level: string, floor?: string) => Promise<Read>}
  */
-export async function read({ bucket, key }, level = '') {
-  const body = JSON.stringify({ op: 'get', key_base64: btoa(String.fromCharCode(...key)) });
+async function readPage({ bucket, key }, level, floor) {
+  const body = JSON.stringify({ op: 'get', key_base64: btoa(String.fromCharCode(...key)), floor });
   const headers = { 'content-type': 'application/x-ndjson' };
   const line = await (await request(`v1/kv/${encodeURIComponent(bucket)}${level && `?r=${level}`}`, { method: 'POST', headers, body })).json();
   if (line.error) throw problem(line.error);
   return line;
+}
+
+/**
+ * Reads all values of a key, in several pages if they do not fit into one answer.
+ * @type {(key: Key, level?: string) => Promise<Read>}
+ */
+export async function read(key, level = '') {
+  const whole = { ...await readPage(key, level), further: /** @type {string[]} */ ([]) };
+  while (whole.omitted > 0) {
+    const page = await readPage(key, level, whole.further.at(-1) ?? whole.context);
+    const unseen = page.values.filter(({ dot }) => whole.values.every((value) => value.dot !== dot));
+    // A node of an earlier release shows the same values again.
+    if (!unseen.length) break;
+    whole.values.push(...unseen);
+    whole.further.push(page.context);
+    whole.omitted = Math.max(page.values.length + page.omitted - whole.values.length, 0);
+  }
+  return whole;
 }
 
 /** @type {(key: Key) => Promise<Explanation>} */
@@ -143,19 +161,32 @@ export async function write(key, seen, body, { level, ttl, expiresAt, writer = '
     ...(ttl ? ttlHeader(ttl) : expiresAt && { 'ringdove-expires-at': expiresAt }),
   };
   const response = await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'PUT', headers, body });
-  return (await response.json()).dot;
+  const { dot } = await response.json();
+  await removeCovered(key, seen.further ?? [], level);
+  return dot;
 }
 
-/** @type {(key: Key, seen: Read, level: string) => Promise<Response>} */
-export const remove = (key, seen, level) =>
-  request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': seen.context } });
+/** @type {(key: Key, contexts: string[], level: string) => Promise<void>} */
+async function removeCovered(key, contexts, level) {
+  for (const context of contexts) await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': context } });
+}
+
+/** @type {(seen: Read) => string[]} */
+const contextsOf = (seen) => [seen.context, ...seen.further ?? []];
+
+/** @type {(key: Key, seen: Read, level: string) => Promise<void>} */
+export const remove = (key, seen, level) => removeCovered(key, contextsOf(seen), level);
 
 /**
  * Gives the values that `seen` has a new TTL. An empty one means that they never expire.
- * @type {(key: Key, seen: Read, ttl: string, level: string) => Promise<Response>}
+ * @type {(key: Key, seen: Read, ttl: string, level: string) => Promise<void>}
  */
-export const renew = async (key, seen, ttl, level) => request(`v1/ttl/${pathOf(key)}${level && `?w=${level}`}`,
-  { method: ttl ? 'PUT' : 'DELETE', headers: { 'ringdove-context': seen.context, ...(ttl && ttlHeader(ttl)) } });
+export async function renew(key, seen, ttl, level) {
+  for (const context of contextsOf(seen)) {
+    await request(`v1/ttl/${pathOf(key)}${level && `?w=${level}`}`,
+      { method: ttl ? 'PUT' : 'DELETE', headers: { 'ringdove-context': context, ...(ttl && ttlHeader(ttl)) } });
+  }
+}
 
 /** @param {string} path */
 const get = async (path) => (await request(`v1/${path}`)).json();

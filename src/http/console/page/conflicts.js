@@ -23,8 +23,9 @@ const address = (bucket, page) => `#/conflicts?${new URLSearchParams({ bucket, p
 
 /** @type {(bucket: string, wanted: number, listed: Awaited<ReturnType<typeof api.conflicts>>) => import('./dom.js').Child[]} */
 function draw(bucket, wanted, { keys, more, missing }) {
-  const unanswered = missing && notice('warn', `No answer from ${missing}, so some keys may be missing here.`);
-  if (!keys.length) return [unanswered, html('p', { class: 'card' }, 'No key has conflicting values. A conflict arises when two clients write a key without having read each other\'s value.')];
+  const unanswered = missing && notice('warn', `No answer from ${missing}, or they are still catching up, so some keys may be missing here.`);
+  if (!keys.length && missing) return [unanswered];
+  if (!keys.length) return [html('p', { class: 'card' }, 'No key has conflicting values. A conflict arises when two clients write a key without having read each other\'s value.')];
   const pages = Math.ceil(keys.length / PAGE_ROWS);
   const page = Math.min(Math.max(wanted, 1), pages);
   return [
@@ -54,7 +55,7 @@ export async function showConflicts(view, query, rights) {
   const reload = async () => {
     const listed = await api.conflicts(bucket, LISTED_MAX);
     update(list, ...draw(bucket, parseInt(query.get('page') ?? '') || 1, listed));
-    // A member that did not answer may have conflicts.
+    // A member that did not answer, or is catching up, may have conflicts.
     return Boolean(listed.keys.length || listed.missing);
   };
   await reload();

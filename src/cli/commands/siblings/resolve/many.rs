@@ -7,16 +7,19 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::merging::{by_history, reason};
-use super::{LATEST, ttl};
+use super::{LATEST, Replacement, ttl};
 use crate::cli::args::{Common, Format, MergeKind, ResolveArgs};
 use crate::cli::confirm::confirm;
 use crate::cli::connection::{Client, connect};
-use crate::cli::each_key::{KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, retried};
+use crate::cli::each_key::{
+    KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix, retried,
+};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::Expiry;
 use crate::cli::key_pages::{KeyPages, KeyRange};
 use crate::cli::output::Output;
+use crate::cli::reads::read_omitted;
 use crate::cli::render::{NumberedValues, json_line};
 use crate::cli::words::{count, grouped};
 use crate::client::{GetResponse, RequestError};
@@ -59,6 +62,7 @@ pub(super) async fn resolve_many(
     let bucket = (!args.all || args.bucket.bucket.is_some()).then(|| args.bucket.name().to_owned());
     bucket.as_ref().map(|it| Key::new(it, b"k")).transpose()?;
     let scope = bucket.as_ref().map_or("all buckets".to_owned(), |it| format!("bucket {it}"));
+    note_empty_prefix(args.prefix.as_deref(), args.bucket.name(), output);
     let client = connect(common).await?;
     let prefix = args.prefix.as_ref().map(|it| it.as_encoded_bytes().to_vec()).unwrap_or_default();
     let pages = KeyPages::new(
@@ -143,7 +147,8 @@ async fn resolve_one(
     args: &ResolveArgs,
 ) -> Result<Resolution, RequestError> {
     let left = |why: &str| Ok(Resolution::Left(why.to_owned()));
-    let got = read(client, key, args).await?;
+    let mut got = read(client, key, args).await?;
+    let further = read_omitted(client, key, args.read.with(args.options), &mut got).await?;
     if !got.is_conflict() {
         return Ok(Resolution::NoConflict);
     }
@@ -170,11 +175,9 @@ async fn resolve_one(
     if args.dry_run {
         return Ok(Resolution::Resolved);
     }
-    let mut request = client
-        .put(key, value)
-        .context(got.context)
-        .consistency(args.write.with(args.options))
-        .no_default_ttl();
+    let writing = args.write.with(args.options);
+    let mut request =
+        client.put(key, value).context(got.context).consistency(writing).no_default_ttl();
     let inherited = ttl::inherited(sources).filter(|_| !args.no_ttl).map(Expiry::At);
     if let Some(expiry) = args.ttl.map(Expiry::After).or(inherited) {
         let Some(ttl) = expiry.ttl() else {
@@ -182,7 +185,8 @@ async fn resolve_one(
         };
         request = request.with_ttl(ttl);
     }
-    match request.await?.siblings {
+    let done = Replacement { client, key, writing, further }.send(request).await?;
+    match done.siblings {
         0 | 1 => Ok(Resolution::Resolved),
         _ => left("another value was written meanwhile"),
     }

@@ -51,7 +51,8 @@ pub(super) fn reason(error: &MergeError) -> String {
 /// The error for a key that was not merged. It lists the paths at which the siblings conflict.
 pub(super) fn merge_error(key: &Key, error: &MergeError) -> CliError {
     let command = |flags, what| (key_command("siblings resolve", key, flags), what);
-    let mut ways = vec![command("--edit", "by hand"), command("--pick 1", "keep one of them")];
+    let choose = (key_command("siblings show", key, ""), "choose one of them");
+    let mut ways = vec![command("--edit", "by hand"), choose];
     let (exit, what) = match error {
         MergeError::NoAncestor => {
             ways.insert(0, command("--merge json-union", "keep all, also what one side removed"));

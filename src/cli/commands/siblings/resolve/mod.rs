@@ -4,8 +4,8 @@
 //! ancestor comes from the history, or from a stale replica (`ancestor`). `many` resolves many keys.
 //!
 //! Invariant: the write replaces exactly the values that were read, so a value that is written
-//! meanwhile stays, and is reported. If merging fails or the text is not edited, nothing is
-//! written.
+//! meanwhile stays, and is reported. If merging fails, the text is not edited, or the key has a value
+//! that `--seen` does not name, nothing is written.
 
 mod ancestor;
 mod blocks;
@@ -30,16 +30,16 @@ use crate::cli::expiry::Expiry;
 use crate::cli::input::{file_bytes, not_text};
 use crate::cli::output::Output;
 use crate::cli::past::{ancestry, is_of};
-use crate::cli::reads::{is_counter, not_found, note_omitted, note_short};
+use crate::cli::reads::{is_counter, not_found, note_omitted, note_short, read_omitted};
 use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
 use crate::cli::words::{self, count};
-use crate::cli::writes::{check_value, value_of, write};
-use crate::client::{GetResponse, PutResponse};
+use crate::cli::writes::{check_value, report, value_of};
+use crate::client::{GetResponse, PutRequest, PutResponse, RequestError};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::merge::{merge_with, union_of};
 use crate::shell;
 use crate::text::{self, NotText};
-use crate::wire::{Answer, Explanation, Question};
+use crate::wire::{Answer, Consistency, Explanation, Question};
 
 /// The word for the value that was written last.
 const LATEST: &str = "latest";
@@ -62,13 +62,16 @@ pub(super) async fn resolve(
     let asks_replicas = (args.merge == Some(MergeKind::JsonUnion) || args.edit) && given.is_none();
     // This must precede the read, whose read repair would replace the ancestor on a stale replica.
     let explanation = if asks_replicas { explained(&client, &key).await } else { None };
-    let read = client.get(&key).consistency(args.read.with(args.options));
-    let got = read.await.map_err(|error| key_error(&key, error))?;
+    let reading = args.read.with(args.options);
+    let failed = |error| key_error(&key, error);
+    let mut got = client.get(&key).consistency(reading).await.map_err(failed)?;
     note_short(&got, output);
+    let further = read_omitted(&client, &key, reading, &mut got).await.map_err(failed)?;
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
     let shown = NumberedValues::of(&got);
+    check_seen(&key, &shown, &args.seen)?;
     let picked = args.pick.as_deref().map(|pick| picked(&key, &got, &shown, pick)).transpose()?;
     if written.is_none() && !got.is_conflict() {
         output.note(&format!("{key} has one value already; nothing was written"));
@@ -135,20 +138,19 @@ pub(super) async fn resolve(
             }
         }
     };
-    let mut request = client
-        .put(&key, value)
-        .context(got.context.clone())
-        .consistency(args.write.with(args.options));
+    let writing = args.write.with(args.options);
+    let mut request = client.put(&key, value).context(got.context.clone()).consistency(writing);
     // The flags and the siblings decide on the TTL, also if that means none.
     request = request.no_default_ttl();
     let inherits = args.ttl.is_none() && !args.no_ttl;
     let sources = picked.map_or(&shown.values[..], |index| &shown.values[index..=index]);
     let deadline = ttl::inherited(sources).filter(|_| inherits);
     if let Some(expiry) = args.ttl.map(Expiry::After).or(deadline.map(Expiry::At)) {
-        request =
-            request.with_ttl(expiry.ttl().ok_or_else(|| expired(&key, expiry, draft.as_ref()))?);
+        request = request
+            .with_ttl(expiry.ttl().ok_or_else(|| expired(&key, &got, expiry, draft.as_ref()))?);
     }
-    match (write(&key, request, None, output, "resolved").await, draft) {
+    let ended = Replacement { client: &client, key: &key, writing, further }.send(request).await;
+    match (report(&key, ended, None, output, "resolved"), draft) {
         (Err(mut error), draft) => {
             if error.detail.as_deref() == Some("unknown") {
                 // This command has no --retry, because it reads the values again each time.
@@ -170,14 +172,51 @@ pub(super) async fn resolve(
     }
 }
 
+/// The write that replaces all values of a read. One request can carry only the context of one answer.
+struct Replacement<'a> {
+    client: &'a Client,
+    key: &'a Key,
+    writing: Consistency,
+    /// The contexts of the values that did not fit into the first answer.
+    further: Vec<Bytes>,
+}
+
+impl Replacement<'_> {
+    /// Writes the new value, and only then deletes the further ones, so that a failure loses nothing.
+    async fn send(self, put: PutRequest<'_, RequestError>) -> Result<PutResponse, RequestError> {
+        let mut done = put.await?;
+        for context in self.further {
+            let delete = self.client.delete(self.key).context(context).consistency(self.writing);
+            done.siblings = delete.await?.siblings;
+        }
+        Ok(done)
+    }
+}
+
+/// Fails if the key has a value that the person who chose has not seen.
+fn check_seen(key: &Key, shown: &NumberedValues, seen: &[String]) -> Result<(), CliError> {
+    let unseen = shown.values.iter().filter(|value| !seen.contains(&value.dot)).count();
+    if seen.is_empty() || unseen == 0 {
+        return Ok(());
+    }
+    Err(CliError::new(
+        Exit::Conflict,
+        format!("{key} has {} that --seen does not name", count(unseen as u64, "value", "values")),
+        "nothing was written",
+        format!("look again: {}", key_command("siblings show", key, "")),
+    ))
+}
+
 /// The error when the new value would inherit a deadline that has passed, as after a long time in
 /// the editor.
-fn expired(key: &Key, expiry: Expiry, draft: Option<&Draft>) -> CliError {
+fn expired(key: &Key, got: &GetResponse, expiry: Expiry, draft: Option<&Draft>) -> CliError {
+    let context = data_encoding::BASE64URL_NOPAD.encode(&got.context);
     let at = words::time(expiry.deadline());
     let next = match draft {
+        // With the context, this replaces no value that has come since the read.
         Some(draft) => format!(
             "to write the edited text without a TTL:\n{} < {}",
-            render::put_command(key, "-"),
+            render::put_command_with(key, "-", &shell::option("--context", context)),
             shell::path(draft.path())
         ),
         None => {
@@ -195,7 +234,7 @@ fn siblings_remain(key: &Key, done: &PutResponse) -> CliError {
     CliError::new(
         Exit::Conflict,
         format!("{key} still has {} conflicting values", done.siblings),
-        "the values that were read are replaced; those written since, or too large for one answer, remain",
+        "the values that were read are replaced; those written since remain",
         key_command("siblings show", key, ""),
     )
 }
@@ -323,7 +362,7 @@ fn with_line_ends_of(shown: &NumberedValues, text: String) -> String {
 }
 
 fn keep_one(key: &Key) -> String {
-    format!("keep one of them: {}", key_command("siblings resolve", key, "--pick 1"))
+    format!("choose one of them: {}", key_command("siblings show", key, ""))
 }
 
 fn too_large_to_merge(key: &Key) -> CliError {
@@ -399,12 +438,22 @@ async fn edited(
         }
     };
     let made = blocks.edited(&saved);
+    let not_edited = |why: &str, draft: Option<&Draft>| {
+        let mut error = CliError::new(
+            Exit::Error,
+            why,
+            "nothing was written",
+            way_on(key, shown, draft, ttl_flags),
+        );
+        error.lines.extend(draft.map(kept_in));
+        error
+    };
     let unused = matches!(made, Edited::Unchanged | Edited::Empty);
     let why = match (failed, made) {
         (None, Edited::Value(value)) => {
             return match check_value(value.len()) {
                 Ok(()) => Ok((value.into(), draft)),
-                Err(failure) => Err(not_edited(key, &failure.what, Some(&draft), ttl_flags)),
+                Err(failure) => Err(not_edited(&failure.what, Some(&draft))),
             };
         }
         (Some(why), _) => why,
@@ -414,9 +463,9 @@ async fn edited(
     };
     if unused {
         draft.remove();
-        return Err(not_edited(key, &why, None, ttl_flags));
+        return Err(not_edited(&why, None));
     }
-    Err(not_edited(key, &why, Some(&draft), ttl_flags))
+    Err(not_edited(&why, Some(&draft)))
 }
 
 /// A value as text to be edited.
@@ -432,23 +481,20 @@ fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, CliE
     }
 }
 
-/// The error when editing gave no value; a file with the user's work in it is kept.
-fn not_edited(key: &Key, why: &str, draft: Option<&Draft>, ttl_flags: &str) -> CliError {
+/// The advice when editing gave no value. `draft` is the file with the user's work, if there is any.
+fn way_on(key: &Key, shown: &NumberedValues, draft: Option<&Draft>, ttl_flags: &str) -> String {
     let resolve =
-        |flags: &str| key_command("siblings resolve", key, &format!("{flags}{ttl_flags}"));
-    let next = match draft {
+        |flags: &str| render::resolve_command(key, &format!("{flags}{ttl_flags}"), &shown.dots());
+    match draft {
         Some(draft) => {
             let write = resolve(&format!("--edited {}", shell::path(draft.path())));
             format!("finish the file, then write it:\n{write}")
         }
         None => error::explained(&[
-            (resolve("--edit"), "again"),
+            (key_command("siblings resolve", key, &format!("--edit{ttl_flags}")), "again"),
             (resolve("--value ''"), "to write an empty value"),
         ]),
-    };
-    let mut error = CliError::new(Exit::Error, why, "nothing was written", next);
-    error.lines.extend(draft.map(kept_in));
-    error
+    }
 }
 
 fn kept_in(draft: &Draft) -> String {
