@@ -5,14 +5,6 @@
 
 use super::output::Output;
 use super::words::count;
-use crate::wire::StoredLease;
-
-/// Whether a value is a lease. One whose TTL is unknown or was removed differs from a text like
-/// `lease 12 24 months` by its acquisition ID, which is 0 or a random 64-bit number.
-pub(crate) fn is_lease(value: &[u8], expires: bool) -> bool {
-    StoredLease::decode(value)
-        .is_some_and(|it| expires || it.id == 0 || it.id > u64::from(u32::MAX))
-}
 
 /// Says how many leases were left out, if any.
 pub(crate) fn note_skipped(leases: u64, output: &mut Output) {

@@ -46,6 +46,11 @@ pub(crate) fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> 
     }
 }
 
+/// Whether a text that begins with these bytes is taken for a file of another format, such as PDF.
+pub(crate) fn has_signature(front: &[u8]) -> bool {
+    formats::recognise(front).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -297,3 +297,22 @@ fn a_list_without_a_quorum_names_the_members_that_are_missing() {
     assert_eq!(told.out, "[]\n");
     assert!(told.err.contains("no answer from n1 and n2"), "{}", told.err);
 }
+
+#[test]
+fn a_printed_key_means_the_same_key_to_the_next_command() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    for key in [r#"{"key":"x"}"#, "\u{feff}x", "x\0", "%PDF-1.4", "a, b", "#x"] {
+        let encoded = data_encoding::BASE64.encode(key.as_bytes());
+        peer.run(&["put", "--key-base64", &encoded, "v"]).with(0);
+        let mut listed = peer.typed("keys");
+        if listed.code != 0 {
+            assert!(listed.out.is_empty() && listed.err.contains("-o json"), "{}", listed.err);
+            listed = peer.typed("keys -o json");
+        }
+        peer.typed("put x other").with(0);
+        peer.fed(&["delete", "--lines", "-"], listed.out.as_bytes()).with(0);
+        assert_eq!(peer.typed("keys").with(0).out, "x\n", "{key:?}");
+        peer.typed("delete x").with(0);
+    }
+}

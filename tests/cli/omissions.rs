@@ -89,7 +89,8 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
     {
         old.typed(line).with(0);
     }
-    old.run(&["put", "offer", "lease 12 24 months"]).with(0);
+    old.run(&["put", "offer", "lease 12 24 months", "--ttl", "1h"]).with(0);
+    assert!(old.typed("export --format resp").with(0).out.contains("24 months"));
     std::fs::write(&file, old.typed("export").with(0).out).expect("a file");
     old.run(&["backup", &backup, "--data", &data]).with(0);
     assert_eq!(old.stop(), 0);

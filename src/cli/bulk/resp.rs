@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::exported::Exported;
-use crate::cli::leases::is_lease;
 use crate::cli::output::Output;
 use crate::cli::typed::lines::parts;
 use crate::key::Key;
 use crate::resp::{database_of, write_command};
 use crate::storage::TypedValue;
 use crate::types::DataType;
+use crate::wire::StoredLease;
 
 /// Redis has this many databases by default. After a `SELECT` that fails, `redis-cli --pipe` would go
 /// on in the database before.
@@ -52,7 +52,7 @@ impl RespExport {
         let Exported { key, plain, typed, .. } = exported;
         let values = plain.iter().flat_map(|got| &got.values);
         let newest = values.clone().max_by_key(|(dot, it)| (it.meta.stamp, *dot)).map(|it| &it.1);
-        if newest.is_some_and(|it| is_lease(&it.bytes, it.meta.ttl_ms.is_some())) {
+        if newest.is_some_and(|it| StoredLease::is_genuine(&it.bytes)) {
             self.leases += 1;
             return Printed::Lease;
         }

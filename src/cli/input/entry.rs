@@ -4,10 +4,10 @@
 //! (`records`, `json`).
 
 use crate::cli::expiry::Expiry;
-use crate::cli::leases::is_lease;
 use crate::storage::TypedValue;
 use crate::text::NotText;
 use crate::wire::KeyTypes;
+use crate::wire::StoredLease;
 
 /// The parts that are needed of each record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Entry {
     pub(crate) fn remove_leases(&mut self) -> usize {
         let before = self.values.len();
         for index in (0..before).rev() {
-            if is_lease(&self.values[index], self.expiry(index).is_some()) {
+            if StoredLease::is_genuine(&self.values[index]) {
                 self.values.remove(index);
                 if index < self.writers.len() {
                     self.writers.remove(index);

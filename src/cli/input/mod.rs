@@ -28,6 +28,15 @@ use super::error::CliError;
 use super::exit::Exit;
 use crate::text::{self, NotText};
 
+/// Whether `--lines` reads this key back unchanged, wherever it stands in a list of keys. The first
+/// bytes of a list decide on its encoding and format.
+pub(crate) fn is_plain_line(key: &[u8]) -> bool {
+    std::str::from_utf8(key)
+        .is_ok_and(|text| !text.contains(['\n', '\r', '\t', '\0']) && !text.starts_with('\u{feff}'))
+        && !json::is_record(key)
+        && !text::has_signature(key)
+}
+
 /// Reads a whole text file of at most `most` bytes. Its lines end in LF.
 pub(crate) fn text_file(path: &Path, most: u64, state: &str) -> Result<String, CliError> {
     text::decode(&file_bytes(path, most, state)?).map_err(|why| not_text(Some(path), &why, state))

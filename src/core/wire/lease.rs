@@ -84,6 +84,13 @@ impl StoredLease {
         format!("lease {} {} {}", self.fence, self.id, self.holder).into()
     }
 
+    /// Whether an acquisition can have written this value, as opposed to a text like `lease 12 24 months`.
+    /// Its ID is 0 or a random 64-bit number.
+    pub fn is_genuine(bytes: &[u8]) -> bool {
+        Self::decode(bytes)
+            .is_some_and(|it| (it.id == 0 || it.id > u64::from(u32::MAX)) && it.encode() == bytes)
+    }
+
     /// Reads a value, unless it is not that of a lease.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut words = str::from_utf8(bytes).ok()?.strip_prefix("lease ")?.splitn(3, ' ');

@@ -28,7 +28,7 @@ use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::{self, Expiry};
-use crate::cli::leases::{self, is_lease};
+use crate::cli::leases;
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::typed::import::{Import, Outcome};
@@ -42,6 +42,7 @@ use crate::storage::{
     Batch, MetaFiles, Options, ReadOnlyDisk, ReadResult, RealDisk, Store, StoreError, TypedValue,
     typed_values,
 };
+use crate::wire::StoredLease;
 use crate::wire::{Basis, Consistency, Request};
 
 /// The number of writes in flight, and of values read ahead.
@@ -264,9 +265,7 @@ async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consi
                         .await
                         .map_err(|why| format!("{key}: {why}"))
                 }
-                Ok((_, Stored::Plain(value)))
-                    if is_lease(&value.bytes, value.meta.ttl_ms.is_some()) =>
-                {
+                Ok((_, Stored::Plain(value))) if StoredLease::is_genuine(&value.bytes) => {
                     Ok(Imported::Lease)
                 }
                 Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)

@@ -15,6 +15,7 @@ use crate::cli::args::{Common, Format, KeysArgs};
 use crate::cli::connection::{connect, key_bytes};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
+use crate::cli::input::is_plain_line;
 use crate::cli::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress};
 use crate::cli::output::Output;
 use crate::cli::render;
@@ -180,10 +181,9 @@ struct Printer {
 
 impl Printer {
     fn print(&mut self, line: &TypedKey, output: &mut Output) {
-        let is_line = |text: &str| !text.contains(['\n', '\r', '\t']);
         if self.json {
             output.print(render::key_json(line));
-        } else if std::str::from_utf8(&line.info.key).is_ok_and(is_line) {
+        } else if is_plain_line(&line.info.key) {
             output.print(&line.info.key);
             output.print("\n");
         } else {
@@ -198,7 +198,10 @@ impl Printer {
         let odd = count(self.odd, "key is", "keys are");
         Err(CliError::new(
             Exit::Error,
-            format!("{odd} not printed, because of tabs, line breaks or bytes that are not UTF-8"),
+            format!(
+                "{odd} not printed, because of tabs, line breaks or bytes that are not UTF-8, \
+                 or because --lines would take them for another format"
+            ),
             "all other keys are printed",
             "to print these, too, add -o json; `get --lines` and `delete --lines` read that",
         ))
