@@ -30,6 +30,21 @@ impl<E: From<RequestError>> Client<E> {
             Err(error) => Err(error.into()),
         }
     }
+
+    /// The time by the slowest clock of the members, in milliseconds since 1970. A write that begins
+    /// afterwards gets no earlier timestamp, so this is the `until_ms` for a [`History::revert`] that
+    /// must spare such writes. With a node of an earlier release it is the local time less the allowed skew.
+    pub async fn earliest_clock(&self) -> Result<u64, E> {
+        match self.execute(Request::Cluster(ClusterRequest::EarliestClock)).await {
+            Ok(Response::ClusterAnswer(ClusterAnswer::EarliestClock(time_ms))) => Ok(time_ms),
+            Ok(_) => Err(unfitting().into()),
+            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
+                let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+                Ok((now.as_millis() as u64).saturating_sub(crate::ring::CLOCK_SKEW_MAX_MS))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
 }
 
 /// The history of a key. Its bucket's policy must have a

@@ -28,6 +28,15 @@ pub(crate) struct HistoryRequest {
     timeout_ms: u32,
 }
 
+/// When a request has arrived, in milliseconds since 1970.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Times {
+    /// By this node's clock.
+    pub(crate) now_ms: u64,
+    /// By the slowest clock of the members, which may stamp any write from now on.
+    pub(crate) earliest_ms: u64,
+}
+
 impl HistoryRequest {
     /// Parses a request for `/v1/history`.
     pub(crate) fn of_versions(
@@ -35,13 +44,13 @@ impl HistoryRequest {
         method: &Method,
         mut query: Query,
         headers: &HeaderMap,
-        now_ms: u64,
+        Times { now_ms, earliest_ms }: Times,
     ) -> Result<Self, Problem> {
         let mut read = Consistency::default();
         let command = match *method {
             Method::POST => {
                 let to = query.moment("to", now_ms)?.ok_or_else(|| missing("to"))?;
-                let until = query.moment("until", now_ms)?.unwrap_or(now_ms.max(to));
+                let until = query.moment("until", now_ms)?.unwrap_or(earliest_ms.max(to));
                 if until < to {
                     return Err(Problem::invalid(
                         "?until is before ?to; nothing was done",

@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use super::history::{eventually, mark};
 use super::process::{PATIENCE, Peer, directory, ringdove, run};
 use super::tools::free_addr;
 
@@ -73,4 +74,37 @@ fn one_wrong_clock_expires_nothing_early() {
             std::thread::sleep(Duration::from_millis(100));
         }
     }
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_revert_ends_by_the_slowest_clock() {
+    let dir = directory();
+    let addrs = [(); 2].map(|()| free_addr().to_string());
+    let all = addrs.join(",");
+    let [_slow, right] = [0, 1].map(|node| {
+        let name = format!("n{node}");
+        let mut command =
+            ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &all]);
+        command.arg("--data").arg(dir.path().join(name));
+        if node == 0 {
+            command.env("LD_PRELOAD", faketime_library());
+            command.envs([("FAKETIME", "-0.8"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
+        }
+        Peer::run_by(command)
+    });
+    run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+    eventually(&right, "bucket set default --history 1h", |it| it.code == 0);
+    eventually(&right, "get nothing --at now", |it| it.code == 3);
+    let good = mark();
+    std::thread::sleep(Duration::from_secs(2));
+    // The other node could have stamped a write after the command's start just like this one. On a
+    // busy machine the command may start too late for that.
+    let is_left = (0..20).any(|_| {
+        right.typed("put k v").with(0);
+        right.typed(&format!("revert k --to {good} --dry-run")).code == 4
+    });
+    assert!(is_left, "a key that has just changed is reverted");
+    eventually(&right, &format!("revert k --to {good} --yes"), |it| it.code == 0);
+    right.typed("get k").with(3);
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde_json::{Value, json};
 
 use super::process::{Ended, Peer, directory, ringdove, run};
+use super::silent::redis_replies;
 use super::stable::Three;
 
 /// Repeats a command until it ends as wanted.
@@ -374,4 +375,74 @@ fn many_conflicts_are_resolved_at_once_and_the_rest_is_listed() {
     assert_eq!(peer.typed("get plain -b other").with(0).out, "[1,2]");
     assert_eq!(peer.typed("get a/text").with(0).out, "three");
     assert_eq!(conflicts(), Some(0));
+}
+
+#[test]
+fn a_revert_of_one_key_touches_no_other_and_an_empty_prefix_is_pointed_out() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    keep_history(&peer, "1h");
+    all(&peer, &["put a good", "put ab good"]);
+    peer.run(&["put", "offer", "lease 12 24 months", "--ttl", "1h"]).with(0);
+    let good = mark();
+    all(&peer, &["put a bad", "put ab bad", "delete offer"]);
+    let told = peer.typed(&format!("revert a --to {good} --yes")).with(0);
+    assert_eq!(told.out, "1 key restored, 0 deleted, 0 unchanged\n");
+    assert_eq!(["get a", "get ab"].map(|it| peer.typed(it).with(0).out), ["good", "bad"]);
+    peer.typed(&format!("revert a --prefix a --to {good}")).with(2);
+
+    let revert = ["revert", "--to", &good];
+    for command in [&revert[..], &["siblings", "resolve", "--pick=latest"]] {
+        let told = peer.run(&[command, &["--prefix", "", "--yes"]].concat()).with(0);
+        assert!(told.err.contains("the whole bucket default"), "{}", told.err);
+    }
+    assert_eq!(peer.typed("get offer").with(0).out, "lease 12 24 months");
+}
+
+#[test]
+fn a_version_from_before_a_gap_in_the_history_is_no_ancestor() {
+    let mut three = Three::start();
+    keep_history(three.at(0), "1h");
+    three.at(0).run(&["put", "cart", r#"["tea"]"#, "-w", "all"]).with(0);
+    // Without this node the old versions cannot be deleted.
+    assert_eq!(three.peers[2].take().expect("it runs").stop(), 0);
+    eventually(three.at(0), "bucket set default --available --yes", |it| it.code == 0);
+    for peer in [0, 1] {
+        eventually(three.at(peer), "history cart", |it| it.code == 7);
+    }
+    fork(three.at(0), "cart", [r#"["tea","jam"]"#, r#"["tea"]"#, r#"["tea","jam","milk"]"#]);
+    eventually(three.at(0), "bucket set default --history 1h", |it| it.code == 0);
+    three.at(0).typed("siblings resolve cart --merge json").with(4);
+    three.restart(2);
+    eventually(three.at(0), "get nothing --at now", |it| it.code == 3);
+    let told = three.at(0).typed("siblings resolve cart --merge json").with(4);
+    assert!(told.err.contains("no history reaches back"), "{}", told.err);
+}
+
+#[test]
+fn a_revert_in_a_serial_bucket_takes_any_number_of_versions_and_passes_a_key_that_is_too_large() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let bucket = "-b serial:db256";
+    eventually(&peer, "bucket set serial:db256 --history 1h", |it| it.code == 0);
+    eventually(&peer, &format!("get nothing --at now {bucket}"), |it| it.code == 3);
+    let redis = |commands: &[&str]| {
+        redis_replies(&peer, ["SELECT 256"].iter().chain(commands).map(|it| (*it).to_owned()))
+    };
+    redis(&["RPUSH jobs a b", "SET small good"]);
+    for round in 0..6 {
+        let members = String::from_iter((0..3_000).map(|at| format!(" {round}.{at}")));
+        redis(&[&format!("RPUSH jobs{} a b", " x".repeat(998)), "LPOP jobs 1000"]);
+        assert_eq!(redis(&[&format!("SADD large{members}")]), [":3000"]);
+    }
+    let good = mark();
+    redis(&["FLUSHDB"]);
+    let told = peer.typed(&format!("revert --to {good} {bucket} --yes --timeout 1m")).with(1);
+    assert!(told.out.contains("failed    serial:db256/large"), "{}", told.out);
+    assert!(
+        told.out.ends_with("2 keys restored, 0 deleted, 0 unchanged, 1 failed\n"),
+        "{}",
+        told.out
+    );
+    assert_eq!(redis(&["LRANGE jobs 0 -1"]), ["*2", "$1", "a", "$1", "b"]);
 }

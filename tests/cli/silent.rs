@@ -75,7 +75,7 @@ fn send_commands(peer: &Peer, commands: impl Iterator<Item = String>) -> TcpStre
 }
 
 /// The lines of a node's replies to these Redis commands, except `+OK`.
-fn redis_replies(peer: &Peer, commands: impl Iterator<Item = String>) -> Vec<String> {
+pub fn redis_replies(peer: &Peer, commands: impl Iterator<Item = String>) -> Vec<String> {
     let replies = std::io::read_to_string(send_commands(peer, commands)).expect("text");
     replies.lines().filter(|line| *line != "+OK").map(str::to_owned).collect()
 }

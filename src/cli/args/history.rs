@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::Args;
 
-use super::data::{BucketArgs, KeyArgs, ReadArgs};
+use super::data::{BucketArgs, KeyArgs, KeyEncoding, ReadArgs};
 use super::keys::PaceArgs;
 use super::moment;
 use crate::render::parse_versions_cursor;
@@ -55,6 +55,7 @@ const REVERT_EXAMPLES: &str = "\
 Examples:
   ringdove revert --to '10m ago' --dry-run        lists what it would change in the bucket `default`
   ringdove revert --to '10m ago'                  shows that, and asks
+  ringdove revert cart/ann --to '10m ago'         reverts exactly this key
   ringdove revert --to 2026-03-01T12:00:00Z --until 2026-03-01T12:05:00Z --prefix cart/ -b shop
 
 The keys get the values, members and TTLs that they had, as new writes. Keys that did not exist are
@@ -66,8 +67,14 @@ left keys because they changed later. A lock made with SET NX is an ordinary val
 
 /// The arguments of `revert`.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = REVERT_EXAMPLES, override_usage = "ringdove revert [OPTIONS] --to <TIME>")]
+#[command(mut_arg("key_base64", |flag| flag.requires("key")))]
+#[command(after_help = REVERT_EXAMPLES, override_usage = "ringdove revert [OPTIONS] [KEY] --to <TIME>")]
 pub(crate) struct RevertArgs {
+    /// Only this key [default: all keys of the bucket]
+    #[arg(value_name = "KEY", conflicts_with = "prefix")]
+    pub key: Option<OsString>,
+    #[command(flatten)]
+    pub encoding: KeyEncoding,
     /// The time to go back to: RFC 3339, or like '10m ago'
     #[arg(long, value_name = "TIME", value_parser = moment)]
     pub to: u64,

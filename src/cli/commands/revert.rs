@@ -1,4 +1,4 @@
-//! `revert`: gives the keys of a bucket the contents that they had at an earlier time.
+//! `revert`: gives one key, or the keys of a bucket, the contents that they had at an earlier time.
 //!
 //! It lists the keys that have versions, asks the nodes what a revert would do to each, and after the
 //! user's confirmation reverts those that differ.
@@ -10,15 +10,17 @@ use serde::Serialize;
 
 use crate::cli::args::{Common, Format, RevertArgs};
 use crate::cli::confirm::confirm;
-use crate::cli::connection::{Client, connect};
-use crate::cli::each_key::{KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, retried};
+use crate::cli::connection::{Client, connect, named_key};
+use crate::cli::each_key::{
+    KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix, retried,
+};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::now_ms;
 use crate::cli::key_pages::{KeyPages, KeyRange};
 use crate::cli::output::Output;
 use crate::cli::past::{check_readable, past_error};
-use crate::cli::render::{json_line, revert_writer};
+use crate::cli::render::{json_line, key_command, revert_writer};
 use crate::cli::words::{count, grouped, time};
 use crate::client::RequestError;
 use crate::key::Key;
@@ -99,6 +101,8 @@ impl Tally {
 struct Revert<'a> {
     client: Client,
     args: &'a RevertArgs,
+    /// The only key, if the command names one.
+    key: Option<Key>,
     until: u64,
 }
 
@@ -109,23 +113,26 @@ pub(crate) async fn revert(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let bucket = args.bucket.name();
-    let until = args.until.unwrap_or_else(|| now_ms().max(args.to));
-    if until < args.to {
+    let began = now_ms();
+    if args.until.is_some_and(|until| until < args.to) {
         return Err(CliError::usage("--until is before --to", "give --to the earlier time"));
     }
+    let key =
+        args.key.as_ref().map(|it| named_key(&args.bucket, args.encoding, it.as_encoded_bytes()));
+    let key = key.transpose()?;
+    note_empty_prefix(args.prefix.as_deref(), bucket, output);
     let client = connect(common).await?;
+    let until = match args.until {
+        Some(until) => until,
+        // A write from now on may be stamped by any member, and must count as later.
+        None => client.earliest_clock().await?.min(began).max(args.to),
+    };
     // Every key that has changed until then must have its version when the list begins.
     for time_ms in [args.to, until] {
         check_readable(&client, bucket, time_ms).await?;
     }
-    let range = KeyRange {
-        bucket: Some(bucket.to_owned()),
-        prefix: args.prefix.as_ref().map(|it| it.as_encoded_bytes().to_vec()).unwrap_or_default(),
-        bounds: KeyBounds::default().with_history(true),
-    };
-    let keys =
-        KeyFile::listed(KeyPages::new(&client, range, String::new())?, |_| true, output).await?;
-    let revert = Revert { client, args, until };
+    let revert = Revert { client, args, key, until };
+    let keys = revert.keys(output).await?;
     let tally = match args.yes {
         true => revert.write(keys, Tally::default(), output).await?,
         false => revert.preview_and_write(keys, output).await?,
@@ -147,16 +154,34 @@ pub(crate) async fn revert(
 }
 
 impl Revert<'_> {
+    /// The keys that may have to be reverted.
+    async fn keys(&self, output: &Output) -> Result<KeyFile, CliError> {
+        if let Some(key) = &self.key {
+            let mut keys = KeyFile::new()?;
+            return keys.push(key).map(|()| keys);
+        }
+        let prefix = self.args.prefix.as_ref().map(|it| it.as_encoded_bytes().to_vec());
+        let range = KeyRange {
+            bucket: Some(self.args.bucket.name().to_owned()),
+            prefix: prefix.unwrap_or_default(),
+            bounds: KeyBounds::default().with_history(true),
+        };
+        KeyFile::listed(KeyPages::new(&self.client, range, String::new())?, |_| true, output).await
+    }
+
     /// The command with both times, so that it spares the writes that were made since this one began.
     fn command(&self) -> String {
+        let times = format!("--to {} --until {}", time(self.args.to), time(self.until));
+        if let Some(key) = &self.key {
+            return key_command("revert", key, &times);
+        }
         let prefix = self
             .args
             .prefix
             .iter()
             .map(|it| format!(" {}", shell::option("--prefix", it.as_encoded_bytes())));
         let bucket = shell::option("-b", self.args.bucket.name());
-        let (to, until) = (time(self.args.to), time(self.until));
-        format!("ringdove revert --to {to} --until {until} {bucket}{}", String::from_iter(prefix))
+        format!("ringdove revert {times} {bucket}{}", String::from_iter(prefix))
     }
 
     fn request(

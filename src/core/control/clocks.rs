@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::membership::{CLOCK_TOLERANCE_MS, Membership};
 use super::problems::{Found, Problem};
-use crate::ring::MemberNumber;
+use crate::ring::{CLOCK_SKEW_MAX_MS, MemberNumber};
 
 /// The members that are up and have reported their time, each with its offset in milliseconds if
 /// that exceeds the tolerance.
@@ -21,6 +21,18 @@ fn measured(members: &Membership) -> impl Iterator<Item = (MemberNumber, Option<
         let certain = clock.ahead_ms.unsigned_abs().saturating_sub(clock.error_ms);
         Some((*number, (certain > CLOCK_TOLERANCE_MS).then_some(clock.ahead_ms)))
     })
+}
+
+/// By how much the slowest clock is certainly behind this node's, up to the allowed skew. A member that
+/// is down counts with its last measurement, because it may be back at any moment.
+pub(super) fn lag_ms(members: &Membership) -> u64 {
+    let lags = members.others.values().map(|known| match known.clock {
+        // Both times are whole milliseconds, and so is the error.
+        Some(clock) => clock.ahead_ms.min(0).unsigned_abs().saturating_sub(clock.error_ms + 2),
+        None if known.up => CLOCK_SKEW_MAX_MS,
+        None => 0,
+    });
+    lags.max().unwrap_or(0).min(CLOCK_SKEW_MAX_MS)
 }
 
 /// Reports clocks that differ. If most clocks differ from this node's in the same direction, this

@@ -324,6 +324,12 @@ impl Control {
         up.filter_map(|known| Some((known.id, known.clock?.ahead_ms))).collect()
     }
 
+    /// By how many milliseconds the slowest clock of a member is behind this node's.
+    pub fn clock_lag_ms(&self) -> u64 {
+        let Phase::Member(members) = &self.core.phase else { return 0 };
+        clocks::lag_ms(members)
+    }
+
     /// Sets whether this node keeps its cluster from switching to a newer protocol. Must be called
     /// before the first event.
     pub fn set_hold_protocol(&mut self, hold: bool) {

@@ -32,7 +32,7 @@ use super::put::Puts;
 use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
-use crate::ring::{Slot, Token};
+use crate::ring::{CLOCK_SKEW_MAX_MS, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, Expiry};
 use crate::types::EXPIRY_WRITER;
@@ -137,6 +137,14 @@ pub(super) fn has_turn<D: Disk>(core: &Core<D>, at: u64, token: Token) -> bool {
     turn.is_some_and(|turn| at.saturating_add(turn as u64 * REPLICA_STAGGER_MS) <= core.now.wall_ms)
 }
 
+/// The time by which the background removal judges a key.
+///
+/// The requests of a serial bucket have the time of the replica that coordinates them, which need not be
+/// this one. So a key there is removed only once it has expired by every clock.
+pub(super) fn removal_time<D: Disk>(core: &Core<D>, key: &Key) -> u64 {
+    core.now.wall_ms.saturating_sub(if key.is_serial() { CLOCK_SKEW_MAX_MS } else { 0 })
+}
+
 /// Has a turn delete what has expired of a key in a serial bucket.
 fn remove_in_turn<D: Disk>(core: &mut Core<D>, id: u64, key: Key) {
     let to = (ReplyTo::Shard(id), ReplyForm::Sweep(Vec::new()));
@@ -204,8 +212,9 @@ impl Removals {
     }
 
     /// Reads a value's key at quorum, which deletes all its values that have expired.
-    fn remove<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets, (_, token, dot): Expiry) {
-        let Some(key) = core.store.key_of(token, dot) else { return };
+    fn remove<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets, (at, token, dot): Expiry) {
+        let is_due = |key: &Key| at <= removal_time(core, key);
+        let Some(key) = core.store.key_of(token, dot).filter(is_due) else { return };
         let id = core.ids.draw();
         self.in_flight.insert(id, None);
         self.removal_count += 1;

@@ -52,6 +52,9 @@ pub enum ClusterRequest {
     /// Asks what the clients of all nodes do. The response is a [`ClusterAnswer::Activity`]. Since
     /// protocol 8.
     Activity(ActivityQuery),
+    /// Asks for the time by the slowest clock of the members. The response is a
+    /// [`ClusterAnswer::EarliestClock`]. Since protocol 9.
+    EarliestClock,
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -71,6 +74,8 @@ pub enum ClusterAnswer {
     HistoryBytes(u64),
     /// The answer to [`ClusterRequest::Activity`].
     Activity(Box<Activity>),
+    /// The answer to [`ClusterRequest::EarliestClock`], in milliseconds since 1970.
+    EarliestClock(u64),
 }
 
 /// The key cache of one node, with its counts since the node started.

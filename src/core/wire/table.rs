@@ -260,6 +260,9 @@ impl Request {
             Request::Cluster(ClusterRequest::HistoryBytes) => {
                 Some(protocol(Feature::History.protocol(), "show the size of its history"))
             }
+            Request::Cluster(ClusterRequest::EarliestClock) => {
+                Some(protocol(Feature::Handover.protocol(), "tell the time of the slowest clock"))
+            }
             Request::Cluster(ClusterRequest::Activity(_)) => {
                 Some(switch(Feature::Activity, "show what the clients of all nodes do"))
             }
@@ -427,6 +430,7 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
         ClusterRequest::Plan(_)
         | ClusterRequest::Placement
         | ClusterRequest::KeyCache
+        | ClusterRequest::EarliestClock
         | ClusterRequest::HistoryBytes => (RequiredRole::Read, Scope::Cluster, SideEffect::None),
         ClusterRequest::Keys(query) | ClusterRequest::SortedKeys { query, .. } => {
             let scope = query.bucket.as_deref().map_or(Scope::AllBuckets, Scope::Bucket);

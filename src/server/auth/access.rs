@@ -165,6 +165,7 @@ pub(in crate::server) fn audit(
             | ClusterRequest::Plan(_)
             | ClusterRequest::Placement
             | ClusterRequest::KeyCache
+            | ClusterRequest::EarliestClock
             | ClusterRequest::HistoryBytes
             | ClusterRequest::Activity(_)
             | ClusterRequest::Keys(_)

@@ -500,6 +500,11 @@ impl ControlLoop {
                 let cache = self.context.drivers.iter().map(|it| it.stats().key_cache).sum();
                 self.reply(origin, Response::ClusterAnswer(ClusterAnswer::KeyCache(cache)));
             }
+            ClusterRequest::EarliestClock => {
+                let time_ms =
+                    self.context.clock.wall_ms().saturating_sub(self.control.clock_lag_ms());
+                self.reply(origin, Response::ClusterAnswer(ClusterAnswer::EarliestClock(time_ms)));
+            }
             ClusterRequest::HistoryBytes => {
                 let bytes = self.context.drivers.iter().map(|it| it.stats().history_bytes).sum();
                 self.reply(origin, Response::ClusterAnswer(ClusterAnswer::HistoryBytes(bytes)));

@@ -2,14 +2,34 @@
 
 use std::time::Duration;
 
+use hyper::Method;
+
 use super::ask::{RequestContext, ask};
-use crate::http::history::{HistoryRequest, not_served, outcome_unknown};
+use crate::http::history::{HistoryRequest, Times, not_served, outcome_unknown};
 use crate::http::problem::Problem;
 use crate::rt;
-use crate::wire::{CommandError, CommandResult, HistoryError, HistoryResult, Request, Response};
+use crate::wire::{
+    ClusterAnswer, ClusterRequest, CommandError, CommandResult, HistoryError, HistoryResult,
+    Request, Response,
+};
 
 /// How often a request waits for the clocks. Another replica may answer each time.
 const WAITS_MAX: u32 = 4;
+
+/// The times of a request that has just arrived. Only a revert needs the clocks of the others.
+pub(super) async fn times(context: &RequestContext, method: &Method) -> Result<Times, Problem> {
+    let now_ms = context.clock.wall_ms();
+    if method != Method::POST {
+        return Ok(Times { now_ms, earliest_ms: now_ms });
+    }
+    match ask(context, Request::Cluster(ClusterRequest::EarliestClock)).await {
+        Ok(Response::ClusterAnswer(ClusterAnswer::EarliestClock(time_ms))) => {
+            Ok(Times { now_ms, earliest_ms: time_ms.min(now_ms) })
+        }
+        Ok(_) => Err(Problem::wrong_answer()),
+        Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
+    }
+}
 
 /// Returns the result of a request.
 pub(super) async fn run(

@@ -161,9 +161,9 @@ async fn handle_route(
             }
         }
         Route::History(key) => {
-            let now_ms = context.clock.wall_ms();
+            let times = history::times(context, &head.method).await?;
             let request =
-                HistoryRequest::of_versions(key, &head.method, query, &head.headers, now_ms)?;
+                HistoryRequest::of_versions(key, &head.method, query, &head.headers, times)?;
             if !read_body(context, body, VALUE_BYTES_MAX).await?.0.is_empty() {
                 return Err(Problem::invalid(
                     "this request has no body; nothing was done",

@@ -18,7 +18,7 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::expiry::has_turn;
+use crate::shard::expiry::{has_turn, removal_time};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Disk, Due, Position};
@@ -158,7 +158,8 @@ impl<D: Disk> Coordinator<'_, D> {
                     || self.core.is_short_of_room()
                     || self.core.store.collection(token, &key).is_some_and(|it| it.is_live())
             };
-            if !has_turn(self.core, at, token) || !has_work() {
+            if !has_turn(self.core, at, token) || at > removal_time(self.core, &key) || !has_work()
+            {
                 continue;
             }
             let now_ms = self.core.now.wall_ms;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Execution, Stop};
 use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::Key;
-use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
+use crate::shard::replies::sizes::{DOT_BYTES, encoded_set_bytes};
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{Authorship, Cell, Content, DataType, Run, Section, Subkey, list, versions_of};
 use crate::wire::CommandError;
@@ -290,7 +290,7 @@ impl<D: Disk> Execution<'_, D> {
             .first()
             .filter(|_| key.is_history())
             .map_or(&delta.context, |it| &it.1.meta.context);
-        let contexts = 2 * set_bytes(context) + delta.renewals.bytes() + 4 * DOT_BYTES;
+        let contexts = 2 * encoded_set_bytes(context) + delta.renewals.bytes() + 3 * DOT_BYTES;
         self.draft.bytes +=
             key.as_bytes().len() as u64 + contexts + delta.values.iter().map(value).sum::<u64>();
         let at = (self.token, key);

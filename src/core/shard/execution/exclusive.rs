@@ -7,17 +7,23 @@ use super::cold_values::Restart;
 use super::{Execution, Progress, Stop};
 use crate::storage::Disk;
 use crate::types::{Content, DataType};
-use crate::wire::{Command, CommandError, CommandResult, Condition, Expiry, ScoreConditions};
+use crate::wire::{
+    Command, CommandError, CommandResult, Condition, Expiry, HistoryCommand, ScoreConditions,
+};
 
 impl<D: Disk> Execution<'_, D> {
     /// Runs all commands of a serial request at once, after deleting what has expired. It stops
-    /// only to build an order or to wait for the disk, and must then begin again.
-    pub(in crate::shard) fn run_serially(&mut self) -> Result<Vec<CommandResult>, Stop> {
+    /// only to build an order, to read the past or to wait for the disk, and must then begin again with
+    /// the same `progress`.
+    pub(in crate::shard) fn run_serially(
+        &mut self,
+        progress: &mut Progress,
+    ) -> Result<Vec<CommandResult>, Stop> {
         self.steps_given = self.core.config.members_per_transaction;
         self.steps = self.steps_given;
         self.restart = Restart::Always;
-        self.run_whole().map_err(|stop| match stop {
-            Stop::Pause if !self.is_building_order => Stop::TooLarge,
+        self.run_whole(progress).map_err(|stop| match stop {
+            Stop::Pause if !self.keeps_progress => Stop::TooLarge,
             other => other,
         })
     }
@@ -30,7 +36,7 @@ impl<D: Disk> Execution<'_, D> {
         self.delete_some_expired()
     }
 
-    fn run_whole(&mut self) -> Result<Vec<CommandResult>, Stop> {
+    fn run_whole(&mut self, progress: &mut Progress) -> Result<Vec<CommandResult>, Stop> {
         let request = self.request;
         if let Some(step) = request.commit_step() {
             return self.run_commit_step(step);
@@ -43,6 +49,10 @@ impl<D: Disk> Execution<'_, D> {
             self.delete_some_expired()?;
         } else if !self.key.is_serial() && self.has_expired()? {
             self.delete_expired(&mut Progress::default())?;
+        }
+        if self.key.is_serial() && matches!(request.history(), Some(HistoryCommand::Revert { .. }))
+        {
+            return Ok(vec![self.run_for(self.key, &request.commands[0], progress)?]);
         }
         self.run_commands(&request.commands)
     }
@@ -64,12 +74,16 @@ impl<D: Disk> Execution<'_, D> {
             {
                 return if is_atomic { Err(Stop::TooLarge) } else { Ok(results) };
             }
-            let result = self.run_for(&key, command)?;
+            let result = self.run_for(&key, command, &mut Progress::default())?;
             // The rest of a result comes from a later state, which only a single read can bear.
             let is_incomplete = command.rest(&result).is_some();
             let is_last = results.len() + 1 == commands.len();
-            let is_single = results.is_empty() || key.is_serial() && !request.is_transaction;
-            if is_incomplete && is_atomic && !(is_last && is_single) {
+            // After `WATCH`, each part of a read comes with the version of its key.
+            let is_single = || {
+                let are_versions = results.iter().all(|it| matches!(it, CommandResult::Version(_)));
+                results.is_empty() || !request.is_transaction && (key.is_serial() || are_versions)
+            };
+            if is_incomplete && is_atomic && !(is_last && is_single()) {
                 return Err(Stop::TooLarge);
             }
             let is_unmet = command.ends_request_with(&result);

@@ -135,7 +135,7 @@ impl<D: Disk> Execution<'_, D> {
         };
         let results = execution.run_commands(&work.commands.commands);
         self.steps = execution.steps;
-        self.is_building_order |= execution.is_building_order;
+        self.keeps_progress |= execution.keeps_progress;
         results
     }
 

@@ -164,8 +164,9 @@ pub(super) struct Execution<'a, D: Disk> {
     stable: Option<&'a DotSet>,
     /// Whether a counter could be made smaller with a newer `stable`.
     wants_stable: bool,
-    /// Whether a serial request has paused to build the order of a sorted set.
-    is_building_order: bool,
+    /// Whether a serial request has paused in work that its next attempt continues: the order of a
+    /// sorted set, or the past of a key.
+    keeps_progress: bool,
     /// The earliest deadline that a serial request has extended.
     extended: Option<u64>,
     /// What the request's scripts may still use.
@@ -202,7 +203,7 @@ impl<'a, D: Disk> Execution<'a, D> {
             hidden,
             stable,
             wants_stable,
-            is_building_order: false,
+            keeps_progress: false,
             extended: None,
             script_budget: ScriptBudget::FULL,
         }

@@ -91,7 +91,7 @@ impl<D: Disk> Execution<'_, D> {
                 || matches!(command, Command::Script(_) | Command::Eval { .. })),
             "the engine refuses scripts in scripts, and writes in read-only ones"
         );
-        match self.run_for(key, command)? {
+        match self.run_for(key, command, &mut super::Progress::default())? {
             result if command.rest(&result).is_some() => Err(Stop::TooLarge),
             result => Ok(result),
         }

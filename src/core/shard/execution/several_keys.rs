@@ -44,7 +44,7 @@ impl<D: Disk> Execution<'_, D> {
         self.steps = other.steps;
         self.steps_given = other.steps_given;
         self.script_budget = other.script_budget;
-        self.is_building_order |= other.is_building_order;
+        self.keeps_progress |= other.keeps_progress;
         result
     }
 
@@ -65,12 +65,17 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     /// Runs one command of a serial request for a key. Its error is its result.
-    pub(super) fn run_for(&mut self, key: &Key, command: &Command) -> Result<CommandResult, Stop> {
+    pub(super) fn run_for(
+        &mut self,
+        key: &Key,
+        command: &Command,
+        progress: &mut Progress,
+    ) -> Result<CommandResult, Stop> {
         // These add to other keys, if to any.
         let adds = command.adds()
             && command.other_keys().next().is_none()
             && !matches!(command, Command::Script(_) | Command::Eval { .. });
-        match self.with_unexpired(key, adds, |it| it.run_one(command, &mut Progress::default())) {
+        match self.with_unexpired(key, adds, |it| it.run_one(command, progress)) {
             Err(Stop::Error(error)) => Ok(CommandResult::Error(error)),
             other => other,
         }

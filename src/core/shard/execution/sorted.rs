@@ -36,7 +36,7 @@ impl<D: Disk> Execution<'_, D> {
         let result = self.update_order(cached);
         self.steps_given += given - self.steps;
         self.steps = own_steps;
-        self.is_building_order = result == Err(Stop::Pause);
+        self.keeps_progress = result == Err(Stop::Pause);
         result
     }
 

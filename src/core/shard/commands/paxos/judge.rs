@@ -8,6 +8,7 @@ use crate::ring::Token;
 use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job};
 use crate::shard::execution::{Draft, Execution, Stop};
+use crate::shard::expiry::removal_time;
 use crate::storage::Disk;
 use crate::types::EXPIRY_WRITER;
 use crate::wire::{Command, Commands, FailureReason, Level};
@@ -22,7 +23,7 @@ const FENCES_PER_EPOCH: u64 = 1_000_000_000;
 impl<D: Disk> Coordinator<'_, D> {
     /// Runs as many of a group's requests as fit into one decision, and returns its deltas. Those
     /// requests are then finished. If none is although some are left, an order is being built, the
-    /// disk is being read, or the decision deletes members that a request waits for.
+    /// disk or a key's past is being read, or the decision deletes members that a request waits for.
     pub(super) fn judge(&mut self, group: &mut Group) -> Vec<(Key, Delta<Value>)> {
         let actor = self.core.next_dot(group.slot()).actor.serial();
         let (mut draft, mut steps) = (self.draft_of(group, actor, Vec::new()), 0);
@@ -133,11 +134,15 @@ impl<D: Disk> Coordinator<'_, D> {
         let epoch = self.core.replica_set_epoch(slot);
         let stable = self.state.stable_clock(slot, epoch);
         let key = (job.token(group.token), &job.request.key);
-        // In a serial bucket, whatever a turn finds expired is deleted by it, so any time will do.
-        let now_ms = if key.1.is_serial() { self.core.now.wall_ms } else { group.survey.began_ms };
+        // In a serial bucket, whatever a turn finds expired is deleted by it, so no survey limits the time.
+        let now_ms = match key.1.is_serial() {
+            true if commands.commands.is_empty() => removal_time(self.core, key.1),
+            true => self.core.now.wall_ms,
+            false => group.survey.began_ms,
+        };
         let mut execution = Execution::new(self.core, key, commands, (now_ms, stable), draft)
             .waiting_at(group.token);
-        let results = execution.run_serially();
+        let results = execution.run_serially(&mut job.progress);
         let (steps, wants_stable) = (execution.steps_taken(), execution.wants_stable());
         job.extended = execution.extended_deadline();
         if results != Err(Stop::Cold) {

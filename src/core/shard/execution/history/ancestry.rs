@@ -94,18 +94,23 @@ impl<D: Disk> Execution<'_, D> {
             let join = tracing
                 .join
                 .get_or_insert_with(|| Join::new(&tracing.history, Subject::PLAIN, u64::MAX));
-            self.finish_join(join, |dot| {
+            let is_common = |dot| {
                 let has_seen =
                     |(own, it): &(Dot, Value)| *own != dot && it.meta.context.contains(dot);
                 match step {
                     0 => siblings.iter().all(has_seen),
                     _ => has_seen(&siblings[step]) && siblings[..step].iter().any(has_seen),
                 }
-            })?;
+            };
+            self.finish_join(join, is_common)?;
             let read = tracing.join.take().expect("it has begun").read;
             let is_known = match read.all.first() {
-                // A version that is found is the latest common one, because older ones are pruned first.
-                Some((latest, _)) => !self.stands_for_lost_ancestors(&tracing.history, latest),
+                // Older versions are pruned first, so only a gap can hide a later common one.
+                Some((latest, _)) => {
+                    let (oldest, _) = read.all.last().expect("it has a first");
+                    !self.stands_for_lost_ancestors(&tracing.history, latest)
+                        && !self.may_have_gap_after(&tracing.history, oldest, is_common)?
+                }
                 None if step == 0 && siblings.iter().any(|(_, it)| it.meta.context.is_empty()) => {
                     true
                 }
@@ -119,6 +124,24 @@ impl<D: Disk> Execution<'_, D> {
             tracing.found.push(is_known.then_some(found));
         }
         Ok(())
+    }
+
+    /// Whether writes that followed a common version may have left none. That is so if the siblings'
+    /// lines had parted before the history was complete: the version may then be left from an earlier policy.
+    fn may_have_gap_after(
+        &self,
+        history: &Key,
+        version: &VersionName,
+        is_common: impl Fn(Dot) -> bool,
+    ) -> Result<bool, HistoryError> {
+        let retention = self.retention()?;
+        if retention.first_readable(self.core.now.wall_ms).is_none() {
+            return Ok(true);
+        }
+        let before = Subject::PLAIN.position(history, retention.since_ms.saturating_sub(1));
+        let is_later =
+            |row: &Row| row.name.subject == Subject::PLAIN && row.name.stamp >= version.stamp;
+        Ok(self.rows_from(&before).take_while(is_later).any(|row| !is_common(row.name.dot)))
     }
 
     /// Whether a version is the marker that a revert writes together with siblings whose ancestors it

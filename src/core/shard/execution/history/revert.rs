@@ -4,8 +4,13 @@
 //! differ. Members that are as they were are not written. Siblings are written on top of copies of
 //! their ancestors, or a three-way merge would take what the revert replaces for their ancestor.
 //!
+//! In a serial bucket all writes must be in one turn, but a key can have any number of versions. So
+//! the first walk goes on over several attempts at the turn, and keeps the cells that may need a write.
+//!
 //! Invariant: a revert replaces only values that it has seen, and none that was written after its
 //! `until`. So a concurrent write survives, and a repeated revert finishes an interrupted one.
+
+use std::collections::VecDeque;
 
 use super::ancestry::{Tracing, sort_by_time};
 use super::past::{Header, PastCell, Shown, Walk};
@@ -21,9 +26,12 @@ use crate::wire::{CommandError, HistoryError, RevertOutcome, Reverted, StoredLea
 #[derive(Debug, Clone)]
 pub(in crate::shard::execution) struct Reverting {
     walk: Walk,
-    /// The second walk, until the first has ended. A dry run has none.
-    writing_walk: Option<Walk>,
+    /// The walk before its first step.
+    new_walk: Walk,
+    is_dry_run: bool,
     is_writing: bool,
+    /// What takes the place of the second walk in a turn.
+    kept: Option<KeptCells>,
     until: u64,
     /// The cell that is being compared.
     cell: Option<PastCell>,
@@ -35,6 +43,16 @@ pub(in crate::shard::execution) struct Reverting {
     /// Whether the key's TTL record is not the one that it had, and so is deleted in the end.
     drops_ttl_record: bool,
     found: Findings,
+}
+
+/// The cells that the first walk has found to need a write.
+#[derive(Debug, Clone, Default)]
+struct KeptCells {
+    /// The version of the key with which they were compared.
+    version: u64,
+    cells: VecDeque<PastCell>,
+    /// The size of their contents.
+    bytes: usize,
 }
 
 /// What the comparison has found so far.
@@ -67,9 +85,11 @@ impl Reverting {
         let until = if holds(Rule::RevertSpares) { until } else { u64::MAX };
         let walk = Walk::new(history.clone(), to, until);
         Reverting {
-            writing_walk: (!dry_run).then(|| walk.clone()),
+            new_walk: walk.clone(),
             walk,
+            is_dry_run: dry_run,
             is_writing: false,
+            kept: None,
             until,
             cell: None,
             tracing: Tracing::new(history),
@@ -77,6 +97,16 @@ impl Reverting {
             header: None,
             drops_ttl_record: false,
             found: Findings::default(),
+        }
+    }
+
+    /// Begins the first walk again, unless the key still has the version that it began with.
+    fn compare_with(&mut self, version: u64) {
+        if self.kept.as_ref().is_none_or(|it| it.version != version) {
+            self.kept = Some(KeptCells { version, ..KeptCells::default() });
+            self.walk = self.new_walk.clone();
+            self.cell = None;
+            self.found = Findings::default();
         }
     }
 }
@@ -102,17 +132,35 @@ impl Shown {
     }
 
     fn is_lease(&self) -> bool {
-        self.values.iter().any(|(_, value)| StoredLease::decode(&value.bytes).is_some())
+        self.values.iter().any(|(_, value)| StoredLease::is_genuine(&value.bytes))
     }
 }
 
 impl<D: Disk> Execution<'_, D> {
     pub(super) fn revert(&mut self, reverting: &mut Reverting) -> Result<Reverted, Stop> {
-        self.revert_cells(reverting)?;
+        if self.scratch().is_none() || !self.key.is_serial() {
+            self.revert_cells(reverting)?;
+            return self.finish_revert(reverting);
+        }
+        reverting.compare_with(self.version_with_ttl()?);
+        let compared = self.revert_cells(reverting);
+        self.keeps_progress = compared == Err(Stop::Pause);
+        compared?;
+        let limit = self.core.config.members_per_transaction;
+        self.steps_given += limit - self.steps;
+        self.steps = limit;
+        // The writes are discarded if the attempt stops, so the next must begin with the same state.
+        self.finish_revert(&mut reverting.clone())
+    }
+
+    /// Writes what the first walk has found to differ.
+    fn finish_revert(&mut self, reverting: &mut Reverting) -> Result<Reverted, Stop> {
         let writes =
             matches!(reverting.found.outcome(), RevertOutcome::Restored | RevertOutcome::Deleted);
-        if let Some(walk) = reverting.writing_walk.take().filter(|_| writes) {
-            reverting.walk = walk;
+        if writes && !reverting.is_dry_run && !reverting.is_writing {
+            if reverting.kept.is_none() {
+                reverting.walk = reverting.new_walk.clone();
+            }
             reverting.header = None;
             reverting.is_writing = true;
             self.revert_cells(reverting)?;
@@ -134,7 +182,10 @@ impl<D: Disk> Execution<'_, D> {
     fn revert_cells(&mut self, reverting: &mut Reverting) -> Result<(), Stop> {
         loop {
             if reverting.cell.is_none() {
-                reverting.cell = self.next_past_cell(&mut reverting.walk)?;
+                reverting.cell = match &mut reverting.kept {
+                    Some(kept) if reverting.is_writing => kept.cells.pop_front(),
+                    _ => self.next_past_cell(&mut reverting.walk)?,
+                };
             }
             let Some(past) = &mut reverting.cell else { return Ok(()) };
             reverting.found.has_expired |= past.shown.drop_expired(self.core.now.wall_ms);
@@ -149,7 +200,8 @@ impl<D: Disk> Execution<'_, D> {
             let ancestors = reverting.ancestors.as_deref().filter(|_| past.shown.values.len() > 1);
             let ancestors = ancestors.unwrap_or_default();
             let values = past.shown.values.iter().chain(ancestors).map(|(_, it)| it.bytes.len());
-            self.step(values.chain(past.shown.content.iter().map(|it| it.0.size())).sum())?;
+            let bytes = values.chain(past.shown.content.iter().map(|it| it.0.size())).sum();
+            self.step(bytes)?;
             if past.data_type == DataType::String {
                 let mut header =
                     Header { plain: self.shown_values()?, records: self.ttl_records()? };
@@ -182,6 +234,22 @@ impl<D: Disk> Execution<'_, D> {
             found.is_changed_later |= is_changed_later;
             if reverting.is_writing && differs && !is_changed_later {
                 self.write_past(past, ancestors)?;
+            }
+            let may_need_write = differs
+                || past.data_type == DataType::String
+                || is_stored && (!is_wanted || reverting.drops_ttl_record);
+            if let Some(kept) = &mut reverting.kept
+                && may_need_write
+                && !reverting.is_writing
+            {
+                kept.bytes += bytes;
+                kept.cells.push_back(past.clone());
+                let config = &self.core.config;
+                if kept.cells.len() > config.members_per_transaction
+                    || kept.cells.len() > 1 && kept.bytes as u64 > config.frame_values_max
+                {
+                    return Err(Stop::TooLarge);
+                }
             }
             reverting.cell = None;
         }
