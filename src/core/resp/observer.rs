@@ -47,10 +47,24 @@ impl Observer {
 
     /// Counts a command that has arrived.
     #[inline]
-    pub(super) fn on_arrival(&self, index: usize, now_ms: u64) {
+    pub(super) fn on_arrival(&self, index: usize, arguments: &Arguments, now_ms: u64) {
+        if COMMANDS[index].has_subcommands() {
+            self.note_subcommand(index, arguments);
+        }
         self.counts.calls[index].add(1);
         self.record.active_ms.set(now_ms);
         self.record.last_command.set(index as u64 + 1);
+    }
+
+    #[cold]
+    fn note_subcommand(&self, index: usize, arguments: &Arguments) {
+        // Other text is no subcommand, and could forge fields of `CLIENT LIST`.
+        let is_word = |it: &&Bytes| {
+            (1..=LOGGED_BYTES).contains(&it.len())
+                && it.iter().all(|byte| byte.is_ascii_alphabetic() || *byte == b'-')
+        };
+        let name = arguments.get(1).filter(is_word).map(|it| String::from_utf8_lossy(it));
+        self.record.state().subcommand = name.map(|it| (index, it.to_ascii_lowercase()));
     }
 
     /// Notes that a command has begun, which [`Observer::on_end`] will be told of.

@@ -168,9 +168,9 @@ impl Session {
     }
 
     #[inline]
-    fn count(&self, index: Option<usize>) {
+    fn count(&self, index: Option<usize>, arguments: &Arguments) {
         if let (Some(observer), Some(index)) = (&self.observer, index) {
-            observer.on_arrival(index, self.settings.now_ms);
+            observer.on_arrival(index, arguments, self.settings.now_ms);
         }
     }
 
@@ -383,14 +383,14 @@ impl Session {
         }
         self.settings.now_ms = now_ms;
         if self.refuses(&arguments) {
-            self.count(index_of(&arguments[0]));
+            self.count(index_of(&arguments[0]), &arguments);
             let checked = check(&self.settings, &arguments).map(drop);
             let transaction = self.settings.transaction.as_mut().expect("it is open");
             let reply = transaction.queue(arguments, checked);
             return self.reply_at_once(Finished { reply, closes: false }, out);
         }
         let footprint = Footprint::of(&arguments);
-        self.count(footprint.index);
+        self.count(footprint.index, &arguments);
         let locks_slots =
             footprint.uses_data && self.settings.is_serial() && !footprint.runs_alone();
         let keys = if locks_slots {

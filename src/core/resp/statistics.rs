@@ -89,6 +89,8 @@ pub(super) struct ClientState {
     pub(super) is_in_transaction: bool,
     pub(super) channels: usize,
     pub(super) patterns: usize,
+    /// The subcommand of the last command that had one, and the index of that command.
+    pub(super) subcommand: Option<(usize, String)>,
     pub(super) library: String,
     pub(super) library_version: String,
 }

@@ -172,6 +172,23 @@ pub struct Settings {
 const TIMEOUT_MS: u32 = 5_000;
 
 impl Settings {
+    /// Whether the next `EXEC` depends on the version of this key.
+    #[inline]
+    pub fn is_watched(&self, key: &Key) -> bool {
+        matches!(&self.watch, Some(Watch::Keys(watched)) if watched.contains_key(key))
+    }
+
+    /// Notes that the client has seen a key of its bucket in a reply that has no version, such as a
+    /// listing. A watched key that was missing has then changed, also if it is missing again by `EXEC`.
+    pub fn note_existing(&mut self, name: &[u8]) {
+        if let Some(Watch::Keys(watched)) = &self.watch
+            && let Ok(key) = Key::new(&self.bucket, name)
+            && watched.get(&key) == Some(&crate::wire::Version::ABSENT.bits())
+        {
+            self.watch = Some(Watch::Changed);
+        }
+    }
+
     /// The settings of a new connection.
     pub fn new(id: u64, operation: u128) -> Self {
         Settings {

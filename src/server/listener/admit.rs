@@ -132,7 +132,7 @@ impl Caller {
                 context.startup_gate.wait(None).await;
                 let driver = &context.drivers[number % context.drivers.len()];
                 let client = NewClient::new(self.stream, self.access, permit)?;
-                driver.complete(Completion::Redis(client, number as u64 + 1));
+                driver.complete(Completion::Redis(client, context.first_client_id + number as u64));
                 Ok(())
             }
             Front::Native | Front::Tls => unreachable!("members and native clients are greeted"),

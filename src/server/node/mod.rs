@@ -210,6 +210,7 @@ impl Node {
             progress: Progress::new(directory.shards),
             clock: Clock::start(),
             clock_offsets: Mutex::default(),
+            first_client_id: rand::random_range(1..1 << 52),
             identity: Mutex::new(Identity { id, ring: None, view: None, addr: advertise }),
         });
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();

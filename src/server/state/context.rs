@@ -74,6 +74,9 @@ pub(in crate::server) struct NodeContext {
     /// By how many milliseconds each member's clock was ahead of this node's, when the members were
     /// last listed.
     pub(in crate::server) clock_offsets: Mutex<BTreeMap<NodeId, i64>>,
+    /// The ID of the first Redis client. It is random, so that behind a load balancer or after a restart
+    /// `CLIENT KILL ID` does not hit a stranger. All IDs are exact in a double.
+    pub(in crate::server) first_client_id: u64,
     /// The node's ID, ring and address.
     pub(in crate::server) identity: Mutex<Identity>,
 }

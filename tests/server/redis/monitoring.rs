@@ -169,3 +169,30 @@ fn top_has_the_hot_keys_of_every_front_and_the_slow_requests_of_other_nodes() {
     let of_web = top("?bucket=web").to_string();
     assert!(of_web.contains("by-http") && !of_web.contains("default"), "{of_web}");
 }
+
+#[test]
+fn the_id_of_a_client_means_nobody_at_another_node() {
+    let cluster = Cluster::start(&[1, 1]);
+    let mut clients = [0, 1].map(|node| [(); 8].map(|()| Redis::to(cluster.addrs[node])));
+    let [here, there] = &mut clients;
+    there.iter_mut().for_each(|it| _ = it.ask("PING"));
+    for client in here {
+        let Reply::Number(id) = client.ask("CLIENT ID") else { panic!("no ID") };
+        assert_eq!(there[0].ask(&format!("CLIENT KILL ID {id} SKIPME no")), Reply::Number(0));
+        assert!(client.ask("CLIENT INFO").text().contains(" cmd=client|info "));
+    }
+}
+
+#[test]
+fn a_key_of_a_serial_bucket_is_removed_only_once_it_has_expired_by_every_clock() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = in_database(cluster.addrs[0], 256);
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let deadline = now_ms() + 100;
+    redis.pipeline(&["SET s 1 PX 100", "RPUSH l 1", "PEXPIRE l 100"]);
+    eventually("a key is removed", || match info(&mut redis, "expired_keys") {
+        none if none == "0" => Err(none),
+        _ => Ok(()),
+    });
+    assert!(now_ms() >= deadline + 1_000);
+}

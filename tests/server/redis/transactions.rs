@@ -227,3 +227,93 @@ fn a_transaction_reads_a_range_of_as_many_members_as_it_may_visit() {
     }
     assert_eq!(redis.ask("EXEC").items()[1].items().len(), 5_000);
 }
+
+#[test]
+fn workers_that_pop_after_watch_never_share_a_job() {
+    let cluster = Cluster::start(&[1, 2, 1, 1]);
+    for database in [1, 256, 512] {
+        in_database(cluster.addrs[0], database).ask("ZADD jobs 99 last");
+        let taken = race(&cluster, |client, mut redis| {
+            redis.ask(&format!("SELECT {database}"));
+            let mut taken = Vec::new();
+            // The set is often back at `last` alone, and so at a version that somebody watches.
+            for round in 0..4 {
+                redis.ask("WATCH jobs");
+                if client == 0 {
+                    redis.ask(&format!("ZADD jobs 1 job{round}"));
+                }
+                let job = texts(&redis.ask("ZRANGE jobs 0 0")).remove(0);
+                let remove = if job == "last" {
+                    "ZCARD jobs".to_owned()
+                } else {
+                    format!("ZREM jobs {job}")
+                };
+                if let Reply::Array(done) = redis.pipeline(&["MULTI", &remove, "EXEC"]).remove(2) {
+                    assert_eq!(done, [Reply::Number(1)], "{remove} in {database}");
+                    taken.extend((job != "last").then_some(job));
+                }
+            }
+            taken
+        });
+        let taken = taken.concat();
+        assert_eq!(std::collections::BTreeSet::from_iter(&taken).len(), taken.len(), "{taken:?}");
+    }
+}
+
+#[test]
+fn a_plain_read_of_a_watched_key_counts_too() {
+    let cluster = Cluster::start(&[1]);
+    let [mut watcher, mut writer] = [(); 2].map(|()| Redis::to(cluster.addrs[0]));
+    for read in ["RD.GET k", "RD.WATCH k", "MEMORY USAGE k", "SCAN 0"] {
+        for is_written in [false, true] {
+            watcher.ask("WATCH k");
+            if is_written {
+                writer.ask("SET k v");
+            }
+            watcher.ask(read);
+            writer.ask("DEL k");
+            let ended = watcher.pipeline(&["MULTI", "EXISTS k", "EXEC"]).remove(2);
+            assert_eq!(ended == Reply::Null, is_written, "{read}: {ended:?}");
+        }
+    }
+}
+
+#[test]
+fn a_watched_hash_is_read_whole_although_it_takes_several_pages() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let value = vec![b'v'; 900_000];
+    for field in 0..12 {
+        redis.send(&[b"HSET", b"h", field.to_string().as_bytes(), &value]);
+        redis.reply();
+    }
+    redis.ask("WATCH h");
+    assert_eq!(redis.ask("HGETALL h").items().len(), 24);
+    assert_eq!(redis.pipeline(&["MULTI", "HLEN h", "EXEC"])[2].items(), [Reply::Number(12)]);
+}
+
+#[test]
+fn the_stated_number_of_short_keys_fits_into_one_request() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = in_database(cluster.addrs[0], 256);
+    // The second request is in a bucket that has keys, so each of its writes has a context.
+    for prefix in ["a", "b"] {
+        let pairs = String::from_iter((0..16_000).map(|at| format!(" {prefix}{at} v")));
+        assert_eq!(redis.ask(&format!("MSET{pairs}")), ok());
+    }
+}
+
+#[test]
+fn dbsize_counts_only_the_database_of_the_connection() {
+    let cluster = Cluster::start(&[2]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    redis.ask("MSET a 1 b 2");
+    // One bucket sorts before `default`, and the other behind it.
+    for database in [1, 256] {
+        assert_eq!(redis.ask("DBSIZE"), Reply::Number(2));
+        let mut other = in_database(cluster.addrs[0], database);
+        other.ask("SET c 3");
+        assert_eq!([redis.ask("DBSIZE"), other.ask("DBSIZE")], [2, 1].map(Reply::Number));
+        other.ask("DEL c");
+    }
+}

@@ -32,7 +32,12 @@ struct Pop {
 }
 
 fn timeout_ms(argument: &[u8], now_ms: u64) -> Result<Option<u64>, Reply> {
-    let seconds = Score::parse(argument).map(Score::get);
+    // Redis reads this with `strtold`, which takes hexadecimal numbers too.
+    let digits = argument.strip_prefix(b"0x").or_else(|| argument.strip_prefix(b"0X"));
+    let digits = digits.filter(|it| it.iter().all(u8::is_ascii_hexdigit));
+    let hexadecimal = digits.and_then(|it| u128::from_str_radix(str::from_utf8(it).ok()?, 16).ok());
+    let seconds =
+        hexadecimal.map(|it| it as f64).or_else(|| Score::parse(argument).map(Score::get));
     let ms = (seconds.ok_or_else(|| Reply::error("timeout is not a float or out of range"))?
         * 1000.0)
         .ceil();

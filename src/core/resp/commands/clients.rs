@@ -106,7 +106,9 @@ pub fn line(record: &ClientRecord, settings: &Settings, names: CommandNames) -> 
         String::from_iter(flags.into_iter().filter_map(|(is_set, it)| is_set.then_some(it)));
     let seconds_since = |time_ms: u64| settings.now_ms.saturating_sub(time_ms) / 1_000;
     let index = (record.last_command.get() as usize).checked_sub(1);
-    let command = index.map_or("NULL".to_owned(), |it| names(it).to_lowercase());
+    let mut command = index.map_or("NULL".to_owned(), |it| names(it).to_lowercase());
+    let subcommand = state.subcommand.as_ref().filter(|(of, _)| Some(*of) == index);
+    command.extend(subcommand.map(|(_, name)| format!("|{name}")));
     format!(
         "id={} addr={} laddr={} name={name} age={} idle={} flags={} db={database} sub={channels} \
          psub={patterns} cmd={command} resp={} lib-name={} lib-ver={} bucket={bucket}\n",

@@ -12,7 +12,11 @@ use crate::resp::parse::Arguments;
 use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax, written};
-use crate::wire::{Basis, KeyPage, KeyTypes, Question, Request, TypedKey, TypedKeyPage};
+use crate::ring::Feature;
+use crate::wire::{
+    Basis, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, KeyTypes, Question, Request, Response,
+    TypedKey, TypedKeyPage,
+};
 
 /// The number of databases. `CONFIG GET databases` tells it.
 const DATABASES: i64 = 768;
@@ -63,16 +67,42 @@ pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     Ok(Step::Done(Reply::OK))
 }
 
-/// `DBSIZE`. In the default bucket it is the count of all buckets, which needs no listing, if the
-/// client may read them all.
+/// `DBSIZE`. It lists the bucket, unless that is the default one and no other has a key. The count of
+/// the whole cluster is right then, and takes far less time.
 pub fn dbsize(settings: &mut Settings, _: &Arguments) -> StepResult {
-    if settings.bucket != DEFAULT_BUCKET || !reads_all_buckets(settings) {
+    let lists_in_order =
+        settings.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::SortedKeys));
+    if settings.bucket != DEFAULT_BUCKET
+        || !reads_all_buckets(settings)
+        || !lists_in_order
+        || settings.watch.is_some()
+    {
         return count_from(settings, String::new(), 0);
     }
-    Ok(Step::Ask(
-        Request::Question(Question::Status),
-        Box::new(|answer, _| Ok(Step::Done(Reply::Number(status(answer)?.keys as i64)))),
+    let first_key_from = |after: String| {
+        let query = KeyQuery { bucket: None, prefix: Vec::new(), after, limit: 1 };
+        query.into_request(Some(KeyBounds::default()))
+    };
+    let behind_default = KeyBounds::cursor_at(&[DEFAULT_BUCKET.as_bytes(), &[1]].concat());
+    Ok(Step::AskAll(
+        vec![first_key_from(String::new()), first_key_from(behind_default)],
+        Box::new(|answers, settings| {
+            if !answers.iter().all(shows_no_other_bucket) {
+                return count_from(settings, String::new(), 0);
+            }
+            Ok(Step::Ask(
+                Request::Question(Question::Status),
+                Box::new(|answer, _| Ok(Step::Done(Reply::Number(status(answer)?.keys as i64)))),
+            ))
+        }),
     ))
+}
+
+/// Whether a page of one key proves that its list is empty, or begins in the default bucket.
+fn shows_no_other_bucket(answer: &Response) -> bool {
+    let Response::ClusterAnswer(ClusterAnswer::Keys(page)) = answer else { return false };
+    page.missing.is_empty()
+        && page.keys.first().map_or(page.next.is_empty(), |it| it.info.bucket == DEFAULT_BUCKET)
 }
 
 fn count_from(settings: &Settings, after: String, before: usize) -> StepResult {

@@ -51,6 +51,7 @@ pub fn memory(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             let Some(about) = description(&results(answer)?.results[0]) else {
                 return Ok(Step::Done(Reply::Null));
             };
+            settings.note_existing(key.key());
             let wanted = if samples == 0 { about.members } else { samples.min(about.members) };
             Measurement { key, about, wanted, members: 0, bytes: 0 }.read(None, settings)
         }),

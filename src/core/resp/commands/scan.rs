@@ -77,7 +77,10 @@ impl Scan {
         let page = page(settings, &self.pattern, after, self.limit);
         Ok(Step::Ask(
             page,
-            Box::new(move |answer, settings| self.on_page(settings, listed(answer, settings)?)),
+            Box::new(move |answer, settings| {
+                let page = listed(answer, settings)?;
+                self.on_page(settings, page)
+            }),
         ))
     }
 
@@ -174,14 +177,14 @@ fn sorted_page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -
     query(settings, pattern, after, limit).into_request(Some(KeyBounds::default()))
 }
 
-pub(super) fn listed(answer: Response, settings: &Settings) -> Result<KeyPage, Reply> {
+pub(super) fn listed(answer: Response, settings: &mut Settings) -> Result<KeyPage, Reply> {
     listed_with_types(answer, settings).map(KeyPage::from)
 }
 
 /// The keys of a page, which all count as plain unless their types were asked for.
 pub(super) fn listed_with_types(
     answer: Response,
-    settings: &Settings,
+    settings: &mut Settings,
 ) -> Result<TypedKeyPage, Reply> {
     let page = match answer {
         Response::Answer(Answer::Keys(page)) => TypedKeyPage::of_plain(page),
@@ -189,6 +192,7 @@ pub(super) fn listed_with_types(
         other => return Err(refusal(other)),
     };
     if page.missing.is_empty() || can_do_without(&page.missing, settings) {
+        page.keys.iter().for_each(|it| settings.note_existing(&it.info.key));
         return Ok(page);
     }
     Err(Reply::Error(format!(
@@ -240,7 +244,7 @@ mod tests {
         Settings { switched_ring: Some((Arc::new(ring), MemberNumber(1))), ..Settings::new(1, 0) }
     }
 
-    fn lists_without(settings: &Settings, missing: std::ops::RangeInclusive<u16>) -> bool {
+    fn lists_without(settings: &mut Settings, missing: std::ops::RangeInclusive<u16>) -> bool {
         let missing = missing.map(|number| member(number).name).collect();
         let page = KeyPage { keys: Vec::new(), next: String::new(), missing };
         listed(Response::Answer(Answer::Keys(page)), settings).is_ok()
@@ -248,19 +252,19 @@ mod tests {
 
     #[test]
     fn a_list_without_a_quorum_is_returned_if_reads_would_be_answered() {
-        assert!(!lists_without(&connection(false, false), 4..=6));
+        assert!(!lists_without(&mut connection(false, false), 4..=6));
 
-        let local = connection(true, false);
-        assert!(lists_without(&local, 3..=6));
-        assert!(!lists_without(&local, 2..=4), "the other zone does not count");
-        assert!(!lists_without(&local, 4..=7), "a member of another ring");
+        let mut local = connection(true, false);
+        assert!(lists_without(&mut local, 3..=6));
+        assert!(!lists_without(&mut local, 2..=4), "the other zone does not count");
+        assert!(!lists_without(&mut local, 4..=7), "a member of another ring");
 
         let mut available = connection(false, true);
-        assert!(lists_without(&available, 1..=5));
-        assert!(!lists_without(&available, 1..=6), "no list is better than an empty one");
+        assert!(lists_without(&mut available, 1..=5));
+        assert!(!lists_without(&mut available, 1..=6), "no list is better than an empty one");
         available.read = Some(Level::Quorum);
-        assert!(!lists_without(&available, 4..=6), "a named level gets nothing of the policy");
+        assert!(!lists_without(&mut available, 4..=6), "a named level gets nothing of the policy");
         available.write.local = true;
-        assert!(lists_without(&available, 4..=6));
+        assert!(lists_without(&mut available, 4..=6));
     }
 }

@@ -52,6 +52,8 @@ pub fn combine(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             let mut sets = Vec::new();
             for (answer, key) in answers.into_iter().zip(keys) {
                 match results(answer)?.results.swap_remove(0) {
+                    // Its pages are read in any case, because only they come with its version.
+                    _ if settings.is_watched(&key) => sets.push((1, key)),
                     CommandResult::Count(count) => sets.push((count, key)),
                     CommandResult::Error(_) => return Err(wrong_type()),
                     _ => return Err(Reply::misfit()),

@@ -160,6 +160,24 @@ impl Command {
         !matches!(self.kind, Kind::Waits | Kind::Connection | Kind::Other)
     }
 
+    /// Whether the command's first argument is a subcommand.
+    #[inline]
+    pub fn has_subcommands(&self) -> bool {
+        !self.uses_data()
+            && matches!(
+                self.name,
+                "CLIENT"
+                    | "CLUSTER"
+                    | "COMMAND"
+                    | "CONFIG"
+                    | "MEMORY"
+                    | "PUBSUB"
+                    | "SCRIPT"
+                    | "SENTINEL"
+                    | "SLOWLOG"
+            )
+    }
+
     /// Whether the command only reads keys that it names, and is no script.
     #[inline]
     pub fn looks_up_keys(&self) -> bool {
@@ -511,9 +529,19 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         (Some(_), Some(_)) if settings.reads_serially && command.kind == Kind::Reads => {
             begin_all(settings, vec![arguments.clone()])
         }
+        // Only a plan can come with the version of a watched key.
+        (Some(_), Some(_)) if names_watched_key(settings, arguments) => {
+            begin_all(settings, vec![arguments.clone()])
+        }
         (Some(begin), _) => begin(settings, arguments),
         (None, plan) => plan::start(plan.expect("a handler")(settings, arguments)?, settings),
     }
+}
+
+#[inline]
+fn names_watched_key(settings: &Settings, arguments: &Arguments) -> bool {
+    let is_watched = |name| settings.key(name).is_ok_and(|key| settings.is_watched(&key));
+    settings.watch.is_some() && Footprint::of(arguments).keys(arguments).any(|it| is_watched(it))
 }
 
 /// How batches use this table. Their commands have been checked.

@@ -4,7 +4,7 @@
 //! So one plan serves a command on its own (`run`), in a script (`call`), and in a transaction or a
 //! pipeline, where the commands for a key travel together (`batch`). `paged_reply` encodes the
 //! members of a collection as they arrive. `read_and_write` runs the commands on plain values that
-//! read before they write. `several_keys` lays out a request for a serial bucket.
+//! read before they write. `several_keys` lays out a request for a serial bucket or a watched key.
 //!
 //! Not here: the plan of any Redis command (`commands`), and what the cluster does with it
 //! (`shard`).
@@ -23,4 +23,6 @@ pub use call::{
 };
 pub use paged_reply::{Layout, List};
 pub use read_and_write::{ReadAndWrite, needs_two_requests, read_and_write};
-pub use run::{fetch, fetch_calls, is_typed, read_first, request, results, start};
+pub use run::{
+    confirm_if_watched, fetch, fetch_calls, is_typed, read_first, request, results, start,
+};

@@ -10,10 +10,10 @@ use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::publish;
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult, read, refusal};
+use crate::resp::step::{Settings, Step, StepResult, Watch, read, refusal};
 use crate::wire::{
     Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
-    Response, Results, TRANSACTION_MEMBERS_MAX,
+    Response, Results, TRANSACTION_MEMBERS_MAX, Version,
 };
 
 /// How long the node may take to remove many members, which it does in steps.
@@ -84,20 +84,28 @@ impl Run {
                 bytes += call.command.size();
                 bytes <= COMMANDS_BYTES_MAX
             });
-        let commands =
-            Vec::from_iter([first].into_iter().chain(others).map(|it| it.command.clone()));
-        let sent = commands.len();
-        let is_serial = self
-            .pending
-            .iter()
-            .take(sent)
-            .any(|call| call.is_serial || settings.reads_serially && !call.command.writes());
+        let sent = 1 + others.count();
+        let calls = self.pending.iter().take(sent);
+        let is_watched = settings.is_watched(&first.key);
+        let is_serial = is_watched
+            || calls
+                .clone()
+                .any(|call| call.is_serial || settings.reads_serially && !call.command.writes());
+        let (commands, roles) = if is_watched {
+            let layout = Layout::of(&first.key, calls, settings);
+            (layout.commands, layout.roles)
+        } else {
+            (calls.map(|it| it.command.clone()).collect(), Vec::new())
+        };
         Ok(Step::Ask(
             request_of(settings, first.key.clone(), commands, (self.is_transaction, is_serial)),
             Box::new(move |answer, settings| {
                 self.wrote |= answer.spec().wrote;
                 match results(answer) {
-                    Ok(answer) => {
+                    Ok(mut answer) => {
+                        if is_watched {
+                            keep_calls(&mut answer.results, &roles, settings);
+                        }
                         self.last_answered = Some(answer.results.len());
                         answer.results.into_iter().take(sent).for_each(|it| self.take(it, settings))
                     }
@@ -151,7 +159,7 @@ impl Run {
         match self.last_answered {
             // Sending all remaining reads again for each full answer would take quadratic time.
             // Writes must stay together.
-            Some(answered) if self.pending.len() <= self.final_reads => 2 * answered,
+            Some(answered) if self.pending.len() <= self.final_reads => 2 * answered.max(1),
             _ => usize::MAX,
         }
     }
@@ -292,6 +300,27 @@ pub fn fetch(
 ) -> StepResult {
     let calls = commands.into_iter().map(|command| Call::standard(key.clone(), command));
     fetch_calls(settings, calls.collect(), then)
+}
+
+/// Ends a command whose `reply` shows a key that was not read serially, with the `version` of its
+/// content if that is known. If the key is watched, that must be what it has under the watched version.
+pub fn confirm_if_watched(
+    settings: &mut Settings,
+    key: &Key,
+    version: Option<Version>,
+    reply: Reply,
+) -> StepResult {
+    if !settings.is_watched(key) {
+        return Ok(Step::Done(reply));
+    }
+    fetch(settings, key, vec![Command::Read { bytes: false }], move |mut results, settings| {
+        let Some(CommandResult::State(state)) = results.pop() else { return Err(Reply::misfit()) };
+        let is_true = version.map_or(state.data_type.is_some(), |it| state.version == Some(it));
+        if !is_true {
+            settings.watch = Some(Watch::Changed);
+        }
+        Ok(Step::Done(reply))
+    })
 }
 
 /// Like [`fetch`], for calls that may have several keys of a serial bucket.

@@ -1,10 +1,12 @@
-//! Lays out the calls for the keys of a serial bucket in one request.
+//! Lays out calls in one serial request: those for the keys of a serial bucket, or for a watched key.
 //!
-//! A version cannot tell that a missing key was created and deleted again. So after `WATCH` each
-//! request also looks at the watched keys that were missing, in its slots. If the client could have read one of
-//! them, its transaction does not run.
+//! A key has its old version again when a member, or the key itself, has come and gone. So after
+//! `WATCH` each request also asks for the versions of the watched keys that it can read. If one differs,
+//! the client's transaction does not run.
+//!
+//! Invariant: if `EXEC` finds the watched versions, all that the client has read of these keys is true.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -12,15 +14,15 @@ use super::call::Call;
 use crate::key::Key;
 use crate::resp::step::{Settings, Watch};
 use crate::ring::Token;
-use crate::wire::{Command, CommandResult, Version};
+use crate::wire::{Command, CommandResult};
 
 /// Why a command is in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Call,
     UseKey,
-    /// It describes a watched key that was missing.
-    Watched,
+    /// It asks for the version of a key that is watched with this one.
+    Watched(u64),
 }
 
 /// The commands of a request, and the role of each.
@@ -39,13 +41,8 @@ impl Layout {
     ) -> Self {
         let mut layout = Layout { key: first.clone(), commands: Vec::new(), roles: Vec::new() };
         if let Some(Watch::Keys(watched)) = &settings.watch {
-            let missing = watched.iter().filter(|(_, version)| **version == Version::ABSENT.bits());
-            let slots = BTreeSet::from_iter(calls.clone().map(|it| Token::of(&it.key).slot()));
-            let can_be_read = |key: &Key| {
-                key.bucket() == first.bucket() && slots.contains(&Token::of(key).slot())
-            };
-            for (key, _) in missing.filter(|(key, _)| can_be_read(key)) {
-                layout.push(key, Command::Describe, Role::Watched);
+            for (key, version) in readable(watched, calls.clone()) {
+                layout.push(key, Command::Version, Role::Watched(*version));
             }
         }
         calls.for_each(|call| layout.push(&call.key, call.command.clone(), Role::Call));
@@ -63,6 +60,25 @@ impl Layout {
     }
 }
 
+/// The watched keys that these calls can read, with their versions.
+fn readable<'a, 'w>(
+    watched: &'w BTreeMap<Key, u64>,
+    calls: impl Iterator<Item = &'a Call>,
+) -> BTreeMap<&'w Key, &'w u64> {
+    let mut found = BTreeMap::new();
+    for Call { key, command, .. } in calls {
+        // A script can read keys that it does not name, in its slot.
+        if key.is_serial() && matches!(command, Command::Script(_) | Command::Eval { .. }) {
+            let slot = Token::of(key).slot();
+            let is_near = |it: &Key| it.bucket() == key.bucket() && Token::of(it).slot() == slot;
+            found.extend(watched.iter().filter(|(it, _)| is_near(it)));
+        }
+        let others = command.other_keys().filter_map(|name| key.in_same_bucket(name).ok());
+        found.extend(others.chain([key.clone()]).filter_map(|it| watched.get_key_value(&it)));
+    }
+    found
+}
+
 /// Keeps the results of the calls, and notes what the others say about the watched keys.
 pub(super) fn keep_calls(
     results: &mut Vec<CommandResult>,
@@ -72,7 +88,9 @@ pub(super) fn keep_calls(
     let mut roles = roles.iter();
     results.retain(|result| {
         let role = roles.next();
-        if role == Some(&Role::Watched) && *result != CommandResult::Description(None) {
+        if let Some(Role::Watched(version)) = role
+            && *result != CommandResult::Version(*version)
+        {
             settings.watch = Some(Watch::Changed);
         }
         role == Some(&Role::Call)

@@ -9,6 +9,7 @@ mod introspection;
 #[cfg(feature = "lua")]
 mod lua;
 mod races;
+mod watched;
 
 use std::collections::BTreeSet;
 use std::fmt;

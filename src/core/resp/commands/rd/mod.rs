@@ -11,6 +11,7 @@ use super::expire::with_expiry;
 use super::times::{Expiry, ExpiryOption, signed};
 use crate::causality::{Dot, Value};
 use crate::resp::parse::Arguments;
+use crate::resp::plan::confirm_if_watched;
 use crate::resp::reply::Reply;
 use crate::resp::step::{
     Options, Settings, Step, StepResult, number, read, refusal, syntax, text, written,
@@ -30,8 +31,13 @@ pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             _ => return Err(syntax()),
         }
     }
-    let get = settings.get_at(key, chosen);
-    Ok(Step::Ask(get, Box::new(|answer, _| Ok(Step::Done(shown(&read(answer)?))))))
+    Ok(Step::Ask(
+        settings.get_at(key.clone(), chosen),
+        Box::new(move |answer, settings| {
+            let got = read(answer)?;
+            confirm_if_watched(settings, &key, got.version(), shown(&got))
+        }),
+    ))
 }
 
 fn shown(got: &GetReply) -> Reply {

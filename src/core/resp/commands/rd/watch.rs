@@ -7,6 +7,7 @@ use data_encoding::BASE64URL_NOPAD;
 
 use super::{marked, value_shown};
 use crate::resp::parse::Arguments;
+use crate::resp::plan::confirm_if_watched;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, number, refusal, syntax, text};
 use crate::types::DataType;
@@ -34,13 +35,16 @@ pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         ));
     }
     let reading = settings.reading();
-    let operation = settings.operation(key, Action::Watch(watch));
+    let operation = settings.operation(key.clone(), Action::Watch(watch));
     let operation =
         operation.with_level(reading.sent_level(), false).with_options(reading.options());
     Ok(Step::Ask(
         Request::Operation(operation),
-        Box::new(|answer, _| match answer {
-            Response::Watched(watched) => Ok(Step::Done(shown(watched))),
+        Box::new(move |answer, settings| match answer {
+            Response::Watched(watched) => match watched.changed.as_ref().map(|it| it.version) {
+                Some(version) => confirm_if_watched(settings, &key, version, shown(watched)),
+                None => Ok(Step::Done(shown(watched))),
+            },
             other => Err(refusal(other)),
         }),
     ))
