@@ -57,7 +57,26 @@ pub(super) fn merge(base: &[Json], sides: &[&[Json]]) -> Option<Vec<Json>> {
         if has_disputed_move(base, &makers) { None } else { apply(base, makers.into_keys()) }
     });
     let first = results.next().flatten()?;
-    results.all(|other| other.as_ref() == Some(&first)).then_some(first)
+    let is_certain = results.all(|other| other.as_ref() == Some(&first));
+    (is_certain && sides.iter().all(|side| keeps_reordering(base, side, &first))).then_some(first)
+}
+
+/// The index of each element that a list has once.
+fn unique_places(list: &[Json]) -> BTreeMap<&Json, usize> {
+    let mut places = BTreeMap::new();
+    for (at, item) in list.iter().enumerate() {
+        places.entry(item).and_modify(|it| *it = None).or_insert(Some(at));
+    }
+    places.into_iter().filter_map(|(item, at)| Some((item, at?))).collect()
+}
+
+/// Whether the neighbours that a side has put into another order still have that order in `merged`. A diff
+/// may describe a swap as a move of either element, which another side's move can then undo.
+fn keeps_reordering(base: &[Json], side: &[Json], merged: &[Json]) -> bool {
+    let [in_base, in_side, in_merged] = [base, side, merged].map(unique_places);
+    let places = |item| Some((in_side.get(item).and(in_base.get(item))?, in_merged.get(item)?));
+    let kept = Vec::from_iter(side.iter().filter_map(places));
+    kept.windows(2).all(|pair| pair[0].0 < pair[1].0 || pair[0].1 < pair[1].1)
 }
 
 /// The edits that turn the ancestor into a side.
@@ -209,6 +228,8 @@ mod tests {
             ("one replaces, one removes", r#"[{"n":1}]"#, [r#"[{"n":2}]"#, "[]"]),
             ("one moves, one removes", "[1,2,3]", ["[2,3,1]", "[2,3]"]),
             ("both move", "[1,2,3,4,5]", ["[2,3,1,4,5]", "[2,3,4,5,1]"]),
+            ("one moves the 2 up, one down", "[1,2,3]", ["[2,1,3]", "[1,3,2]"]),
+            ("the same, further", "[1,2,3,4]", ["[2,1,3,4]", "[1,3,4,2]"]),
             ("both add the same, in other orders", "[]", ["[1,2]", "[2,1]"]),
             ("one adds what the other puts beside it", "[1]", ["[1,2]", "[2]"]),
             ("the new zero may be before or after the seven", "[0,0]", ["[0,0,0]", "[0,7]"]),
