@@ -70,7 +70,7 @@ pub(super) async fn resolve(
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
-    let shown = NumberedValues::of(&got);
+    let mut shown = NumberedValues::of(&got);
     check_seen(&key, &shown, &args.seen)?;
     let picked = args.pick.as_deref().map(|pick| picked(&key, &got, &shown, pick)).transpose()?;
     if written.is_none() && !got.is_conflict() {
@@ -127,6 +127,8 @@ pub(super) async fn resolve(
             (None, Some(edits)) => {
                 let (value, kept) =
                     edited(&client, &key, &shown, base.as_ref(), edits, &ttl::flags(args)).await?;
+                let now = values_after_edit(&client, &key, reading, &kept).await?;
+                ttl::update(&mut shown.values, &now.values);
                 draft = Some(kept);
                 value
             }
@@ -191,6 +193,36 @@ impl Replacement<'_> {
         }
         Ok(done)
     }
+}
+
+/// Reads the key again, because an edit takes long. A delete or a new TTL leaves no sibling, so the
+/// write alone would undo it unnoticed.
+async fn values_after_edit(
+    client: &Client,
+    key: &Key,
+    reading: Consistency,
+    draft: &Draft,
+) -> Result<NumberedValues, CliError> {
+    let read = async {
+        let mut got = client.get(key).consistency(reading).await?;
+        read_omitted(client, key, reading, &mut got).await.map(|_| got)
+    };
+    let mut error = match read.await {
+        Ok(got) if !got.is_missing() => return Ok(NumberedValues::of(&got)),
+        Ok(_) => CliError::new(
+            Exit::Conflict,
+            format!("{key} has expired or was deleted while it was edited"),
+            "nothing was written",
+            format!(
+                "to write the edited text all the same, without a TTL:\n{} < {}",
+                render::put_command_with(key, "-", "--blind"),
+                shell::path(draft.path())
+            ),
+        ),
+        Err(error) => key_error(key, error),
+    };
+    error.lines.push(kept_in(draft));
+    Err(error)
 }
 
 /// Fails if the key has a value that the person who chose has not seen.

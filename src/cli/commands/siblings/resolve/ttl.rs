@@ -15,6 +15,15 @@ pub(super) fn inherited(sources: &[LiveValue]) -> Option<u64> {
     deadlines?.into_iter().max()
 }
 
+/// Gives values the deadlines that a later read has shown for them.
+pub(super) fn update(values: &mut [LiveValue], later: &[LiveValue]) {
+    for value in values {
+        if let Some(same) = later.iter().find(|it| it.dot == value.dot) {
+            value.expires_at_ms = same.expires_at_ms;
+        }
+    }
+}
+
 /// The note about the inherited deadline, unless no sibling has a TTL.
 pub(super) fn note(siblings: &[LiveValue], picked: bool, deadline: Option<u64>) -> Option<String> {
     siblings.iter().find(|value| value.expires_at_ms.is_some())?;
