@@ -446,3 +446,20 @@ fn a_revert_in_a_serial_bucket_takes_any_number_of_versions_and_passes_a_key_tha
     );
     assert_eq!(redis(&["LRANGE jobs 0 -1"]), ["*2", "$1", "a", "$1", "b"]);
 }
+
+#[test]
+fn a_revert_takes_the_ttl_from_a_counter_that_began_as_a_plain_value() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    keep_history(&peer, "1h");
+    let redis =
+        |commands: &[&str]| redis_replies(&peer, commands.iter().map(|it| (*it).to_owned()));
+    redis(&["SET n 3", "INCR n"]);
+    let good = mark();
+    // The second time the counter is one that a revert has written.
+    for _ in 0..2 {
+        redis(&["EXPIRE n 600"]);
+        peer.typed(&format!("revert n --to {good} --yes")).with(0);
+        assert_eq!(redis(&["GET n", "TTL n"]), ["$1", "4", ":-1"]);
+    }
+}

@@ -89,8 +89,11 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
     {
         old.typed(line).with(0);
     }
+    super::silent::redis_replies(&old, ["RD.LEASE ACQUIRE redis 3600000".to_owned()].into_iter());
+    old.run(&["put", "note", "lease 7 0 ann"]).with(0);
     old.run(&["put", "offer", "lease 12 24 months", "--ttl", "1h"]).with(0);
-    assert!(old.typed("export --format resp").with(0).out.contains("24 months"));
+    let as_commands = old.typed("export --format resp").with(0).out;
+    assert!(as_commands.contains("24 months") && !as_commands.contains("job"), "{as_commands}");
     std::fs::write(&file, old.typed("export").with(0).out).expect("a file");
     old.run(&["backup", &backup, "--data", &data]).with(0);
     assert_eq!(old.stop(), 0);
@@ -102,9 +105,9 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
         &["import", &data],
         &["put", "--lines", &file],
     ] {
-        assert_says(&new.run(args).with(0), "2 leases were skipped");
-        assert_eq!(new.typed("keys").with(0).out, "offer\n");
-        new.typed("delete offer").with(0);
+        assert_says(&new.run(args).with(0), "3 leases were skipped");
+        assert_eq!(new.typed("keys").with(0).out, "note\noffer\n");
+        new.fed(&["delete", "--lines", "-"], b"note\noffer\n").with(0);
     }
     std::fs::remove_dir_all(format!("{data}/shard-1")).expect("a log");
     assert_says(&new.run(&["import", &data]).with(1), "shard-1: this log or its end is missing");

@@ -442,3 +442,37 @@ fn a_list_after_a_cut_has_the_conflict_or_says_that_replicas_catch_up() {
         has_key && !it.out.contains("catching up")
     });
 }
+
+#[test]
+fn an_edit_undoes_no_delete_or_change_of_the_ttl_that_came_meanwhile() {
+    let dir = directory();
+    let peer = Peer::start(&dir.path().join("data"));
+    let fixture = EditFixture { dir, peer };
+    let peer = &fixture.peer;
+    for (change, code) in [("persist", 0), ("delete", 4)] {
+        for value in ["tea", "milk"] {
+            peer.run(&["put", change, value, "--blind", "--ttl", "1h"]).with(0);
+        }
+        let (program, addr) = (env!("CARGO_BIN_EXE_ringdove"), &peer.addr);
+        let editor = format!("{program} {change} {change} --endpoint {addr} && echo both >\"$1\"");
+        fixture.edit(change, &editor).with(code);
+    }
+    let kept = peer.typed("get persist -o json").with(0).json();
+    assert!(
+        kept["values"][0]["value"] == "both" && kept["values"][0]["expires_at"].is_null(),
+        "{kept}"
+    );
+    peer.typed("get delete").with(3);
+    assert_eq!(fixture.left().len(), 1, "the work is kept");
+}
+
+#[test]
+fn an_import_from_the_cluster_itself_is_refused() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    conflict(&peer, "cart", &["tea", "milk"]);
+    let import = format!("import redis://{}/0", peer.addr);
+    assert!(peer.typed(&import).with(2).err.contains("is this cluster itself"));
+    peer.typed(&format!("{import} --bucket copy")).with(0);
+    peer.typed("get cart").with(4);
+}

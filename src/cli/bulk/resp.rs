@@ -52,7 +52,7 @@ impl RespExport {
         let Exported { key, plain, typed, .. } = exported;
         let values = plain.iter().flat_map(|got| &got.values);
         let newest = values.clone().max_by_key(|(dot, it)| (it.meta.stamp, *dot)).map(|it| &it.1);
-        if newest.is_some_and(|it| StoredLease::is_genuine(&it.bytes)) {
+        if newest.is_some_and(StoredLease::is_in) {
             self.leases += 1;
             return Printed::Lease;
         }

@@ -61,7 +61,7 @@ impl Entry {
     pub(crate) fn remove_leases(&mut self) -> usize {
         let before = self.values.len();
         for index in (0..before).rev() {
-            if StoredLease::is_genuine(&self.values[index]) {
+            if StoredLease::is_genuine(&self.values[index], self.expiry(index).is_some()) {
                 self.values.remove(index);
                 if index < self.writers.len() {
                     self.writers.remove(index);

@@ -123,6 +123,8 @@ pub enum Watch {
 /// A connection's settings, which commands read and change.
 #[derive(Debug)]
 pub struct Settings {
+    /// The time of a serial bucket in its latest answer, if that has told it.
+    pub bucket_time_ms: Option<u64>,
     /// The version of the protocol.
     pub version: Version,
     /// The number by which `CLIENT ID` tells connections apart.
@@ -192,6 +194,7 @@ impl Settings {
     /// The settings of a new connection.
     pub fn new(id: u64, operation: u128) -> Self {
         Settings {
+            bucket_time_ms: None,
             version: Version::Two,
             id,
             name: String::new(),
@@ -313,6 +316,13 @@ impl Settings {
         write.with_options(self.write.options().with_routed(true))
     }
 
+    /// A new ID for a write.
+    #[inline]
+    pub fn next_operation(&mut self) -> u128 {
+        self.operation = self.operation.wrapping_add(1);
+        self.operation
+    }
+
     /// Builds a write with this level and these options, which any replica coordinates.
     pub fn put_at(
         &mut self,
@@ -321,14 +331,13 @@ impl Settings {
         basis: Basis,
         chosen: Consistency,
     ) -> Write {
-        self.operation = self.operation.wrapping_add(1);
         let put = Put {
             key,
             value,
             basis,
             level: chosen.sent_level(),
             strict: chosen.strict,
-            operation: self.operation,
+            operation: self.next_operation(),
             again: false,
             writer: self.writer(),
             timeout_ms: TIMEOUT_MS,

@@ -384,12 +384,16 @@ pub struct Results {
     pub wrote: bool,
     /// Whether an available request was served below its level.
     pub is_short: bool,
+    /// In a serial bucket, its time in milliseconds since 1970, if a result has a deadline. The time that
+    /// is left counts from this, and not from the client's clock. Earlier releases do not tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_ms: Option<u64>,
 }
 
 impl Results {
     /// The answer with these results, of commands that have met their level.
     pub fn new(results: Vec<CommandResult>, wrote: bool) -> Self {
-        Results { results, wrote, is_short: false }
+        Results { results, wrote, is_short: false, time_ms: None }
     }
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::NAME_BYTES_MAX;
+use crate::causality::Value;
 use crate::fields::Malformed;
 
 /// What is done with a lease. Each of these can be repeated after an unknown outcome.
@@ -84,11 +85,17 @@ impl StoredLease {
         format!("lease {} {} {}", self.fence, self.id, self.holder).into()
     }
 
-    /// Whether an acquisition can have written this value, as opposed to a text like `lease 12 24 months`.
-    /// Its ID is 0 or a random 64-bit number.
-    pub fn is_genuine(bytes: &[u8]) -> bool {
-        Self::decode(bytes)
-            .is_some_and(|it| (it.id == 0 || it.id > u64::from(u32::MAX)) && it.encode() == bytes)
+    /// Whether an acquisition can have written these bytes, as opposed to a text like `lease 12 24 months`.
+    /// Its ID is a random 64-bit number. Up to release 0.1.1 it was 0 for a Redis client.
+    pub fn is_genuine(bytes: &[u8], expires: bool) -> bool {
+        Self::decode(bytes).is_some_and(|it| {
+            (it.id > u64::from(u32::MAX) || it.id == 0 && expires) && it.encode() == bytes
+        })
+    }
+
+    /// Like [`StoredLease::is_genuine`], for a stored value. That of a plain write has an operation ID.
+    pub fn is_in(value: &Value) -> bool {
+        value.meta.operation == 0 && Self::is_genuine(&value.bytes, value.meta.ttl_ms.is_some())
     }
 
     /// Reads a value, unless it is not that of a lease.

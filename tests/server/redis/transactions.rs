@@ -293,6 +293,18 @@ fn a_watched_hash_is_read_whole_although_it_takes_several_pages() {
 }
 
 #[test]
+fn a_watched_string_may_be_as_large_as_any() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    for _ in 0..2 {
+        redis.send(&[b"SET", b"large", &vec![b'v'; 8 << 20]]);
+        assert_eq!(redis.reply(), ok());
+        redis.ask("WATCH large");
+        assert_eq!(redis.ask("GET large").text().len(), 8 << 20);
+    }
+}
+
+#[test]
 fn the_stated_number_of_short_keys_fits_into_one_request() {
     let cluster = Cluster::start(&[1]);
     let mut redis = in_database(cluster.addrs[0], 256);

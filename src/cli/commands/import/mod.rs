@@ -265,9 +265,7 @@ async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consi
                         .await
                         .map_err(|why| format!("{key}: {why}"))
                 }
-                Ok((_, Stored::Plain(value))) if StoredLease::is_genuine(&value.bytes) => {
-                    Ok(Imported::Lease)
-                }
+                Ok((_, Stored::Plain(value))) if StoredLease::is_in(&value) => Ok(Imported::Lease),
                 Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)
                     .await
                     .map_err(|error| format!("{key}: {}", error.problem())),

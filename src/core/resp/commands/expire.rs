@@ -33,7 +33,11 @@ pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 pub fn plan_ttl(settings: &Settings, arguments: &Arguments) -> PlanResult {
     let unit = Unit::of_command(&arguments[0]);
     Plan::new(settings, &arguments[1], Command::Describe, move |result, settings| {
-        unit.reply(description(&result).map(|about| about.expires_at), settings.now_ms)
+        let now_ms = settings.bucket_time_ms.filter(|_| settings.is_serial());
+        unit.reply(
+            description(&result).map(|about| about.expires_at),
+            now_ms.unwrap_or(settings.now_ms),
+        )
     })
 }
 

@@ -101,6 +101,7 @@ fn render(
                 ("uptime_in_days", count(uptime.as_secs() / 86_400)),
                 ("ringdove_version", env!("CARGO_PKG_VERSION").to_owned()),
                 ("ringdove_node", status.node.to_string()),
+                ("ringdove_cluster", status.cluster_id.clone()),
             ],
         ),
         (

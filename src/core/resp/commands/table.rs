@@ -530,7 +530,7 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             begin_all(settings, vec![arguments.clone()])
         }
         // Only a plan can come with the version of a watched key.
-        (Some(_), Some(_)) if names_watched_key(settings, arguments) => {
+        (Some(_), Some(_)) if reads_watched_key(settings, arguments) => {
             begin_all(settings, vec![arguments.clone()])
         }
         (Some(begin), _) => begin(settings, arguments),
@@ -539,9 +539,15 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 #[inline]
-fn names_watched_key(settings: &Settings, arguments: &Arguments) -> bool {
+fn reads_watched_key(settings: &Settings, arguments: &Arguments) -> bool {
     let is_watched = |name| settings.key(name).is_ok_and(|key| settings.is_watched(&key));
-    settings.watch.is_some() && Footprint::of(arguments).keys(arguments).any(|it| is_watched(it))
+    if settings.watch.is_none() {
+        return false;
+    }
+    // A plain write shows nothing, and must not get the limits of a serial operation.
+    let footprint = Footprint::of(arguments);
+    (footprint.reads || footprint.deletes || footprint.renews)
+        && footprint.keys(arguments).any(|it| is_watched(it))
 }
 
 /// How batches use this table. Their commands have been checked.

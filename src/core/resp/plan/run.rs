@@ -140,6 +140,7 @@ impl Run {
                 self.wrote |= answer.spec().wrote;
                 match results(answer) {
                     Ok(mut answer) => {
+                        settings.bucket_time_ms = answer.time_ms;
                         keep_calls(&mut answer.results, &roles, settings);
                         answer.results.into_iter().for_each(|it| self.take(it, settings));
                     }

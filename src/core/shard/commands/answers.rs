@@ -162,7 +162,15 @@ impl<D: Disk> Coordinator<'_, D> {
         };
         let response = match request.form {
             ReplyForm::Results | ReplyForm::Sweep(_) => {
-                Response::Results(Results { results, wrote: request.has_written, is_short })
+                let has_deadline = |result: &CommandResult| matches!(result, CommandResult::Description(Some(it)) if it.expires_at.is_some());
+                let tells_time = request.key.is_serial() && results.iter().any(has_deadline);
+                let time_ms = tells_time.then_some(self.core.now.wall_ms);
+                Response::Results(Results {
+                    results,
+                    wrote: request.has_written,
+                    is_short,
+                    time_ms,
+                })
             }
             ReplyForm::Overwrite(_) if is_serial => {
                 plain_in_serial::written(results, acknowledged())

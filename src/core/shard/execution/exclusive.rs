@@ -88,6 +88,8 @@ impl<D: Disk> Execution<'_, D> {
             }
             let is_unmet = command.ends_request_with(&result);
             self.answer_bytes += match key.is_serial() {
+                // The frame has room for these beside the largest value, which must fit after `WATCH` too.
+                _ if matches!(command, Command::Version) => 0,
                 true => self.size_in_answer(&result),
                 false => result.size(),
             };

@@ -11,6 +11,7 @@ mod keys;
 mod paging;
 mod report;
 mod server;
+mod server_facts;
 mod source;
 mod target;
 
@@ -54,8 +55,17 @@ pub(super) async fn import_redis(
     };
     let began = Instant::now();
     let bucket = args.into.clone();
+    let own_cluster = match &target {
+        Target::Copy { cluster, .. } | Target::Verify(cluster) => {
+            cluster.client.node().and_then(|node| node.cluster)
+        }
+        Target::Measure => None,
+    };
     let (source, calls) = rt::blocking(move || {
         let mut source = Source::open(&address, bucket.as_deref())?;
+        if let Some(cluster) = own_cluster {
+            source.check_is_other_than(&cluster.to_string())?;
+        }
         if mode == Mode::Verify && bucket.is_none() && address.database.is_none() {
             source.add_empty_databases()?;
         }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::keys::{Found, KeyReader};
-use super::server::{Database, Location, Server, is_wrong_name};
+use super::server::{Location, Server, is_wrong_name};
+use super::server_facts::Database;
 use crate::cli::bulk::InFlightBudget;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -92,6 +93,23 @@ impl Source {
         };
         let buckets = numbers.into_iter().map(bucket_of).collect::<Result<_, _>>()?;
         Ok(Source { servers, buckets, warnings })
+    }
+
+    /// Fails if keys would be copied onto themselves in this cluster. A Redis client reads only one of a
+    /// key's siblings, and the copy would replace all. Blocks.
+    pub(super) fn check_is_other_than(&mut self, cluster: &str) -> Result<(), CliError> {
+        let (server, _) = &mut self.servers[0];
+        let own = server.ringdove_cluster().map_err(|it| failed(&server.location, &it))?;
+        let stays = |(number, bucket): (&i64, &String)| {
+            bucket_of_database(*number).as_ref() == Some(bucket)
+        };
+        if own.as_deref() == Some(cluster) && self.buckets.iter().any(stays) {
+            return Err(CliError::usage(
+                format!("the source at {} is this cluster itself", server.location.address),
+                "put the address of the Redis server into the URL",
+            ));
+        }
+        Ok(())
     }
 
     /// Adds the buckets of the databases that have no keys, because they may have had some. Blocks.

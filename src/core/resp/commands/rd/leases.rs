@@ -19,8 +19,10 @@ pub fn lease(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let command = match (what.to_ascii_uppercase().as_str(), &arguments[3..]) {
         ("ACQUIRE", [ttl, name @ ..]) if name.len() <= 1 => {
             let holder = name.first().map_or_else(|| Ok(settings.writer()), |it| holder(it))?;
-            // A Redis client cannot say that it repeats an attempt, so none is recognised.
-            LeaseCommand::Acquire { holder, ttl_ms: ttl_ms(ttl, settings)?, id: 0 }
+            // A Redis client cannot say that it repeats an attempt, so each has a new ID. Its size
+            // tells a lease from a text that reads like one.
+            let id = settings.next_operation() as u64 | 1 << 63;
+            LeaseCommand::Acquire { holder, ttl_ms: ttl_ms(ttl, settings)?, id }
         }
         ("RENEW", [held, ttl]) => {
             LeaseCommand::Renew { fence: fence(held)?, ttl_ms: ttl_ms(ttl, settings)? }

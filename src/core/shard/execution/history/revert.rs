@@ -132,7 +132,7 @@ impl Shown {
     }
 
     fn is_lease(&self) -> bool {
-        self.values.iter().any(|(_, value)| StoredLease::is_genuine(&value.bytes))
+        self.values.iter().any(|(_, value)| StoredLease::is_in(value))
     }
 }
 
@@ -207,9 +207,10 @@ impl<D: Disk> Execution<'_, D> {
                     Header { plain: self.shown_values()?, records: self.ttl_records()? };
                 reverting.drops_ttl_record =
                     header.records.longest() != reverting.walk.header.records.longest();
-                // Once the record is gone, each member has the deadline that it carries.
+                // Once the record is gone, each member has the deadline that it carries. The renewal of
+                // a counter's base stays, unless the counter is written again.
                 if reverting.is_writing && reverting.drops_ttl_record {
-                    header.records = TtlRecords::default();
+                    header.records = TtlRecords::of_renewals(&self.entry(self.key));
                 }
                 reverting.header = Some(header);
             }
