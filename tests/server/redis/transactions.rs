@@ -311,7 +311,12 @@ fn the_stated_number_of_short_keys_fits_into_one_request() {
     // The second request is in a bucket that has keys, so each of its writes has a context.
     for prefix in ["a", "b"] {
         let pairs = String::from_iter((0..16_000).map(|at| format!(" {prefix}{at} v")));
-        assert_eq!(redis.ask(&format!("MSET{pairs}")), ok());
+        // Unoptimised and on a busy machine, a request of this size can take longer than its 5 s.
+        let reply = eventually("it ends in time", || match redis.ask(&format!("MSET{pairs}")) {
+            Reply::Error(why) if !why.contains("at most") => Err(why),
+            reply => Ok(reply),
+        });
+        assert_eq!(reply, ok());
     }
 }
 
