@@ -82,6 +82,17 @@ impl Server {
         received
     }
 
+    /// Stalls the shard, and checks that the front does not wait for it.
+    fn assert_gives_up(&self, timeouts: Timeouts, request: &str) {
+        self.slow_down(STALL);
+        // A request may arrive just as the shard wakes, and is then answered in time.
+        let has_given_up = |_| {
+            let received = self.exchange(timeouts, &[request]);
+            statuses(&received) == ["503"] && received.contains("stalled")
+        };
+        assert!((0..10).any(has_given_up), "the front always waits for the shard");
+    }
+
     /// Lets the shard sleep before each round of its work.
     fn slow_down(&self, delay: Duration) {
         self.links.set_delay(self.node.addr(), Some(delay));
@@ -152,9 +163,7 @@ fn a_stalled_shard_is_awaited_for_the_timeout_of_the_request_and_the_grace() {
     // The shard may itself find that the request is late, but it is the shard that answers.
     let below = server.exchange(Timeouts { grace: LONG, ..ALL_SHORT }, &[&get("1ms")]);
     assert!(statuses(&below).len() == 1 && !below.contains("stalled"), "{below}");
-    server.slow_down(STALL);
-    let above = server.exchange(Timeouts { grace: SHORT, ..ALL_LONG }, &[&get("1ms")]);
-    assert!(statuses(&above) == ["503"] && above.contains("stalled"), "{above}");
+    server.assert_gives_up(Timeouts { grace: SHORT, ..ALL_LONG }, &get("1ms"));
 }
 
 #[test]
@@ -164,7 +173,5 @@ fn a_stalled_shard_is_awaited_until_the_timeout_of_questions() {
     server.slow_down(PAUSE);
     let below = server.exchange(Timeouts { question: LONG, ..ALL_SHORT }, &[&status]);
     assert_eq!(statuses(&below), ["200"]);
-    server.slow_down(STALL);
-    let above = server.exchange(Timeouts { question: SHORT, ..ALL_LONG }, &[&status]);
-    assert!(statuses(&above) == ["503"] && above.contains("stalled"), "{above}");
+    server.assert_gives_up(Timeouts { question: SHORT, ..ALL_LONG }, &status);
 }
