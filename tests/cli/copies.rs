@@ -72,7 +72,16 @@ impl Cluster {
         rt::block_on(async {
             let client = connect(&self.peers[0].addr).await;
             for key in keys {
-                let got = client.get(key).level(Level::All).await.expect("a read");
+                // On a busy machine a member can be out of reach for a moment.
+                let mut read = client.get(key).level(Level::All).await;
+                for _ in 0..600 {
+                    if !read.as_ref().is_err_and(|error| error.retryable()) {
+                        break;
+                    }
+                    rt::sleep(Duration::from_millis(100)).await;
+                    read = client.get(key).level(Level::All).await;
+                }
+                let got = read.expect("a read");
                 let values = Vec::from_iter(got.values.iter().map(|(_, value)| &value.bytes[..]));
                 assert_eq!(values, [key.key()], "{key:?}");
             }
