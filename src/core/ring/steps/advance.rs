@@ -369,7 +369,10 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
     /// Adds a replica to a set that got smaller, if too few are left to cover for it.
     fn add_if_too_few(&mut self, partition: &mut Partition) {
         let gone = |it: MemberNumber| self.leaving.contains(&it) || self.progress.misses(it);
-        let stays = |replica: &&MemberNumber| (self.is_up)(**replica) || !gone(**replica);
+        // A member that was declared lost may be running again, but its report does not count.
+        let stays = |replica: &&MemberNumber| {
+            !self.ring.never_answers(**replica) && ((self.is_up)(**replica) || !gone(**replica))
+        };
         let covers = self.ring.covers(partition);
         if covers.iter().all(|cover| cover.by.iter().filter(stays).count() >= cover.needed) {
             return;

@@ -23,7 +23,7 @@ use crate::wire::{
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
 pub(super) const STEP_PAUSE: Duration = Duration::from_micros(100);
-/// The interval at which a group that waits for the disk checks its deadline.
+/// The longest pause of a group that waits for the disk.
 const DISK_PAUSE: Duration = Duration::from_millis(500);
 
 /// How a request's part of a round has ended.
@@ -149,8 +149,10 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         let plan = round.plan.and_then(Result::ok).expect("nothing is written without a plan");
         // Like a plain write, the change of a plain value says in its context what it depends on.
-        // So a replica that is full and behind can still acknowledge a delete.
+        // So a replica that is full and behind can still acknowledge a delete. That context does
+        // not cover subkeys, whose removal only this node may have so far.
         let is_plain = group.terms.is_read_and_write
+            && self.core.store.collection(group.token, &group.key).is_none()
             && round.draft.deltas.iter().all(|(key, _)| !key.is_subkey() || key.is_history());
         let needs = if holds(Rule::BatchInOrder) && !is_plain { needs } else { DotSet::EMPTY };
         let batch = WriteBatch::new(group.key.clone(), needs, round.draft.deltas);
@@ -381,7 +383,8 @@ impl<D: Disk> Coordinator<'_, D> {
         group.awaits_disk = self.core.gate.is_closed(group.token);
         if group.awaits_disk {
             self.core.gate.hold(group.token, Held::Group(id));
-            pause = pause.max(DISK_PAUSE);
+            let left = group.deadline.saturating_sub(self.core.now.elapsed);
+            pause = pause.max(if left.is_zero() { DISK_PAUSE } else { left.min(DISK_PAUSE) });
         }
         self.update_ownership(id, &group);
         group.stage = Stage::Paused;

@@ -341,8 +341,12 @@ impl Clients {
 /// Checks that a replica which coordinates a read shows no value that had expired, by its own
 /// clock, when the read arrived.
 fn unexpired(cluster: &mut Cluster, waiting: &Waiting, reply: &GetReply) {
-    let clock_stayed = cluster.nodes[waiting.node].wall_skew_ms == waiting.skew_ms;
-    let expired = |at: u64| at <= waiting.wall_ms && waiting.replica && clock_stayed;
+    let node = &cluster.nodes[waiting.node];
+    let clock_stayed = node.wall_skew_ms == waiting.skew_ms;
+    // A node that loses its replica meanwhile passes the read on to one with another clock.
+    let slot = cluster.history.keys[cluster.history.op(waiting.op).key].slot;
+    let has_coordinated = waiting.replica && node.is_replica(slot);
+    let expired = |at: u64| at <= waiting.wall_ms && has_coordinated && clock_stayed;
     let mut shown = reply.values.iter().filter_map(|(_, value)| value.meta.expires_at());
     if shown.any(expired) {
         let line = cluster.history.describe(waiting.op);
