@@ -38,17 +38,21 @@ pub(crate) fn siblings_text(
     } else {
         text.push_str("No conflict was found.\n");
     }
-    text.extend(siblings_caveat(answer).map(|it| format!("N{} here.\n", &it[1..])));
+    text.extend(unanswered(answer).map(|it| format!("No answer from {it} here.\n")));
     text
 }
 
 /// A note on the members because of which the list may be incomplete, if there are any.
 pub(crate) fn siblings_caveat(answer: &SiblingList) -> Option<String> {
+    unanswered(answer).map(|it| format!("no answer from {it}"))
+}
+
+/// The members that have not answered in full, and what follows from that.
+fn unanswered(answer: &SiblingList) -> Option<String> {
     let they = if answer.missing.len() == 1 { "it is" } else { "they are" };
     let names = list(&answer.missing);
-    (!answer.missing.is_empty()).then(|| {
-        format!("no answer from {names}, or {they} still catching up, so some keys may be missing")
-    })
+    (!answer.missing.is_empty())
+        .then(|| format!("{names}, or {they} still catching up, so some keys may be missing"))
 }
 
 /// The keys with conflicting values, as an array of `{bucket, key, siblings}`. A key that is not

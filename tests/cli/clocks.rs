@@ -1,6 +1,7 @@
 //! Three nodes, of which one has a wrong system clock.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,20 @@ use super::tools::free_addr;
 fn faketime_library() -> String {
     let output = Command::new("faketime").args(["-m", "now", "printenv", "LD_PRELOAD"]).output();
     String::from_utf8(output.expect("faketime runs").stdout).expect("text").trim().to_owned()
+}
+
+/// Starts the node with this index among `addrs`. Node 0 gets its clock from `faketime`, with these settings.
+fn start_node(dir: &Path, addrs: &[String], node: usize, faketime: &[(&str, &str)]) -> Peer {
+    let name = format!("n{node}");
+    let seeds = addrs.join(",");
+    let mut command =
+        ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &seeds]);
+    command.arg("--data").arg(dir.join(name));
+    if node == 0 {
+        command.env("LD_PRELOAD", faketime_library()).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        command.envs(faketime.iter().copied());
+    }
+    Peer::run_by(command)
 }
 
 /// Writes a value and takes a lease, both for an hour.
@@ -38,18 +53,9 @@ fn one_wrong_clock_expires_nothing_early() {
     };
     let addrs = [(); 3].map(|()| free_addr().to_string());
     let all = addrs.join(",");
-    let start = |node: usize| {
-        let name = format!("n{node}");
-        let mut command =
-            ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &all]);
-        command.arg("--data").arg(dir.path().join(name));
-        if node == 0 {
-            command.env("LD_PRELOAD", faketime_library());
-            command.env("FAKETIME_TIMESTAMP_FILE", &offset_file);
-            command.envs([("FAKETIME_NO_CACHE", "1"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
-        }
-        Peer::run_by(command)
-    };
+    let file = offset_file.to_str().expect("text");
+    let faketime = [("FAKETIME_TIMESTAMP_FILE", file), ("FAKETIME_NO_CACHE", "1")];
+    let start = |node| start_node(dir.path(), &addrs, node, &faketime);
     let wait_until_whole = || run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
     set_clock("+0");
     let [mut wrong, right, _third] = [0, 1, 2].map(start);
@@ -82,17 +88,8 @@ fn a_revert_ends_by_the_slowest_clock() {
     let dir = directory();
     let addrs = [(); 2].map(|()| free_addr().to_string());
     let all = addrs.join(",");
-    let [_slow, right] = [0, 1].map(|node| {
-        let name = format!("n{node}");
-        let mut command =
-            ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &all]);
-        command.arg("--data").arg(dir.path().join(name));
-        if node == 0 {
-            command.env("LD_PRELOAD", faketime_library());
-            command.envs([("FAKETIME", "-0.8"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
-        }
-        Peer::run_by(command)
-    });
+    let [_slow, right] =
+        [0, 1].map(|node| start_node(dir.path(), &addrs, node, &[("FAKETIME", "-0.8")]));
     run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
     eventually(&right, "bucket set default --history 1h", |it| it.code == 0);
     eventually(&right, "get nothing --at now", |it| it.code == 3);

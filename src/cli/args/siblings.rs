@@ -12,8 +12,7 @@ use crate::render::words::parse_ttl;
 const SIBLINGS_EXAMPLES: &str = "\
 Examples:
   ringdove siblings list                          keys with conflicting values
-  ringdove siblings show cart/ann                 the values, numbered
-  ringdove siblings resolve cart/ann --pick 2     keep one of them
+  ringdove siblings show cart/ann                 the values, and the command that keeps one
   ringdove siblings resolve cart/ann --edit       merge them by hand
   ringdove siblings resolve cart/ann --value '[\"tea\",\"milk\"]'
 
@@ -85,7 +84,7 @@ ringdove siblings resolve [OPTIONS] <KEY> --pick <N|DOT|latest>
 
 const RESOLVE_EXAMPLES: &str = "\
 Examples:
-  ringdove siblings resolve cart/ann --pick 1
+  ringdove siblings resolve cart/ann --pick DOT --seen DOT,DOT
   ringdove siblings resolve cart/ann --value '[\"tea\",\"milk\"]'
   ringdove siblings resolve cart/ann --merge json
   ringdove siblings resolve --all --merge json --dry-run

@@ -1,6 +1,6 @@
 //! `siblings resolve`: replaces conflicting values by one.
 //!
-//! The new value is picked, typed, merged (`merging`) or edited (`blocks`, `editor`). The common
+//! The new value is picked, typed, merged (`merging`) or edited (`editing`). The common
 //! ancestor comes from the history, or from a stale replica (`ancestor`). `many` resolves many keys.
 //!
 //! Invariant: the write replaces exactly the values that were read, so a value that is written
@@ -9,36 +9,37 @@
 
 mod ancestor;
 mod blocks;
+mod editing;
 mod editor;
 mod many;
 mod merging;
 mod ttl;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 
 use self::ancestor::{Ancestor, ancestor};
-use self::blocks::{Blocks, Edited, Side};
-use self::editor::{Draft, editor};
+use self::editing::{Edits, edited, editor_for, kept_in, values_after_edit};
+use self::editor::Draft;
 use self::merging::{by_history, merge_error};
 use crate::cli::args::{Common, MergeKind, ResolveArgs};
-use crate::cli::connection::{Client, connect, key_error, member_names, named_key};
-use crate::cli::error::{self, CliError};
+use crate::cli::connection::{Client, connect, key_error, named_key};
+use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::expiry::Expiry;
 use crate::cli::input::{file_bytes, not_text};
 use crate::cli::output::Output;
 use crate::cli::past::{ancestry, is_of};
 use crate::cli::reads::{is_counter, not_found, note_omitted, note_short, read_omitted};
-use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
+use crate::cli::render::{self, NumberedValues, key_command};
 use crate::cli::words::{self, count};
-use crate::cli::writes::{check_value, report, value_of};
+use crate::cli::writes::{report, value_of};
 use crate::client::{GetResponse, PutRequest, PutResponse, RequestError};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::merge::{merge_with, union_of};
 use crate::shell;
-use crate::text::{self, NotText};
+use crate::text;
 use crate::wire::{Answer, Consistency, Explanation, Question};
 
 /// The word for the value that was written last.
@@ -195,36 +196,6 @@ impl Replacement<'_> {
     }
 }
 
-/// Reads the key again, because an edit takes long. A delete or a new TTL leaves no sibling, so the
-/// write alone would undo it unnoticed.
-async fn values_after_edit(
-    client: &Client,
-    key: &Key,
-    reading: Consistency,
-    draft: &Draft,
-) -> Result<NumberedValues, CliError> {
-    let read = async {
-        let mut got = client.get(key).consistency(reading).await?;
-        read_omitted(client, key, reading, &mut got).await.map(|_| got)
-    };
-    let mut error = match read.await {
-        Ok(got) if !got.is_missing() => return Ok(NumberedValues::of(&got)),
-        Ok(_) => CliError::new(
-            Exit::Conflict,
-            format!("{key} has expired or was deleted while it was edited"),
-            "nothing was written",
-            format!(
-                "to write the edited text all the same, without a TTL:\n{} < {}",
-                render::put_command_with(key, "-", "--blind"),
-                shell::path(draft.path())
-            ),
-        ),
-        Err(error) => key_error(key, error),
-    };
-    error.lines.push(kept_in(draft));
-    Err(error)
-}
-
 /// Fails if the key has a value that the person who chose has not seen.
 fn check_seen(key: &Key, shown: &NumberedValues, seen: &[String]) -> Result<(), CliError> {
     let unseen = shown.values.iter().filter(|value| !seen.contains(&value.dot)).count();
@@ -376,16 +347,6 @@ fn base_of(path: &Path) -> Result<String, CliError> {
     text::decode_keeping_line_ends(&bytes).map_err(|why| not_text(Some(path), &why, state))
 }
 
-/// Decodes the text that an editor saved.
-fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
-    text::decode_keeping_line_ends(saved).or_else(|why| {
-        // The siblings themselves may be in a format such as RTF, which an editor shows as text.
-        let is_alike = |value: &LiveValue| text::decode(&value.bytes).as_ref() == Err(&why);
-        let text = std::str::from_utf8(saved).ok().filter(|_| shown.values.iter().any(is_alike));
-        text.map(str::to_owned).ok_or(why)
-    })
-}
-
 /// Converts the line ends of a file to LF, because editors change them. If a sibling contains a CR,
 /// line ends are data, and stay as they are.
 fn with_line_ends_of(shown: &NumberedValues, text: String) -> String {
@@ -404,131 +365,4 @@ fn too_large_to_merge(key: &Key) -> CliError {
         "nothing was written",
         keep_one(key),
     )
-}
-
-/// The source of the edited text.
-enum Edits {
-    /// An editor that will be opened now.
-    With(String),
-    /// A file that an earlier `--edit` left.
-    In(PathBuf),
-}
-
-/// The editor, if the command can be used interactively.
-fn editor_for(output: &Output) -> Result<String, CliError> {
-    if output.reads_stdin {
-        return editor();
-    }
-    Err(CliError::usage(
-        "--edit cannot open an editor here, because the demo reads the terminal",
-        "use --pick, --value or --merge, or edit from another terminal with --endpoint",
-    ))
-}
-
-/// The edited value, and the file that it is in.
-async fn edited(
-    client: &Client,
-    key: &Key,
-    shown: &NumberedValues,
-    base: Option<&Base>,
-    edits: Edits,
-    ttl_flags: &str,
-) -> Result<(Bytes, Draft), CliError> {
-    let names = member_names(client).await;
-    let label = |(index, value): (usize, &LiveValue)| {
-        let via = names.get(&value.member).cloned();
-        let via = via.unwrap_or_else(|| format!("member {}", value.member));
-        let at = words::time(value.written_at_ms);
-        format!("#{} written by {} via {via} at {at}", index + 1, value.written_by)
-    };
-    let labels: Vec<String> = shown.values.iter().enumerate().map(label).collect();
-    let texts = labels.iter().zip(&shown.values);
-    let sides = texts.map(|(label, value)| side(key, label, &value.bytes));
-    let sides: Vec<Side<'_>> = sides.collect::<Result<_, _>>()?;
-    let base = base.map(|base| side(key, &base.label, &base.bytes)).transpose()?;
-    let blocks = Blocks::of(&sides, base);
-    let (draft, failed) = match edits {
-        Edits::With(editor) => {
-            let draft = Draft::new(key, &blocks.text)?;
-            let failed = match draft.edit(&editor) {
-                Ok(status) if status.success() => None,
-                Ok(status) => Some(format!("the editor failed ({status})")),
-                Err(error) => Some(format!("the editor did not start: {error}")),
-            };
-            (draft, failed)
-        }
-        Edits::In(path) => (Draft::existing(path), None),
-    };
-    let name = draft.path().display().to_string();
-    let saved = draft.read().map_err(|error| CliError::io(&name, &error, "nothing was written"))?;
-    let saved = match saved_text(&saved, shown) {
-        Ok(saved) => with_line_ends_of(shown, saved),
-        Err(why) => {
-            let mut failure = not_text(Some(draft.path()), &why, "nothing was written");
-            failure.lines.push(kept_in(&draft));
-            return Err(failure);
-        }
-    };
-    let made = blocks.edited(&saved);
-    let not_edited = |why: &str, draft: Option<&Draft>| {
-        let mut error = CliError::new(
-            Exit::Error,
-            why,
-            "nothing was written",
-            way_on(key, shown, draft, ttl_flags),
-        );
-        error.lines.extend(draft.map(kept_in));
-        error
-    };
-    let unused = matches!(made, Edited::Unchanged | Edited::Empty);
-    let why = match (failed, made) {
-        (None, Edited::Value(value)) => {
-            return match check_value(value.len()) {
-                Ok(()) => Ok((value.into(), draft)),
-                Err(failure) => Err(not_edited(&failure.what, Some(&draft))),
-            };
-        }
-        (Some(why), _) => why,
-        (None, Edited::Unchanged) => "the file was not changed".to_owned(),
-        (None, Edited::Empty) => "the file is empty".to_owned(),
-        (None, Edited::Marker(line)) => format!("line {line} is still a conflict marker"),
-    };
-    if unused {
-        draft.remove();
-        return Err(not_edited(&why, None));
-    }
-    Err(not_edited(&why, Some(&draft)))
-}
-
-/// A value as text to be edited.
-fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, CliError> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(Side { label, text }),
-        Err(_) => Err(CliError::new(
-            Exit::Error,
-            format!("{label} is not text, so it cannot be edited"),
-            "nothing was written",
-            keep_one(key),
-        )),
-    }
-}
-
-/// The advice when editing gave no value. `draft` is the file with the user's work, if there is any.
-fn way_on(key: &Key, shown: &NumberedValues, draft: Option<&Draft>, ttl_flags: &str) -> String {
-    let resolve =
-        |flags: &str| render::resolve_command(key, &format!("{flags}{ttl_flags}"), &shown.dots());
-    match draft {
-        Some(draft) => {
-            let write = resolve(&format!("--edited {}", shell::path(draft.path())));
-            format!("finish the file, then write it:\n{write}")
-        }
-        None => error::explained(&[
-            (key_command("siblings resolve", key, &format!("--edit{ttl_flags}")), "again"),
-            (resolve("--value ''"), "to write an empty value"),
-        ]),
-    }
-}
-
-fn kept_in(draft: &Draft) -> String {
-    format!("the edited text is kept in {}", draft.path().display())
 }
