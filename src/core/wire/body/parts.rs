@@ -271,6 +271,9 @@ impl BodyReader<'_> {
         }
         let deleted = if flags & DELETED != 0 { Some(self.dot()?) } else { None };
         let replaced = if flags & REPLACED != 0 { self.dots()? } else { Vec::new() };
+        if flags & REPLACED != 0 && replaced.is_empty() {
+            return Err(Malformed("an empty list of replaced dots is not left out"));
+        }
         let renewals = self.renewals(flags & RENEWALS != 0)?;
         let values = self.values()?;
         Ok(Delta { values, deleted, replaced, renewals, context })
