@@ -489,11 +489,15 @@ pub enum Rule {
     HandOver,
     /// A node that returns coordinates nothing until its peers have handed its keys back.
     HandBack,
+    /// The confirmation that a batched command relies on begins after the command has arrived.
+    ConfirmAfterArrival,
+    /// The confirmation that the removal of a value relies on begins after the value's deadline.
+    ConfirmAfterDeadline,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 219] = [
+    pub const ALL: [Rule; 221] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -713,6 +717,8 @@ impl Rule {
         Rule::HearingOutranksRumour,
         Rule::HandOver,
         Rule::HandBack,
+        Rule::ConfirmAfterArrival,
+        Rule::ConfirmAfterDeadline,
     ];
 }
 

@@ -18,7 +18,7 @@ fn start_with_small_cache(cluster: &mut Cluster, node: usize) {
     cluster.start_node_as(node, &config);
 }
 
-fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
+pub fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
     eventually("every shard answers", || {
         let page = Http::to(cluster.addrs[node]).ask("GET /metrics", &[], b"").text();
         let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

@@ -1,5 +1,6 @@
 //! The Redis front of real nodes, as Redis clients use it.
 
+mod batches;
 mod differential;
 mod discovery;
 mod extremes;

@@ -156,6 +156,17 @@ pub struct ValueRef<'a> {
 }
 
 impl<'a> ValueRef<'a> {
+    /// The client's bytes in an encoded value, unless its context has a gap.
+    #[inline]
+    pub fn bytes_in(encoded: &'a [u8]) -> Option<&'a [u8]> {
+        let mut reader = Reader::new(encoded);
+        let _format_operation_and_stamp =
+            reader.take(1 + size_of::<u128>() + size_of::<u64>()).ok()?;
+        let _writer = reader.run().ok()?;
+        VersionVectorRef::read(&mut reader)?;
+        reader.run().ok()
+    }
+
     /// Returns `Some` if `bytes` are exactly one encoded value, and its context is `seen`.
     #[inline]
     pub fn read(bytes: &'a [u8], seen: VersionVectorRef<'_>) -> Option<Self> {

@@ -156,6 +156,12 @@ impl Control {
             let (name, limit) = (diagnosis.name(*number), it.full_key_memory?);
             Some(Problem::KeysFull { name, limit }.of_member(*number))
         }));
+        let others = members.others.iter().filter(|(number, _)| members.is_up(**number));
+        let backlogs = others.map(|(number, known)| (*number, known.expiry_backlog_s));
+        let backlogs = backlogs.chain([(members.me, members.local.expiry_backlog_s)]);
+        found.extend(backlogs.filter(|(_, seconds)| *seconds > 0).map(|(number, seconds)| {
+            Problem::ExpiryBacklog { name: diagnosis.name(number), seconds }.of_member(number)
+        }));
         found.extend(unreadable::problems(&self.core, &ring));
         found.extend(members.read_only().map(|(number, disks)| {
             Problem::ReadOnly { name: diagnosis.name(number), disks }.of_member(number)

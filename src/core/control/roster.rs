@@ -13,6 +13,9 @@ use crate::wire::PROTOCOL_REDIS_DISCOVERY;
 /// whenever a key is deleted, and must not draw its clients back each time.
 const KEYS_FULL_HOLD: Duration = Duration::from_secs(3);
 
+/// A younger backlog of expired keys is not reported.
+const EXPIRY_BACKLOG_MIN: Duration = Duration::from_secs(10);
+
 impl Control {
     /// Sets whether this node's Redis front is turned off. Must be called before the first event.
     pub fn set_redis_off(&mut self, is_off: bool) {
@@ -27,6 +30,13 @@ impl Control {
             true => Some(now + KEYS_FULL_HOLD),
             false => members.keys_full_until.filter(|until| now < *until),
         };
+    }
+
+    /// Sets how long ago the keys expired that this node is removing.
+    pub fn set_expiry_backlog(&mut self, age: Duration) {
+        let Phase::Member(members) = &mut self.core.phase else { return };
+        let seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
+        members.local.expiry_backlog_s = if age >= EXPIRY_BACKLOG_MIN { seconds } else { 0 };
     }
 
     /// Whether this node was a member, and the ring no longer names it.

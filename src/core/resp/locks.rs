@@ -10,8 +10,10 @@
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
+use std::hash::BuildHasher;
 
 use foldhash::HashMap;
+use foldhash::fast::FixedState;
 
 use crate::ring::Token;
 
@@ -32,19 +34,30 @@ struct Lock {
     queue: VecDeque<(u64, bool)>,
 }
 
+/// The name of a key's lock.
+#[inline]
+pub fn lock_of(key: &[u8]) -> Token {
+    Token(FixedState::default().hash_one(key))
+}
+
 impl Locks {
+    /// Takes the lock of one key, unless that would mean to wait. Returns whether it has.
+    #[inline]
+    pub fn try_acquire(&mut self, key: Token, writes: bool) -> bool {
+        let free = || Lock { holders: 0, writes, queue: VecDeque::new() };
+        let lock = self.keys.entry(key).or_insert_with(free);
+        // A reader joins other readers only if no command is queued, or it would overtake a write.
+        let is_granted = lock.holders == 0 || !writes && !lock.writes && lock.queue.is_empty();
+        lock.holders += usize::from(is_granted);
+        is_granted
+    }
+
     /// Requests the locks for the distinct keys of a command. Returns how many it has to wait for.
     pub fn acquire(&mut self, command: u64, keys: &[Token], writes: bool) -> usize {
         let mut missing = 0;
         for key in keys {
-            let free = || Lock { holders: 0, writes, queue: VecDeque::new() };
-            let lock = self.keys.entry(*key).or_insert_with(free);
-            // A reader joins other readers only if no command is queued, or it would overtake a
-            // write.
-            if lock.holders == 0 || !writes && !lock.writes && lock.queue.is_empty() {
-                lock.holders += 1;
-            } else {
-                lock.queue.push_back((command, writes));
+            if !self.try_acquire(*key, writes) {
+                self.keys.get_mut(key).expect("it is held").queue.push_back((command, writes));
                 missing += 1;
             }
         }

@@ -4,7 +4,8 @@
 //! `parse` reads commands from bytes. `session` and `locks` decide when each may start. `commands`
 //! has the table of commands and their handlers. A handler returns a `step`, or a `plan` that is
 //! run in steps. `running` sends the requests of each step and collects the answers, and `reply`
-//! encodes the result.
+//! encodes the result. Most small commands skip the requests: they travel to their shard as they are,
+//! and run there (`batched`).
 //!
 //! The state that outlives a command is in `multi` for transactions, `channels` for publish and
 //! subscribe, `script_cache` for scripts, and `discovery` for the nodes that clients are told of.
@@ -17,8 +18,9 @@
 //! cannot be met is refused with the reason.
 //!
 //! Invariant: nothing here waits, and nothing here decides about data: every command on data
-//! becomes the same requests that other clients send. Not here: sockets (`server`).
+//! has the effect of the same requests that other clients send. Not here: sockets (`server`).
 
+mod batched;
 mod channels;
 mod chunks;
 mod commands;
@@ -43,6 +45,7 @@ mod source_reply;
 mod statistics;
 mod step;
 
+pub use batched::{Batchable, Runner};
 pub use channels::{Broker, ChannelIndex, SubscriptionChanges};
 pub use chunks::Chunks;
 pub use commands::{Support, bucket_of_database, database_of, is_script, stored_bytes, support};

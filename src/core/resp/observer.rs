@@ -100,30 +100,41 @@ impl Observer {
             self.describe(settings);
         }
         if ended.micros >= SLOW_MICROS && (command.uses_data() || command.name == "EXEC") {
-            self.log_slow(ended, settings);
+            self.log_slow(ended.index, &|| ended.arguments.clone(), ended.micros, settings);
+        }
+    }
+
+    /// Counts a batched command that has its reply. `arguments` is called only for the slow log.
+    #[inline]
+    pub(super) fn on_batched_end(
+        &self,
+        (index, micros): (usize, u64),
+        is_hit: Option<bool>,
+        arguments: impl Fn() -> Arguments,
+        settings: &Settings,
+    ) {
+        self.counts.micros[index].add(micros.max(1));
+        self.count_lookup(is_hit);
+        if micros >= SLOW_MICROS {
+            self.log_slow(index, &arguments, micros, settings);
         }
     }
 
     #[inline]
     fn count_lookups(&self, index: usize, reply: &Reply) {
-        let command = &COMMANDS[index];
-        if !command.looks_up_keys() {
-            return;
-        }
-        let is_hit = match reply {
-            Reply::Bulk(_) => true,
-            Reply::Error(_) => return,
-            Reply::Array(values) if command.name == "MGET" => {
-                return values.iter().for_each(|value| self.count_lookups(index, value));
+        match reply {
+            Reply::Array(values) if COMMANDS[index].name == "MGET" => {
+                values.iter().for_each(|value| self.count_lookup(is_hit(index, value)));
             }
-            Reply::Null | Reply::NullArray | Reply::Simple("none") | Reply::Number(-2) => false,
-            Reply::Number(0) => ["RANK", "TTL", "LPOS"].iter().any(|it| command.name.ends_with(it)),
-            Reply::Array(parts) => !parts.is_empty(),
-            Reply::Map(parts) => !parts.is_empty(),
-            Reply::Encoded(_, length, _) => *length > 0,
-            _ => true,
-        };
-        if is_hit { &self.counts.hits } else { &self.counts.misses }.add(1);
+            _ => self.count_lookup(is_hit(index, reply)),
+        }
+    }
+
+    #[inline]
+    fn count_lookup(&self, is_hit: Option<bool>) {
+        if let Some(is_hit) = is_hit {
+            if is_hit { &self.counts.hits } else { &self.counts.misses }.add(1);
+        }
     }
 
     /// Publishes the connection's settings.
@@ -143,10 +154,17 @@ impl Observer {
     }
 
     #[cold]
-    fn log_slow(&self, Ended { index, arguments, micros, .. }: Ended<'_>, settings: &Settings) {
+    fn log_slow(
+        &self,
+        index: usize,
+        arguments: &dyn Fn() -> Arguments,
+        micros: u64,
+        settings: &Settings,
+    ) {
         let Some(broker) = &settings.channels.broker else { return };
         // The bytes are copied, because an argument may be a part of a large buffer.
         broker.log_slow(micros, settings.now_ms, &|| {
+            let arguments = &arguments();
             let key = Footprint::of(arguments).keys(arguments).next();
             let request = SlowRequest {
                 node: String::new(),
@@ -171,6 +189,25 @@ impl Drop for Observer {
     fn drop(&mut self) {
         self.set_blocking(0);
     }
+}
+
+/// Whether a command has found the key that it looks up, by its reply. `None` if it looks up none.
+#[inline]
+pub(super) fn is_hit(index: usize, reply: &Reply) -> Option<bool> {
+    let command = &COMMANDS[index];
+    if !command.looks_up_keys() {
+        return None;
+    }
+    Some(match reply {
+        Reply::Bulk(_) => true,
+        Reply::Error(_) => return None,
+        Reply::Null | Reply::NullArray | Reply::Simple("none") | Reply::Number(-2) => false,
+        Reply::Number(0) => ["RANK", "TTL", "LPOS"].iter().any(|it| command.name.ends_with(it)),
+        Reply::Array(parts) => !parts.is_empty(),
+        Reply::Map(parts) => !parts.is_empty(),
+        Reply::Encoded(_, length, _) => *length > 0,
+        _ => true,
+    })
 }
 
 /// The beginning of a command, with notes on what is left out.

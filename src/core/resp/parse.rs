@@ -18,6 +18,8 @@ pub const COMMAND_BYTES_MAX: usize = 64 << 20;
 const ARGUMENTS_MAX: usize = 1 << 20;
 /// The number of strings that a typical command does not exceed.
 const ARGUMENTS_FEW: usize = 8;
+/// The most strings in a command that [`peek`] looks at.
+const PEEKED_ARGUMENTS_MAX: usize = 66;
 /// The maximum length of a line: an inline command, or a length header.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The minimum size of an encoded string: `$0\r\n\r\n`.
@@ -52,6 +54,12 @@ pub struct Parser {
 }
 
 impl Parser {
+    /// Whether no command has been begun.
+    #[inline]
+    pub fn is_between_commands(&self) -> bool {
+        self.left.is_none()
+    }
+
     /// Parses a command at the start of `bytes`. After [`Parsed::Needs`], call this again with the
     /// same bytes plus more.
     pub fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, ProtocolError> {
@@ -131,32 +139,64 @@ impl Parser {
     }
 }
 
-/// Peeks at the command at the start of `bytes`, for prefetching. Returns its first argument, which
-/// is typically a key, and the command's length. Returns `None` unless the command is complete and
-/// has few arguments. The command is not validated.
-pub(super) fn first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
-    // Every pipelined command passes here, so this reads only the usual form of a length.
-    let length = |at: usize, mark: u8| {
-        let digits = bytes.get(at..)?.strip_prefix(&[mark])?;
-        let mut length = 0;
-        for (place, byte) in digits.iter().take(9).enumerate() {
-            match byte {
-                b'0'..=b'9' => length = length * 10 + usize::from(byte - b'0'),
-                b'\r' => return Some((length, at + place + "$\r\n".len())),
-                _ => return None,
-            }
-        }
-        None
-    };
-    let (count, mut at) = length(0, b'*').filter(|(count, _)| *count <= ARGUMENTS_FEW)?;
-    let mut first = None;
-    for place in 0..count {
-        let (len, start) = length(at, b'$')?;
-        let argument = bytes.get(start..)?.get(..len)?;
-        first = first.or((place == 1).then_some(argument));
-        at = start + len + 2;
+/// A complete command that still lies in the input.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Peeked<'a> {
+    /// All its bytes.
+    pub(super) bytes: &'a [u8],
+    /// The number of its strings.
+    pub(super) count: usize,
+    pub(super) name: &'a [u8],
+    /// Its first argument.
+    pub(super) key: &'a [u8],
+}
+
+/// Peeks at the command at the start of `bytes`, without copying it. Returns `None` unless it is
+/// complete, has a few arguments, and has the form that client libraries send. The [`Parser`] accepts
+/// all that this does.
+#[inline]
+pub(super) fn peek(bytes: &[u8]) -> Option<Peeked<'_>> {
+    let (count, rest) = plain_length(bytes, b'*')?;
+    if !(2..=PEEKED_ARGUMENTS_MAX).contains(&count) {
+        return None;
     }
-    first.filter(|_| at <= bytes.len()).map(|first| (first, at))
+    let (name, rest) = plain_string(rest)?;
+    let (key, mut rest) = plain_string(rest)?;
+    for _ in 2..count {
+        rest = plain_string(rest)?.1;
+    }
+    Some(Peeked { bytes: &bytes[..bytes.len() - rest.len()], count, name, key })
+}
+
+/// A length of at most five digits after this mark, and the bytes after its line.
+#[inline(always)]
+fn plain_length(bytes: &[u8], mark: u8) -> Option<(usize, &[u8])> {
+    let (mut length, mut rest) = match bytes {
+        [first, b'0', b'\r', b'\n', rest @ ..] if *first == mark => return Some((0, rest)),
+        [first, digit @ b'1'..=b'9', rest @ ..] if *first == mark => {
+            (usize::from(digit - b'0'), rest)
+        }
+        _ => return None,
+    };
+    for _ in 0..5 {
+        match rest {
+            [b'\r', b'\n', after @ ..] => return Some((length, after)),
+            [digit @ b'0'..=b'9', after @ ..] => {
+                length = length * 10 + usize::from(digit - b'0');
+                rest = after;
+            }
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// A string, and the bytes after it.
+#[inline(always)]
+fn plain_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = plain_length(bytes, b'$')?;
+    let (string, rest) = rest.split_at_checked(len)?;
+    Some((string, rest.strip_prefix(b"\r\n")?))
 }
 
 fn wrong(what: &str) -> ProtocolError {

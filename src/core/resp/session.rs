@@ -7,7 +7,9 @@
 //!
 //! Invariant: each command has one reply, replies are sent in the order of the commands, and they
 //! are the same as if the commands had run one at a time. Not here: the steps of one command
-//! (`running`).
+//! (`running`), and the commands that travel in batches (`batched`).
+
+mod batched;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,12 +28,12 @@ use super::login::Login;
 use super::multi::Transaction;
 use super::node_stats::NodeStats;
 use super::observer::{Ended, Observer};
-use super::parse::{Arguments, ProtocolError, first_argument};
+use super::parse::{Arguments, ProtocolError};
 use super::reply::{Reply, Version, length};
 use super::running::{Finished, Running, Sender, value_bytes};
 use super::step::Settings;
-use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::ring::{Feature, Token, View};
+use crate::key::VALUE_BYTES_MAX;
+use crate::ring::{Token, View};
 use crate::wire::{self, Publish, Response};
 
 /// A request's number is its command's number, followed by this many bits for its index in the
@@ -78,6 +80,7 @@ pub struct Session {
     observer: Option<Observer>,
     /// The node's monotonic clock, in microseconds.
     now_micros: u64,
+    backoff: batched::Backoff,
 }
 
 /// A command whose reply is not sent yet.
@@ -102,6 +105,8 @@ enum Stage {
     /// Like `Queued`, for commands on one counter, collection or serial bucket that will travel together.
     QueuedTogether(Vec<Arguments>, usize),
     Running(Running),
+    /// The command is in a batch, and holds this lock.
+    Batched(Token),
     /// The command's encoded reply waits for the earlier replies.
     Done(Chunks),
 }
@@ -151,6 +156,7 @@ impl Session {
             last: None,
             observer: None,
             now_micros: 0,
+            backoff: batched::Backoff::default(),
         }
     }
 
@@ -182,14 +188,7 @@ impl Session {
     /// Sets the node's current view, which decides how TTLs are changed.
     #[inline]
     pub fn set_view(&mut self, view: Option<&View>) {
-        let known = &mut self.settings.switched_ring;
-        // This runs for each command, so avoid touching the ring's reference count, which is shared
-        // between threads.
-        if known.as_ref().map(|(ring, _)| Arc::as_ptr(ring)) != view.map(|it| Arc::as_ptr(&it.ring))
-        {
-            let switched = view.filter(|view| view.ring.has(Feature::Renewals));
-            *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
-        }
+        self.settings.set_view(view);
     }
 
     /// Records when the client's token expires, in milliseconds since 1970.
@@ -351,21 +350,6 @@ impl Session {
     /// The bytes that the reads in flight will probably return.
     pub fn expected(&self) -> usize {
         self.load.reads * self.likely_bytes
-    }
-
-    /// Peeks at the next commands in `bytes`, and fills `tokens` with the tokens of the keys that
-    /// they probably name, for prefetching. Returns the filled part, and the total length of those
-    /// commands.
-    pub fn tokens_ahead<'a>(&self, bytes: &[u8], tokens: &'a mut [Token]) -> (&'a [Token], usize) {
-        let (mut count, mut end) = (0, 0);
-        while count < tokens.len()
-            && let Some((key, len)) = first_argument(&bytes[end..])
-            && key.len() <= KEY_BYTES_MAX
-        {
-            tokens[count] = Token::of_parts(&self.settings.bucket, key);
-            (count, end) = (count + 1, end + len);
-        }
-        (&tokens[..count], end)
     }
 
     /// Accepts a command for which neither [`Session::is_busy`] nor [`Session::must_wait`] holds.
@@ -609,15 +593,7 @@ impl Session {
         self.alone = false;
         self.settings.channels.end_command(&finished.reply);
         let keys = std::mem::take(&mut self.commands[at].keys);
-        self.locks.release(&keys, |number| {
-            let waiting = &mut self.commands[(number - self.first) as usize];
-            if let Stage::Queued(_, missing) | Stage::QueuedTogether(_, missing) =
-                &mut waiting.stage
-            {
-                *missing -= 1;
-                self.ready.extend((*missing == 0).then_some(number));
-            }
-        });
+        self.release(&keys);
         let (command, mut bytes) = (&mut self.commands[at], Chunks::default());
         let arguments = std::mem::take(&mut command.arguments);
         if let (Some(observer), Some(index)) = (&self.observer, command.index) {
@@ -639,6 +615,26 @@ impl Session {
         finished.reply.move_to(version, target);
         self.load.change(&mut command.load, Load { held: bytes.size(), ..Load::default() });
         command.stage = Stage::Done(bytes);
+        self.send_replies(out);
+    }
+
+    /// Releases locks, and notes the commands that have all of theirs now.
+    #[inline]
+    fn release(&mut self, keys: &[Token]) {
+        self.locks.release(keys, |number| {
+            let waiting = &mut self.commands[(number - self.first) as usize];
+            if let Stage::Queued(_, missing) | Stage::QueuedTogether(_, missing) =
+                &mut waiting.stage
+            {
+                *missing -= 1;
+                self.ready.extend((*missing == 0).then_some(number));
+            }
+        });
+    }
+
+    /// Appends the replies that wait for no earlier one to `out`.
+    #[inline]
+    fn send_replies(&mut self, out: &mut Chunks) {
         while let Some(Command { stage: Stage::Done(bytes), load, .. }) = self.commands.front_mut()
         {
             out.append(bytes);

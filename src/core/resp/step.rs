@@ -17,7 +17,7 @@ use super::script_cache::Scripts;
 use super::statistics::ClientRecord;
 use crate::causality::{Dot, Value};
 use crate::key::{DEFAULT_BUCKET, Key, is_serial_bucket, is_tagged_bucket};
-use crate::ring::{BucketPolicy, Feature, MemberNumber, Ring, Token};
+use crate::ring::{BucketPolicy, Feature, MemberNumber, Ring, Token, View};
 use crate::types::DataType;
 use crate::wire::{
     Action, Basis, Consistency, FailureCode, FailureReason, Get, GetReply, Level, Operation,
@@ -216,6 +216,19 @@ impl Settings {
             scripts: None,
             operation,
             held: 0,
+        }
+    }
+
+    /// Sets the node's current view.
+    #[inline]
+    pub fn set_view(&mut self, view: Option<&View>) {
+        let known = &mut self.switched_ring;
+        // This runs for each command, so avoid touching the ring's reference count, which is shared
+        // between threads.
+        if known.as_ref().map(|(ring, _)| Arc::as_ptr(ring)) != view.map(|it| Arc::as_ptr(&it.ring))
+        {
+            let switched = view.filter(|view| view.ring.has(Feature::Renewals));
+            *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
         }
     }
 

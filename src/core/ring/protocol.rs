@@ -43,6 +43,9 @@ pub enum Feature {
     Discovery,
     /// A member that restarts takes the coordination of its keys back in order.
     Handover,
+    /// Redis commands travel in batches, and one message confirms the slots of many commands or of
+    /// many expired values.
+    Confirmations,
 }
 
 impl Feature {
@@ -61,6 +64,7 @@ impl Feature {
         Feature::Activity,
         Feature::Discovery,
         Feature::Handover,
+        Feature::Confirmations,
     ];
 
     /// The protocol of the newest feature.
@@ -80,7 +84,7 @@ impl Feature {
             | Feature::History
             | Feature::Transactions
             | Feature::Activity => 8,
-            Feature::Discovery | Feature::Handover => 9,
+            Feature::Discovery | Feature::Handover | Feature::Confirmations => 9,
         }
     }
 
@@ -108,6 +112,7 @@ impl Feature {
             Feature::Activity => "`ringdove top` and PUBSUB are refused.",
             Feature::Discovery => "Older members need UDP, and admit nodes of any cluster name.",
             Feature::Handover => "When a member restarts, INCR can repeat a number.",
+            Feature::Confirmations => "Redis commands and the removal of expired keys are slower.",
         }
     }
 }

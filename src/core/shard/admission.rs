@@ -64,6 +64,18 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
+    /// Whether this node is a member, and has room for a batch of commands. Otherwise each of them
+    /// is admitted or refused as a request.
+    pub(super) fn has_room_for(&mut self, commands: usize, bytes: usize) -> bool {
+        let (requests, held) = self.admitted();
+        let config = &self.core.config;
+        self.core.view.as_ref().is_some_and(View::is_member)
+            && requests + commands <= config.requests_max
+            && held + bytes as u64 <= config.request_bytes_max
+            && self.core.unsynced.len() + commands <= config.unsynced_max
+            && self.is_below_request_limit(requests)
+    }
+
     /// How many requests count against the limits, and the bytes in flight. Removals of expired
     /// values have their own limit. They may wait long for a majority, and must not keep clients
     /// out meanwhile.

@@ -7,7 +7,9 @@ use crate::causality::Actor;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{MemberNumber, View};
 use crate::storage::{Batch, ReadTicket};
-use crate::wire::{Frame, JournalPage, Payload, RecoveryState, Request, Response};
+use crate::wire::{
+    CommandBatch, Frame, JournalPage, Payload, RecoveryState, ReplyBatch, Request, Response,
+};
 
 /// The current time, which the driver passes in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +35,13 @@ pub struct Origin {
 impl Origin {
     /// The connection of the steps of transactions. No real connection has it.
     const STEPS: u64 = u64::MAX - 3;
+    /// The connection of the batches that a shard has forwarded. No reply goes there.
+    const BATCHES: u64 = u64::MAX - 4;
+
+    /// What stands for the forwarded batch with this ID among the operations in flight.
+    pub(super) fn of_batch(request: u64) -> Self {
+        Origin { driver: 0, connection: Origin::BATCHES, request }
+    }
 
     /// The origin of a step that a shard takes.
     pub(super) fn of_step(shard: u16, request: u64) -> Self {
@@ -43,6 +52,15 @@ impl Origin {
     pub fn is_step(self) -> bool {
         self.connection == Origin::STEPS
     }
+}
+
+/// Where a batch of commands has come from, and where its replies go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BatchOrigin {
+    /// The driver that has the clients' connections.
+    pub driver: u16,
+    /// That driver's ID for the batch.
+    pub batch: u64,
 }
 
 /// Everything that can happen to a shard.
@@ -57,6 +75,8 @@ pub enum Event {
     /// mod shards`) across all members. The server merges the `Answer::Siblings`, and builds the
     /// status from the [`Effect::Gathered`].
     Client(Origin, Frame<Request>),
+    /// Commands of clients, whose keys are all in this shard.
+    Commands(BatchOrigin, CommandBatch),
     /// The [`Effect::Step`] with this request ID has been answered.
     StepAnswered(u64, Box<Response>),
     /// A member's frame has arrived on a data lane, which is the connection between two shards.
@@ -93,6 +113,8 @@ pub enum Event {
 pub enum Effect {
     /// Answer a client of this node.
     Reply(Origin, Frame<Response>),
+    /// Pass on these replies to some commands of an [`Event::Commands`]. Each command gets one.
+    Replies(BatchOrigin, ReplyBatch),
     /// Give a step of a transaction to this node's shard for its slot, as a client's request. Its
     /// reply must come back as [`Event::StepAnswered`].
     Step(Origin, Frame<Request>),

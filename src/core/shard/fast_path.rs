@@ -48,7 +48,7 @@ use crate::key::is_serial;
 use crate::ring::{Feature, MemberNumber, Token};
 use crate::storage::Disk;
 use crate::wire::{
-    self, BatchRef, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, Relay,
+    self, BatchRef, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, PutRef, Relay,
     RelayRef, Relayed, Request, Response,
 };
 
@@ -277,24 +277,30 @@ impl<D: Disk> Shard<D> {
         message: &MessageRef<'_>,
     ) -> bool {
         let core = &mut self.core;
-        let (MessageRef::Put(put), Some(view)) = (message, &core.view) else { return false };
-        let preference = Preference { slot: token.slot(), scope: options.scope(), options };
+        let MessageRef::Put(put) = message else { return false };
         if let ReplyTo::Client(origin) = reply_to {
-            let Some(preferred) = preference.preferred(view) else { return false };
-            if !view.is_up(preferred)
-                || core.slow_peers.probed_at(preferred).is_some()
-                || core.slow_peers.is_in_handover(preferred)
-            {
-                return false;
-            }
-            if preferred != view.me {
+            let preference = Preference { slot: token.slot(), scope: options.scope(), options };
+            let Some(preferred) = preference.ready_replica(core) else { return false };
+            if !core.is_me(preferred) {
                 return self.forwards.forward_fast(core, origin, (token, options), message);
             }
         }
-        can_coordinate(core, preference.slot, preference.scope)
+        self.write_routed_fast(reply_to, token, options, put)
+    }
+
+    /// Tries the fast path for a routed write that this node is to coordinate.
+    #[inline]
+    pub(super) fn write_routed_fast(
+        &mut self,
+        reply_to: ReplyTo,
+        token: Token,
+        options: Options,
+        put: &PutRef<'_>,
+    ) -> bool {
+        can_coordinate(&self.core, token.slot(), options.scope())
             && !self.commands.has_queue(token)
             && !self.anti_entropy.may_be_behind()
-            && self.puts.write_fast(core, reply_to, token, options, put)
+            && self.puts.write_fast(&mut self.core, reply_to, token, options, put)
     }
 
     /// Whether the ring allows these options, and a local request comes from this node's zone. The
@@ -464,6 +470,7 @@ impl<D: Disk> Shard<D> {
             | Payload::Publish(_)
             | Payload::Activity(_)
             | Payload::Wait(_)
+            | Payload::Batched(_)
             | Payload::Time(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");
@@ -478,6 +485,7 @@ impl<D: Disk> Shard<D> {
                     | Payload::Publish(_)
                     | Payload::Activity(_)
                     | Payload::Wait(_)
+                    | Payload::Batched(_)
                     | Payload::Time(_)
                     | Payload::Relay(_)
                     | Payload::Relayed(_)

@@ -66,6 +66,7 @@ fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
             | Payload::Relayed(_)
             | Payload::Publish(_)
             | Payload::Activity(_)
+            | Payload::Batched(_)
             | Payload::Time(_)
             | Payload::Wait(_) => None,
         },
@@ -187,6 +188,7 @@ impl<D: Disk> Core<D> {
             | Payload::Relayed(_)
             | Payload::Publish(_)
             | Payload::Activity(_)
+            | Payload::Batched(_)
             | Payload::Time(_)
             | Payload::Wait(_) => Rows::Key,
         };

@@ -13,6 +13,12 @@ pub struct Metrics {
     pub fast: u64,
     /// Frames of a kind that has a fast path, but that needed the slow path.
     pub slow: u64,
+    /// Batched commands that this shard has run.
+    pub batched: u64,
+    /// Batched commands that it has declined, so that they were sent as requests.
+    pub batched_declined: u64,
+    /// How long ago the values expired that this shard is removing now, in milliseconds.
+    pub expiry_backlog_ms: u64,
     /// Keys whose expired values this shard has deleted as their coordinator.
     pub expired_keys: u64,
     /// Requests forwarded to a replica.

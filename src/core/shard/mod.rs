@@ -16,6 +16,7 @@
 //! **Dispatch** passes each event to the part that handles it.
 //!
 //! - `fast_path` serves common requests straight from the receive buffer.
+//! - `batched` runs the commands that a front passes on in batches, straight from their bytes.
 //! - `routing` dispatches all other events, and `admission` accepts or refuses requests.
 //! - `ready` runs the continuations of disk reads and fsyncs.
 //! - `ring_changes` and `slot_reset` apply a new ring to several parts at once.
@@ -26,6 +27,7 @@
 //! that must wait leaves a continuation with the core.
 //!
 //! - `put` and `get` coordinate writes and reads, and `quorum` counts acknowledgements.
+//! - `confirm` stands in for the reads of many keys, by comparing the clocks of their slots.
 //! - `zones` decides which members count for a local request, and which are asked first.
 //! - `replica_write` applies the writes that other members send.
 //! - `relay` passes a write from another zone on to the replicas of this one.
@@ -55,10 +57,12 @@ mod actor_gc;
 mod admission;
 mod anti_entropy;
 mod anti_entropy_rounds;
+mod batched;
 mod blocked;
 mod commands;
 mod compactor;
 mod config;
+mod confirm;
 mod core;
 pub mod event;
 mod execution;
@@ -109,8 +113,10 @@ use crate::wire::{HintStats, LogStats, ScriptEngine};
 use self::core::Core;
 use actor_gc::ActorVotes;
 use anti_entropy::AntiEntropy;
+use batched::Batches;
 use commands::Coordinator;
 use compactor::Compactor;
+use confirm::Confirmations;
 use expiry::{DeadlineScan, Removals};
 use feed::Feeds;
 use forward::{Forwards, Handovers, Router};
@@ -125,7 +131,7 @@ use watch::Watches;
 
 pub use self::core::hybrid_clock::HybridClock;
 pub use config::ShardConfig;
-pub use event::{Effect, Event, FeedPart, Gathered, Now, Origin};
+pub use event::{BatchOrigin, Effect, Event, FeedPart, Gathered, Now, Origin};
 pub use fast_path::Sender;
 pub use feed::merge_changes;
 pub use keys::{merge_pages, merge_sorted_pages};
@@ -145,6 +151,10 @@ pub struct Shard<D: Disk> {
     puts: Puts,
     /// Reads that this shard coordinates.
     gets: Gets,
+    /// The batched commands that run here or were forwarded.
+    batches: Batches,
+    /// The confirmations of slots, for batched commands and for the removal of expired values.
+    confirmations: Confirmations,
     /// Requests of clients that were forwarded to a replica.
     forwards: Forwards,
     /// Routed requests of clients that cannot be sent yet.
@@ -193,6 +203,8 @@ impl<D: Disk> Shard<D> {
         Shard {
             puts: Puts::default(),
             gets: Gets::default(),
+            batches: Batches::default(),
+            confirmations: Confirmations::default(),
             forwards: Forwards::default(),
             router: Router::default(),
             handovers: Handovers::default(),
@@ -308,6 +320,7 @@ impl<D: Disk> Shard<D> {
         let sweep = self.commands.next_deadline(&self.core);
         let next = [
             wake,
+            self.batches.has_replies().then_some(self.core.now.elapsed),
             sweep,
             self.router.next_deadline(),
             self.transactions.next_deadline(&self.core),
@@ -338,6 +351,7 @@ impl<D: Disk> Shard<D> {
             hint_bytes: self.hints.bytes(),
             requests: requests as u64,
             request_bytes,
+            expiry_backlog_ms: self.expiry_backlog_ms(),
             watchers: self.core.waits.len() as u64,
             conflicts: self.core.entry_counts.all_conflicts(),
             deletes_logged: self.core.store.delete_count(),
@@ -364,6 +378,11 @@ impl<D: Disk> Shard<D> {
     /// See [`Metrics::expired_keys`].
     pub fn expired_keys(&self) -> u64 {
         self.core.metrics.expired_keys
+    }
+
+    /// See [`Metrics::expiry_backlog_ms`].
+    pub fn expiry_backlog_ms(&self) -> u64 {
+        self.removals.backlog_ms().max(self.commands.expiry_backlog_ms())
     }
 
     /// How many bytes were copied from peers: see [`Metrics::bytes_copied`].

@@ -61,6 +61,13 @@ impl<D: Disk> Shard<D> {
                 Ready::GroupAnswered(id, response) => {
                     self.coordinator().on_group_answered(id, *response)
                 }
+                Ready::Confirmed(id, verdict) => {
+                    if !self.run_confirmed(id, &verdict) {
+                        let (core, puts, gets) = (&mut self.core, &mut self.puts, &mut self.gets);
+                        self.removals.on_confirmed(core, puts, gets, (id, &verdict));
+                    }
+                }
+                Ready::BatchedWriteEnded(id, end) => self.on_batched_write_ended(id, end),
                 Ready::NextInQueue(slot) => self.coordinator().start_queued(slot),
                 Ready::KeyChanged(token) => self.on_key_changed(token),
                 Ready::SourceChanged(token) => self.blocked.on_key_changed(&mut self.core, token),
@@ -72,7 +79,7 @@ impl<D: Disk> Shard<D> {
 
     /// Tells the pacer whether background work is in flight.
     pub(super) fn note_copying(&mut self) {
-        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.count() > 0;
+        self.core.pacer.copying = self.anti_entropy.is_pulling() || self.removals.is_busy();
     }
 
     /// Runs the continuation of a disk read. Values that could not be read are missing from the

@@ -37,6 +37,8 @@ macro_rules! each_list {
             $shard.gets.waiting.$method($($argument),*),
             $shard.puts.retry_lookups.$method($($argument),*),
             $shard.forwards.waiting.$method($($argument),*),
+            $shard.confirmations.waiting.$method($($argument),*),
+            $shard.batches.forwarded.$method($($argument),*),
             $shard.gathers.waiting.$method($($argument),*),
             $shard.lists.waiting.$method($($argument),*),
             $shard.core.gate.requests.$method($($argument),*),
@@ -65,6 +67,7 @@ impl<D: Disk> Shard<D> {
         match event {
             Event::View(view) => self.on_view(view),
             Event::Client(origin, frame) => self.on_client(origin, frame),
+            Event::Commands(origin, batch) => self.on_driver_batch(origin, batch),
             Event::StepAnswered(id, response) => {
                 self.transactions.on_answer(&mut self.core, id, *response)
             }
@@ -186,6 +189,7 @@ impl<D: Disk> Shard<D> {
             Payload::Peer(message) => self.on_peer_message(from, head, message),
             Payload::Wait(message) => self.on_wait_message(from, head, message),
             Payload::WriteBatch(batch) => self.coordinator().on_batch(from, head, batch),
+            Payload::Batched(message) => self.on_batched_message(from, head, message),
             // The server handles these, and gives none to a shard.
             Payload::Publish(_) | Payload::Activity(_) => {}
             Payload::Time(time) => self.core.observe(time.0),
@@ -399,6 +403,10 @@ impl<D: Disk> Shard<D> {
             self.puts.on_lookup_peer_lost(core, hints, id, lookup, from);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_peer_lost(core, id, forward, from);
+        } else if let Some(confirmation) = self.confirmations.waiting.take(id) {
+            self.confirmations.on_peer_lost(core, id, confirmation, from);
+        } else if let Some(batch) = self.batches.forwarded.take(id) {
+            self.batches.on_peer_lost(core, id, batch, from);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
             self.gathers.on_peer_lost(core, id, gather, from);
         } else if let Some(draft) = self.lists.waiting.take(id) {
@@ -427,6 +435,10 @@ impl<D: Disk> Shard<D> {
             self.puts.finish_lookup(core, hints, id, lookup);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_timer(core, hints, id, forward);
+        } else if let Some(confirmation) = self.confirmations.waiting.take(id) {
+            self.confirmations.on_timer(core, id, confirmation);
+        } else if let Some(batch) = self.batches.forwarded.take(id) {
+            self.batches.on_timer(core, id, batch);
         } else if let Some(gather) = self.gathers.waiting.take(id) {
             self.gathers.on_timer(core, id, gather);
         } else if let Some(draft) = self.lists.waiting.take(id) {
@@ -505,9 +517,10 @@ impl<D: Disk> Shard<D> {
             self.discard_hint(hint);
         }
         self.deadline_scan.step(&mut self.core);
-        self.removals.step(&mut self.core, &mut self.gets);
+        self.removals.step(&mut self.core, &mut self.gets, &mut self.confirmations);
         self.core.tend_index();
         self.run_ready();
+        self.send_batched_replies();
     }
 
     /// Moves a timer that is still due after it was handled, which would keep the tick from ending.
@@ -526,8 +539,10 @@ impl<D: Disk> Shard<D> {
     pub(super) fn in_flight(&self) -> (usize, u64) {
         let (transactions, their_bytes) = self.transactions.load();
         let fast = self.puts.fast.len() + self.gets.fast.len() + self.forwards.fast.len();
-        let requests =
-            each_list!(self.len()).into_iter().sum::<usize>() + self.router.len() + transactions;
+        let requests = each_list!(self.len()).into_iter().sum::<usize>()
+            + self.router.len()
+            + self.batches.len()
+            + transactions;
         let bytes = self.puts.fast.bytes()
             + self.gets.fast.bytes()
             + self.forwards.fast.bytes()

@@ -203,7 +203,9 @@ impl<'a> Subkey<'a> {
 
     /// The stored key of this subkey of `parent`.
     pub fn key(&self, parent: &Key) -> Key {
-        let mut bytes = start(parent, self.section, self.hash, 2 + self.member.len() + 16);
+        // Spare capacity would cost `Bytes` a second allocation.
+        let run_bytes = if self.run.is_some() { 16 } else { 0 };
+        let mut bytes = start(parent, self.section, self.hash, 2 + self.member.len() + run_bytes);
         bytes.extend((self.member.len() as u16).to_be_bytes());
         bytes.extend_from_slice(self.member);
         if let Some(run) = self.run {

@@ -13,8 +13,8 @@ use serde::de::DeserializeOwned;
 use super::frame::{Header, seal, split_raw};
 use super::legacy;
 use super::{
-    Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response, WaitMessage, Way,
-    WireError,
+    BatchedMessage, Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response,
+    WaitMessage, Way, WireError,
 };
 use crate::fields::Malformed;
 
@@ -203,6 +203,15 @@ impl Content for Payload {
             Payload::WriteBatch(batch) => {
                 fixed::write(protocol, Header { kind: Kind::WriteBatch, ..header }, batch, out)
             }
+            Payload::Batched(message) => {
+                let header = Header { kind: message.kind(), ..header };
+                match message {
+                    BatchedMessage::Confirm(it) => fixed::write(protocol, header, it, out),
+                    BatchedMessage::Confirmed(it) => fixed::write(protocol, header, it, out),
+                    BatchedMessage::Commands(it) => fixed::write(protocol, header, it, out),
+                    BatchedMessage::Replies(it) => fixed::write(protocol, header, it, out),
+                }
+            }
             Payload::Time(time) => {
                 packed::write(protocol, Header { kind: Kind::Time, ..header }, time, out)
             }
@@ -226,6 +235,18 @@ impl Content for Payload {
                 Kind::Relay => fixed::read(header, body).map(Payload::Relay),
                 Kind::Relayed => fixed::read(header, body).map(Payload::Relayed),
                 Kind::WriteBatch => fixed::read(header, body).map(Payload::WriteBatch),
+                Kind::Confirm => {
+                    fixed::read(header, body).map(BatchedMessage::Confirm).map(Into::into)
+                }
+                Kind::Confirmed => {
+                    fixed::read(header, body).map(BatchedMessage::Confirmed).map(Into::into)
+                }
+                Kind::CommandBatch => {
+                    fixed::read(header, body).map(BatchedMessage::Commands).map(Into::into)
+                }
+                Kind::ReplyBatch => {
+                    fixed::read(header, body).map(BatchedMessage::Replies).map(Into::into)
+                }
                 Kind::Time => packed::read(header, body).map(Payload::Time),
                 Kind::Activity => packed::read(header, body).map(Payload::Activity),
                 Kind::Publish => fixed::read(header, body).map(Payload::Publish),

@@ -483,7 +483,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    143 + 9 * log.len() + codes
+    150 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -520,6 +520,10 @@ pub struct Heartbeat {
     /// Whether an operation of the sender's disk was slow in the last 15 s. Earlier releases do not send this.
     #[serde(rename = "w", default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_was_slow: bool,
+    /// How many seconds ago the keys expired that the sender is removing; 0 unless that is long. Earlier
+    /// releases do not send this.
+    #[serde(rename = "x", default, skip_serializing_if = "is_zero")]
+    pub expiry_backlog_s: u32,
     /// A member that runs, but to which the sender cannot send data. Earlier releases do not send this.
     #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
     pub cut_off_from: Option<MemberNumber>,

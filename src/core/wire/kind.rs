@@ -160,6 +160,14 @@ kinds! {
     Relayed = 41, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
     /// The deltas of commands, for a replica or a fallback.
     WriteBatch = 42, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
+    /// Asks which of some slots a replica has otherwise.
+    Confirm = 43, Lane, Asks, 0;
+    /// The clocks of those slots.
+    Confirmed = 44, Lane, Answers, 0;
+    /// Commands of clients, as they were sent, for their coordinator.
+    CommandBatch = 45, Lane, Brings, 0;
+    /// Replies to such commands.
+    ReplyBatch = 46, Lane, Answers, 0;
 
     /// Starts a round of anti-entropy with the fingerprints of partitions.
     Summary = 48, Lane, Asks, 0;

@@ -16,6 +16,7 @@
 
 mod activity;
 mod batch;
+mod batched;
 mod body;
 mod change_set;
 mod cluster;
@@ -77,6 +78,7 @@ pub use activity::{
 };
 pub(crate) use batch::RECORD_BYTES;
 pub use batch::WriteBatch;
+pub use batched::*;
 pub use change_set::ChangeSet;
 pub use cluster::{ClusterAnswer, ClusterRequest, KeyCacheInfo, PolicyList};
 pub use codec::{Content, decode, encode, encode_for, split};

@@ -7,10 +7,10 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use super::{
-    Action, Answer, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get, GetReply, Kind,
-    Message, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question, Read,
-    Relay, Relayed, Results, Time, WAIT_MS_MAX, WaitMessage, Watched, WireError, Write, WriteBatch,
-    legacy,
+    Action, Answer, BatchedMessage, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get,
+    GetReply, Kind, Message, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply,
+    Question, Read, Relay, Relayed, Results, Time, WAIT_MS_MAX, WaitMessage, Watched, WireError,
+    Write, WriteBatch, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -66,6 +66,8 @@ pub enum Payload {
     Relayed(Relayed),
     /// The deltas that commands have made.
     WriteBatch(WriteBatch),
+    /// A confirmation, or commands that are passed on as their clients have sent them.
+    Batched(BatchedMessage),
     /// A message for subscribers. The server delivers it, and no shard sees it.
     Publish(Publish),
     /// A message about a watch or the feed.
@@ -86,6 +88,7 @@ impl Payload {
             Payload::Relay(_) => Kind::Relay,
             Payload::Relayed(_) => Kind::Relayed,
             Payload::WriteBatch(_) => Kind::WriteBatch,
+            Payload::Batched(message) => message.kind(),
             Payload::Publish(_) => Kind::Publish,
             Payload::Time(_) => Kind::Time,
             Payload::Activity(_) => Kind::Activity,
@@ -206,6 +209,12 @@ impl From<Response> for Payload {
 impl From<PeerMessage> for Payload {
     fn from(message: PeerMessage) -> Self {
         Payload::Peer(message)
+    }
+}
+
+impl From<BatchedMessage> for Payload {
+    fn from(message: BatchedMessage) -> Self {
+        Payload::Batched(message)
     }
 }
 

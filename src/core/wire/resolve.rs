@@ -6,8 +6,8 @@
 //! where they are used.
 
 use super::{
-    AntiEntropyPage, Clocks, Fetched, Inspected, ListedSlot, PageRequest, Payload, PeerMessage,
-    RetiredDotsReport, ValuePreview,
+    AntiEntropyPage, BatchedMessage, Clocks, Fetched, Inspected, ListedSlot, PageRequest, Payload,
+    PeerMessage, RetiredDotsReport, ValuePreview,
 };
 use crate::causality::{Resolve, RetiredActors, Unresolved};
 
@@ -58,6 +58,10 @@ impl Resolve for Payload {
                 batch.needs.resolve(dead)?;
                 batch.deltas.iter_mut().try_for_each(|(_, delta)| delta.resolve(dead))
             }
+            Payload::Batched(BatchedMessage::Confirmed(Clocks { clocks })) => {
+                clocks.iter_mut().try_for_each(|(_, clock)| clock.resolve(dead))
+            }
+            Payload::Batched(_) => Ok(()),
             // A node only passes on the dot sets in the messages of clients.
             Payload::Request(_) | Payload::Response(_) => Ok(()),
             // The `Store` inside is resolved when it is unwrapped, after it has been passed on.

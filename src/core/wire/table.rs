@@ -535,6 +535,10 @@ impl HeaderSpec {
             | Kind::ReadJournal
             | Kind::JournalPage
             | Kind::EndWait
+            | Kind::Confirm
+            | Kind::Confirmed
+            | Kind::CommandBatch
+            | Kind::ReplyBatch
             | Kind::Time
             | Kind::Activity
             | Kind::Control
@@ -690,7 +694,7 @@ impl Payload {
                     if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
                 LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
             }
-            Payload::Wait(_) | Payload::Time(_) => {
+            Payload::Wait(_) | Payload::Time(_) | Payload::Batched(_) => {
                 LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
             }
             Payload::Publish(_) | Payload::Activity(_) => LaneSpec {

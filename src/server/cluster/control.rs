@@ -257,6 +257,8 @@ impl ControlLoop {
         self.control.set_request_frames(stats().map(|it| it.frames).sum());
         self.control.set_key_count(stats().map(|it| it.keys).sum());
         self.control.set_keys_full(stats().any(|it| it.keys_full));
+        let backlog_ms = stats().map(|it| it.expiry_backlog_ms).max().unwrap_or(0);
+        self.control.set_expiry_backlog(Duration::from_millis(backlog_ms));
     }
 
     async fn next(&self, was_datagram: bool) -> Input {

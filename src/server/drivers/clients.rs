@@ -215,7 +215,7 @@ impl<D: Disk> Driver<D> {
     /// While stopping, drops the drain guard once no client or peer waits for a reply. That wakes
     /// the thread that is stopping the node.
     pub(in crate::server) fn report_drained(&mut self) {
-        if self.drain_guard.is_none() || !self.shard.is_drained() {
+        if self.drain_guard.is_none() || !self.shard.is_drained() || self.batches.has_commands() {
             return;
         }
         let waits = |connection: &Connection| match &connection.role {

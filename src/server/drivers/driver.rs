@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
 
+use super::batches::Batches;
 use super::connection::{BUFFER_BYTES, Connection};
 use super::index_writer::IndexWriter;
 use super::log_appender::LogAppender;
@@ -92,6 +93,8 @@ pub(in crate::server) struct Driver<D: Disk> {
     pub(in crate::server) effects: Vec<Effect>,
     /// The buffer for the requests that one step of a Redis session makes.
     pub(super) redis_requests: Vec<resp::Request>,
+    /// The commands of Redis clients that travel in batches.
+    pub(super) batches: Batches,
     /// Messages for other drivers, sent at the end of the round.
     pub(in crate::server) outbox: Vec<(u16, Completion)>,
     /// The IDs of the Redis connections whose commands can go on without waiting for an answer.
@@ -138,6 +141,7 @@ impl<D: Disk> Driver<D> {
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let mut shard = Shard::new(store, config);
         shard.share_clock(context.stamps.clone());
+        shard.set_command_runner(Box::new(resp::Runner::new(rand::random())));
         journal_file::restore(&context.data, context.number, &mut shard);
         if let Some(scripts) = context.scripts.clone() {
             shard.set_script_engine(scripts);
@@ -162,6 +166,7 @@ impl<D: Disk> Driver<D> {
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
             redis_requests: Vec::new(),
+            batches: Batches::new(shards),
             outbox: Vec::new(),
             scheduled_redis_clients: VecDeque::new(),
             must_append_again: false,
@@ -221,6 +226,7 @@ impl<D: Disk> Driver<D> {
             log,
             frames: self.shard.request_frames(),
             keys: self.shard.store().key_count(),
+            expiry_backlog_ms: self.shard.expiry_backlog_ms(),
             keys_full: self.shard.refuses_new_keys(),
             key_cache: self.shard.key_cache(),
             history_bytes: self.shard.store().version_bytes(),
@@ -246,6 +252,7 @@ impl<D: Disk> Driver<D> {
     fn wait(&mut self, events: &mut Events) -> io::Result<()> {
         let has_work = self.sockets.busy()
             || self.must_append_again
+            || self.batches.has_unsent()
             || !self.scheduled_redis_clients.is_empty();
         let until = if has_work { Some(Duration::ZERO) } else { self.next_deadline() };
         let elapsed = self.context.clock.now().elapsed;
@@ -296,6 +303,7 @@ impl<D: Disk> Driver<D> {
                 self.on_readable(at, event.is_read_closed() || event.is_error());
             }
         }
+        self.send_batches();
         self.drain_inbox();
         self.fire_timers();
         self.continue_redis_clients();
@@ -385,6 +393,8 @@ impl<D: Disk> Driver<D> {
         match completion {
             Completion::Reply(origin, frame) => self.reply(origin, *frame),
             Completion::Step(origin, frame) => self.step(Event::Client(origin, *frame)),
+            Completion::Commands(origin, commands) => self.step(Event::Commands(origin, commands)),
+            Completion::Replies(origin, replies) => self.on_replies(origin, replies),
             Completion::StepAnswered(id, response) => self.step(Event::StepAnswered(id, response)),
             Completion::Gathered(origin, gathered) => self.gathered(origin, gathered),
             Completion::Gather(origin, question) => {

@@ -205,6 +205,7 @@ impl<D: Disk> Driver<D> {
         match effect {
             Effect::Send(member, frame) => self.send(member, frame),
             Effect::Reply(origin, frame) => self.reply(origin, frame),
+            Effect::Replies(origin, replies) => self.on_replies(origin, replies),
             Effect::Step(origin, frame) => {
                 let shard = frame.slot.shard(self.shards);
                 self.outbox.push((shard, Completion::Step(origin, Box::new(frame))));

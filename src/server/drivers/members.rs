@@ -224,6 +224,9 @@ impl<D: Disk> Driver<D> {
             Payload::Request(_) if self.is_abandoned(at) => {
                 self.context.counters.frames_lost.increment();
             }
+            Payload::Batched(ref message) if self.is_abandoned(at) && message.writes() => {
+                self.context.counters.frames_lost.increment();
+            }
             Payload::Publish(publish) => self.on_message_of_member(member, &publish),
             Payload::Activity(message) => {
                 self.on_activity_message(member, (frame.slot, frame.request), *message);
@@ -232,6 +235,7 @@ impl<D: Disk> Driver<D> {
             | Payload::Response(_)
             | Payload::Peer(_)
             | Payload::Wait(_)
+            | Payload::Batched(_)
             | Payload::Time(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)

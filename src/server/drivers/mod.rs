@@ -4,7 +4,8 @@
 //! - `sockets`, `connection`, `redis_client`, `in_flight` and `slab` hold the state of connections.
 //! - `frames` parses input, which then goes to `fast_path`, `clients`, `members` or
 //!   `load_shedding`.
-//! - `redis` runs Redis commands, and `gather` answers questions to all shards.
+//! - `redis` runs Redis commands as requests, and `redis_batches` in `batches`.
+//! - `gather` answers questions to all shards.
 //! - `redis_discovery` tells Redis clients which nodes to use, and `redis_channels` carries their
 //!   messages to subscribers.
 //! - `shared_messages` counts the messages that subscribers share, and `turn` limits how long one
@@ -13,6 +14,7 @@
 
 mod activity;
 mod append_deferral;
+mod batches;
 pub(super) mod clients;
 pub(super) mod connection;
 pub(super) mod driver;
@@ -25,6 +27,7 @@ mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;
 pub(super) mod redis;
+mod redis_batches;
 mod redis_broker;
 mod redis_channels;
 mod redis_client;

@@ -5,7 +5,8 @@
 //! Each client's queue is served for one turn at a time, and the limit on memory is checked after
 //! every step.
 //!
-//! Invariant: each request is answered once. Not here: the commands (`resp`).
+//! Invariant: each request is answered once. Not here: the commands (`resp`), and those that travel in
+//! batches instead of as requests (`redis_batches.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +23,6 @@ use crate::resp::{
     Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
     Settings,
 };
-use crate::ring::Token;
 use crate::security::TokenError;
 use crate::server::auth::access::Access;
 use crate::server::metrics::counters::Counters;
@@ -35,8 +35,6 @@ use crate::shard::event::Origin;
 use crate::storage::Disk;
 use crate::wire::{FailureReason, Response};
 
-/// The number of pipelined commands whose index entries are prefetched together.
-const PREFETCH_COMMANDS: usize = 16;
 /// The capacity for requests that an idle client keeps allocated.
 const IDLE_QUEUE_CAPACITY: usize = 4;
 /// The longest command of a client that has not logged in yet.
@@ -213,7 +211,7 @@ impl<D: Disk> Driver<D> {
             } else {
                 usize::MAX
             };
-            let Some((redis, out)) = connection.as_redis() else { return false };
+            let Some((redis, _)) = connection.as_redis() else { return false };
             if let Some((arguments, _)) = redis.deferred.take() {
                 self.run_command(at, arguments);
                 if self.continue_commands(at, turn) {
@@ -221,14 +219,13 @@ impl<D: Disk> Driver<D> {
                 }
                 continue;
             }
-            // The first command of a read is not ahead yet, so a single one is never prefetched.
-            if redis.prefetched == 0 && !redis.input.ahead().is_empty() {
-                let mut tokens = [Token(0); PREFETCH_COMMANDS];
-                let (tokens, _) = redis.session.tokens_ahead(redis.input.ahead(), &mut tokens);
-                self.shard.store().prefetch(tokens);
-                redis.prefetched = tokens.len();
+            if self.batch_commands(at) {
+                continue;
             }
-            redis.prefetched = redis.prefetched.saturating_sub(1);
+            let connection = self.sockets.connections.get_mut(at);
+            let Some((redis, out)) = connection.and_then(Connection::as_redis) else {
+                return false;
+            };
             match redis.input.parse() {
                 Ok(Parsed::Command(arguments, len)) if redis.session.must_wait(&arguments) => {
                     redis.deferred = Some((arguments, len));
@@ -274,7 +271,7 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Queues the requests that a step of a session has made, and schedules its other effects.
-    fn after_session_step(&mut self, at: usize, mut requests: Vec<Request>) {
+    pub(super) fn after_session_step(&mut self, at: usize, mut requests: Vec<Request>) {
         let id = self.sockets.connections.id(at);
         let connection = self.sockets.connections.get_mut(at);
         let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };

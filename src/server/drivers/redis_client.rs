@@ -41,8 +41,6 @@ pub(in crate::server) struct RedisClient {
     pub(in crate::server) is_scheduled: bool,
     /// The bytes that the client has sent and that are not parsed yet.
     pub(in crate::server) input: Input,
-    /// How many of the next commands have had their keys prefetched.
-    pub(in crate::server) prefetched: usize,
     /// A command that must run alone and waits for the earlier ones, with its length in bytes.
     pub(in crate::server) deferred: Option<(Arguments, usize)>,
     /// The part of [`Session::expected`] that the driver has counted.
@@ -78,7 +76,6 @@ impl RedisClient {
             input,
             queued: VecDeque::new(),
             is_scheduled: false,
-            prefetched: 0,
             deferred: None,
             counted: 0,
             is_under_memory_pressure: false,
@@ -163,8 +160,24 @@ impl Input {
     }
 
     /// The contiguous bytes from the next command on.
-    pub(in crate::server) fn ahead(&self) -> &[u8] {
+    fn ahead(&self) -> &[u8] {
         &self.bytes[self.start..]
+    }
+
+    /// The same, or nothing if the parser has begun with that command.
+    pub(in crate::server) fn next_commands(&mut self) -> &[u8] {
+        if self.bytes.is_empty() {
+            self.take_from_backlog(1);
+        }
+        if self.parser.is_between_commands() { self.ahead() } else { &[] }
+    }
+
+    /// Drops this many bytes of whole commands.
+    pub(in crate::server) fn skip(&mut self, len: usize) {
+        self.start += len;
+        if self.start == self.bytes.len() {
+            (self.bytes, self.start) = (Vec::new(), 0);
+        }
     }
 
     /// Takes the next command, or says how many bytes it needs.
@@ -172,12 +185,7 @@ impl Input {
         loop {
             let parsed = self.parser.parse(&self.bytes[self.start..])?;
             match parsed {
-                Parsed::Command(_, len) => {
-                    self.start += len;
-                    if self.start == self.bytes.len() {
-                        (self.bytes, self.start) = (Vec::new(), 0);
-                    }
-                }
+                Parsed::Command(_, len) => self.skip(len),
                 Parsed::Needs(needs) if self.take_from_backlog(needs) => continue,
                 Parsed::Needs(_) if self.start > 0 => {
                     // A few remaining bytes must not keep the buffer of a large command alive.

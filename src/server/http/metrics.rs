@@ -182,12 +182,24 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     for (name, help, value) in gauges {
         page.gauge(&format!("ringdove_{name}"), help, &known(value));
     }
+    let backlog_ms = reports.iter().flatten().map(|it| it.shard.expiry_backlog_ms).max();
+    page.gauge(
+        "ringdove_expiry_backlog_seconds",
+        "How long ago the keys expired that this node is removing now.",
+        &known(backlog_ms.map(|ms| ms / 1000)),
+    );
     // A machine that does not tell its memory sets no limit.
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "The size of the key cache.", &known(most));
-    let counters: [(&str, &str, Option<u64>); 21] = [
+    let counters: [(&str, &str, Option<u64>); 23] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
+        ("batched_commands", "Redis commands that ran in a batch.", sum(&|it| it.shard.batched)),
+        (
+            "declined_commands",
+            "Redis commands that left their batch, and were sent as requests.",
+            sum(&|it| it.shard.batched_declined),
+        ),
         ("forwards", "Requests forwarded to a replica.", sum(&|it| it.shard.forwards)),
         (
             "overloads",

@@ -33,10 +33,11 @@ use crate::server::metrics::counters::Counters;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
-use crate::shard::event::{FeedPart, Gathered, Origin};
+use crate::shard::event::{BatchOrigin, FeedPart, Gathered, Origin};
 use crate::storage::{Batch, ReadTicket, SegmentJobResult};
 use crate::wire::{
-    ActivityQuery, Frame, HintStats, KeyCacheInfo, LogStats, Publish, Request, Response,
+    ActivityQuery, CommandBatch, Frame, HintStats, KeyCacheInfo, LogStats, Publish, ReplyBatch,
+    Request, Response,
 };
 
 /// The most requests from other drivers that may be queued for this one.
@@ -47,6 +48,11 @@ const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
 pub(in crate::server) enum Completion {
     /// The answer to a request that came in at this driver.
     Reply(Origin, Box<Frame<Response>>),
+    /// Commands of another driver's clients for this driver's shard. The limits of those clients
+    /// bound how many wait.
+    Commands(BatchOrigin, CommandBatch),
+    /// Replies to the commands of a batch that this driver has sent.
+    Replies(BatchOrigin, ReplyBatch),
     /// A step of a transaction for this driver's shard. It is a completion, so that it is never
     /// refused for a full queue.
     Step(Origin, Box<Frame<Request>>),
@@ -192,6 +198,8 @@ pub(in crate::server) struct ShardStats {
     pub(in crate::server) keys: u64,
     /// Whether the shard has no memory for new keys.
     pub(in crate::server) keys_full: bool,
+    /// How long ago the keys expired that the shard is removing, in milliseconds.
+    pub(in crate::server) expiry_backlog_ms: u64,
     pub(in crate::server) key_cache: KeyCacheInfo,
     /// The size of the versions.
     pub(in crate::server) history_bytes: u64,

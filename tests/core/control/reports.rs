@@ -62,6 +62,20 @@ fn other_members_show_the_codes_of_a_nodes_notices_until_they_are_cleared() {
 }
 
 #[test]
+fn every_member_reports_a_long_backlog_of_expired_keys_until_it_is_gone() {
+    let mut net = settled(4);
+    for (age, is_reported) in [(9.0, false), (42.0, true), (0.0, false)] {
+        net.nodes[1].machine.as_mut().expect("running").set_expiry_backlog(seconds(age));
+        net.run(2.0);
+        let expected = "n2 is still removing keys that expired 42 seconds ago.";
+        for place in 0..3 {
+            let found = finding(&net, place, "expiry-backlog").map(|it| it.what);
+            assert_eq!(found.as_deref(), is_reported.then_some(expected), "{age} s at {place}");
+        }
+    }
+}
+
+#[test]
 fn members_follow_a_node_that_corrects_its_address_while_it_runs() {
     let mut net = settled(4);
     net.kill(2);

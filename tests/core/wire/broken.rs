@@ -57,6 +57,10 @@ fn fixed(kind: Kind) -> bool {
         | Kind::Relay
         | Kind::Relayed
         | Kind::WriteBatch
+        | Kind::Confirm
+        | Kind::Confirmed
+        | Kind::CommandBatch
+        | Kind::ReplyBatch
         | Kind::Kept
         | Kind::Declined
         | Kind::Fetch
@@ -147,6 +151,21 @@ fn a_body_changed_before_it_was_sealed_never_panics() {
         let mut longer = body.to_vec();
         longer.push(0);
         read_anything(kind, &longer);
+    }
+}
+
+/// A flag that announces an empty list would give a delta a second encoding.
+#[test]
+fn a_flag_with_an_empty_list_is_refused() {
+    let bytes = sample(Kind::Store).spoken.encode();
+    let body = &bytes[HEADER_BYTES..];
+    for (flags_at, flag) in (0..body.len()).flat_map(|at| [(at, 2), (at, 4)]) {
+        for count_at in flags_at + 1..=body.len() {
+            let mut changed = body.to_vec();
+            changed[flags_at] |= flag;
+            changed.insert(count_at, 0);
+            read_anything(Kind::Store, &changed);
+        }
     }
 }
 
@@ -298,6 +317,10 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::ReadJournal,
                         Kind::JournalPage,
                         Kind::EndWait,
+                        Kind::Confirm,
+                        Kind::Confirmed,
+                        Kind::CommandBatch,
+                        Kind::ReplyBatch,
                         Kind::Time,
                         Kind::Activity,
                         Kind::WriteBatch,

@@ -83,6 +83,10 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         | Kind::Publish
         | Kind::ReadJournal
         | Kind::JournalPage
+        | Kind::Confirm
+        | Kind::Confirmed
+        | Kind::CommandBatch
+        | Kind::ReplyBatch
         | Kind::Time
         | Kind::Activity
         | Kind::EndWait => Frame::decode(header, &body).map(Spoken::Payload),

@@ -29,6 +29,7 @@ fn a_header_says_the_same_as_the_request_behind_it() {
             | Payload::Peer(_)
             | Payload::Publish(_)
             | Payload::Activity(_)
+            | Payload::Batched(_)
             | Payload::Time(_)
             | Payload::Wait(_)
             | Payload::Relay(_)
@@ -68,7 +69,9 @@ fn only_what_counts_for_a_quorum_is_fenced() {
 
 #[test]
 fn a_message_that_brings_a_change_names_its_key_and_its_replica_set() {
-    for payload in payloads().filter(|payload| payload.kind().part() == ExchangeRole::Brings) {
+    // Batched commands are for many keys, and their receiver coordinates them under its own ring.
+    let brings_one = |kind: Kind| kind.part() == ExchangeRole::Brings && kind != Kind::CommandBatch;
+    for payload in payloads().filter(|payload| brings_one(payload.kind())) {
         let spec = payload.spec();
         assert!(spec.key.is_some() && spec.epoch != EpochRule::Ring, "{}", payload.kind());
     }

@@ -42,6 +42,10 @@ pub(crate) fn check(bytes: &[u8]) {
         | Kind::Publish
         | Kind::ReadJournal
         | Kind::JournalPage
+        | Kind::Confirm
+        | Kind::Confirmed
+        | Kind::CommandBatch
+        | Kind::ReplyBatch
         | Kind::Time
         | Kind::Activity
         | Kind::EndWait => comes_back(header, &body, Frame::<Payload>::decode, encode),

@@ -2,7 +2,7 @@
 //! the rest arrives.
 
 use bytes::Bytes;
-use ringdove::resp::{Parsed, Parser, ProtocolError};
+use ringdove::resp::{Batchable, Parsed, Parser, ProtocolError};
 
 use crate::memory;
 
@@ -21,6 +21,13 @@ pub(crate) fn check(input: &[u8]) {
         memory::fixed(bytes.len(), || read(bytes, piece.max(1), commands))
     });
     assert_eq!(pieces, whole);
+    // A batched command that is declined is parsed later, and that must not fail.
+    if let Some(command) = Batchable::of(bytes) {
+        let Ok(Parsed::Command(arguments, len)) = Parser::default().parse(bytes) else {
+            panic!("what is batched is no command");
+        };
+        assert_eq!((&arguments[1][..], len), (command.key, command.bytes.len()));
+    }
     for arguments in whole.0 {
         let encoded = encoded(&arguments);
         let len = encoded.len();

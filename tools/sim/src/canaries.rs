@@ -152,6 +152,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::RevertSpares, "a_revert_spares_a_later_write"),
     (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
     (Rule::ExpiryInTurn, "a_key_of_a_serial_bucket_expires_only_in_a_turn"),
+    (Rule::ConfirmAfterDeadline, "a_removal_confirms_its_slot_after_the_deadline"),
     (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
     (Rule::ReadsValidate, "a_read_across_slots_that_lost_a_lock_begins_again"),
     (Rule::RecordKept, "a_commit_record_stays_until_every_slot_has_committed"),
@@ -277,6 +278,9 @@ pub(crate) const ALL_FEATURES: &[Rule] = &[
 /// The rules of the preferred coordinator.
 const ROUTING: &[Rule] =
     &[Rule::OneCoordinator, Rule::KeyQueue, Rule::OverwriteOnce, Rule::RouteInOrder];
+
+/// The rules of confirmations.
+const CONFIRMATIONS: &[Rule] = &[Rule::ConfirmAfterArrival, Rule::ConfirmAfterDeadline];
 
 /// The rules of the index on the disk. They are tested with a small cache.
 pub(crate) const INDEX: &[Rule] = &[
@@ -431,6 +435,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if SERIAL.contains(&rule) => Profile::Serial,
         _ if ALL_FEATURES.contains(&rule) || rule == Rule::NamesEndTogether => Profile::All,
         _ if ROUTING.contains(&rule) => Profile::Routed,
+        _ if CONFIRMATIONS.contains(&rule) => Profile::Batched,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if HISTORY.contains(&rule) => Profile::History,
         _ if TRANSACTIONS.contains(&rule) => Profile::Transactions,

@@ -180,6 +180,10 @@ counts! {
     unknown_calls "unknown calls",
     /// Routed calls of a run without faults that were put in a serial order.
     exact_calls "routed calls in order",
+    /// Requests that were served as batched commands.
+    batched "batched commands",
+    /// Batched commands that were sent again as requests.
+    declined "declined commands",
     /// Reads of the past that were compared with the calls.
     snapshots "snapshots checked",
     /// Those of them that were made during the faults.

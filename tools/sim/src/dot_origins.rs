@@ -17,9 +17,11 @@ use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
 use ringdove::storage::{HintHead, MemoryDisk, Store as Log, ValuePointer};
 use ringdove::wire::{
-    Frame, KeepHint, Payload, PeerMessage, Relay, Request, Response, Store, StoreReason,
+    BatchedMessage, Frame, KeepHint, Payload, PeerMessage, Relay, Request, Response, Store,
+    StoreReason,
 };
 
+use crate::batched::requests_in;
 use crate::history::{Basis, History, Kind, Op, OpId, RunKey};
 use crate::node::Node;
 use crate::observer::{Observer, OverwriteContext};
@@ -36,10 +38,12 @@ pub(crate) fn may_mint_late(event: &Event) -> bool {
                 Payload::Peer(PeerMessage::Fetched(_))
                     | Payload::Peer(PeerMessage::Declined(_))
                     | Payload::Response(Response::Failure(_))
+                    | Payload::Batched(BatchedMessage::Confirmed(_))
             )
         }
         Event::Read(..) | Event::Tick | Event::LaneLost(_) | Event::View(_) => true,
         Event::Client(..)
+        | Event::Commands(..)
         | Event::EndWait(_)
         | Event::EndAllWaits
         | Event::StepAnswered(..)
@@ -352,12 +356,21 @@ pub(crate) fn before_mint(
     shard: usize,
     event: &Event,
 ) -> Option<(OpId, KeySnapshot)> {
-    let (Event::Client(_, Frame { message: Request::Put(write), .. })
-    | Event::Peer(_, Frame { message: Payload::Request(Request::Put(write)), .. })) = event
-    else {
-        return None;
+    let operation = |request: &Request| match request {
+        Request::Put(write) => Some(write.put.operation),
+        _ => None,
     };
-    let op = history.by_operation(write.put.operation)?;
+    let operation = match event {
+        Event::Client(_, Frame { message: request, .. })
+        | Event::Peer(_, Frame { message: Payload::Request(request), .. }) => operation(request),
+        Event::Commands(_, batch)
+        | Event::Peer(
+            _,
+            Frame { message: Payload::Batched(BatchedMessage::Commands(batch)), .. },
+        ) => requests_in(batch).find_map(|request| operation(&request)),
+        _ => None,
+    };
+    let op = history.by_operation(operation?)?;
     let running = &node.process.as_ref()?.shards[shard].shard;
     Some((op, KeySnapshot::of(history, running, history.op(op).key)))
 }

@@ -50,6 +50,8 @@ pub(crate) enum SimEvent {
     List { turn: u64 },
     /// A client of the bank may make its next request.
     Teller { teller: usize },
+    /// A batched command was declined, and its node sends it as a request.
+    Declined { node: usize, start: u64, origin: Origin, frame: Box<Frame<Request>> },
     /// The answer to a step of a transaction reaches the shard that has taken it.
     StepAnswered { node: usize, start: u64, origin: Origin, response: Box<Response> },
     /// The client that reads the past begins a snapshot.
@@ -121,6 +123,7 @@ impl SimEvent {
         match self {
             SimEvent::Arrive { to, .. } => Some((*to, None)),
             SimEvent::Request { node, start, .. }
+            | SimEvent::Declined { node, start, .. }
             | SimEvent::StepAnswered { node, start, .. }
             | SimEvent::Tick { node, start, .. }
             | SimEvent::EndWait { node, start, .. }

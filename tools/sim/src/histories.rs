@@ -145,6 +145,16 @@ fn routed_commands_are_exact_without_faults_and_keep_every_promise_with_them() {
 }
 
 #[test]
+fn batched_commands_keep_every_promise_of_requests() {
+    let counts = clean(0..600, profile(Profile::Batched)).counts;
+    let done = [counts.batched, counts.declined, counts.exact_calls, counts.unknown_calls];
+    assert!(
+        done.iter().all(|count| *count > 0),
+        "vacuous: {done:?} batched, declined, in order, unknown"
+    );
+}
+
+#[test]
 fn transactions_are_strictly_serializable_and_leave_nothing_behind() {
     let counts = clean(0..300, profile(Profile::Transactions)).counts;
     let done = [counts.transactions_ordered, counts.transactions_unknown, counts.commit_steps];

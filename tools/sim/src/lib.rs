@@ -14,6 +14,7 @@
 //! the simulation hides.
 
 pub mod batch;
+mod batched;
 mod calls;
 pub mod canaries;
 mod checkers;

@@ -309,6 +309,7 @@ impl Node {
             };
             let mut shard = Shard::new(store, config);
             shard.share_clock(clock.clone());
+            shard.set_command_runner(Box::new(crate::batched::Runner));
             running.push(Running {
                 shard,
                 tick_at: None,

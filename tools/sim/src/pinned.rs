@@ -59,6 +59,7 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::HearingOutranksRumour, 0),
     (Rule::HandOver, 0),
     (Rule::HandBack, 0),
+    (Rule::ConfirmAfterArrival, 6),
 ];
 
 #[test]

@@ -10,8 +10,11 @@ use ringdove::causality::{Delta, Value};
 use ringdove::key::Key;
 use ringdove::types::{Section, Subkey};
 use ringdove::wire::{
-    Basis, Frame, Operation, Payload, PeerMessage, Relay, Relayed, Request, Response,
+    Basis, BatchedMessage, BatchedReply, Frame, Operation, Payload, PeerMessage, Relay, Relayed,
+    Request, Response,
 };
+
+use crate::batched::{decode, requests_in};
 
 /// The lines so far, if they are kept.
 #[derive(Debug, Default)]
@@ -126,6 +129,26 @@ impl Brief for Payload {
             Payload::Wait(message) => format!("{message:?}"),
             Payload::Publish(_) | Payload::Activity(_) => {
                 unreachable!("only the server sends these")
+            }
+            Payload::Batched(BatchedMessage::Confirm(confirm)) => {
+                format!("confirm {} slots", confirm.slots.len())
+            }
+            Payload::Batched(BatchedMessage::Confirmed(answer)) => {
+                let clocks = answer.clocks.iter().map(|(slot, clock)| format!(" {slot} {clock}"));
+                format!("confirmed{}", String::from_iter(clocks))
+            }
+            Payload::Batched(BatchedMessage::Commands(batch)) => {
+                format!(
+                    "commands {}",
+                    Vec::from_iter(requests_in(batch).map(|it| it.brief())).join(", ")
+                )
+            }
+            Payload::Batched(BatchedMessage::Replies(replies)) => {
+                let brief = |(_, reply)| match reply {
+                    BatchedReply::Done(bytes) => decode::<Response>(bytes).message.brief(),
+                    other => format!("{other:?}"),
+                };
+                format!("replies {}", Vec::from_iter(replies.iter().map(brief)).join(", "))
             }
             Payload::Time(time) => format!("time {}", time.0),
             Payload::WriteBatch(batch) => {

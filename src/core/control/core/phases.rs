@@ -122,6 +122,7 @@ impl Core {
             incarnation: 0,
             stall: None,
             disk_was_slow: false,
+            expiry_backlog_s: 0,
             cut_off_from: None,
             disks: self.worst_disk(),
             announced: (ring.epoch, 0, DiskState::Fine, false),

@@ -43,6 +43,8 @@ pub(in crate::control) struct LocalMember {
     pub stall: Option<StallCause>,
     /// Whether an operation of this node's disk was slow a short while ago.
     pub disk_was_slow: bool,
+    /// How many seconds ago the keys expired that this node is removing; 0 unless that is long.
+    pub expiry_backlog_s: u32,
     /// A member that runs, but to which this node cannot send data.
     pub cut_off_from: Option<MemberNumber>,
     /// The details last gossiped: the ring's epoch and hash, the state of the disks, and whether
@@ -185,6 +187,7 @@ impl Membership {
             keys_full: self.keys_full_until.is_some(),
             stall: self.local.stall,
             disk_was_slow: self.local.disk_was_slow,
+            expiry_backlog_s: self.local.expiry_backlog_s,
             cut_off_from: self.local.cut_off_from,
             time_ms: 0,
             correction_ms: 0,

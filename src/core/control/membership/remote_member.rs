@@ -103,6 +103,8 @@ pub(in crate::control) struct RemoteMember {
     stalled_since: Now,
     /// Whether it says that an operation of its disk was slow a short while ago.
     pub disk_was_slow: bool,
+    /// How many seconds ago the keys expired that the member is removing; 0 unless that is long.
+    pub expiry_backlog_s: u32,
     /// A member to which it says that it cannot send data.
     pub cut_off_from: Option<MemberNumber>,
 }
@@ -155,6 +157,7 @@ impl RemoteMember {
             stall: None,
             stalled_since: now,
             disk_was_slow: false,
+            expiry_backlog_s: 0,
             cut_off_from: None,
         }
     }
@@ -277,6 +280,7 @@ impl RemoteMember {
             self.stall = beat.stall;
         }
         self.disk_was_slow = beat.disk_was_slow;
+        self.expiry_backlog_s = beat.expiry_backlog_s;
         self.cut_off_from = beat.cut_off_from;
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);

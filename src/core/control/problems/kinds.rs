@@ -145,6 +145,8 @@ pub(in crate::control) enum Problem {
     /// A member takes no new keys, because they fill this many bytes of memory; 0 if that is not
     /// known.
     KeysFull { name: String, limit: u64 },
+    /// A member is still removing keys that expired this many seconds ago.
+    ExpiryBacklog { name: String, seconds: u32 },
     /// This node's disk will be full in less than a day at the present rate.
     FillsUp { name: String, after: Duration },
     /// A member lost durable data and is catching up in this many slots. It still needs the
@@ -295,6 +297,7 @@ impl Problem {
             Problem::CannotLead { .. } => "cannot-lead",
             Problem::ReadOnly { .. } => "read-only",
             Problem::KeysFull { .. } => "key-memory-full",
+            Problem::ExpiryBacklog { .. } => "expiry-backlog",
             Problem::FillsUp { .. } => "disk-fills-up",
             Problem::CatchingUp { .. } => "catching-up",
             Problem::MissedWrites { .. } => "missed-writes",
@@ -351,6 +354,7 @@ impl Problem {
             | Problem::OtherClusterName { .. }
             | Problem::PreparesHistory { .. }
             | Problem::HistoryNotPruned { .. }
+            | Problem::ExpiryBacklog { .. }
             | Problem::SwitchWaits { .. }
             | Problem::SameName { .. }
             | Problem::Staged { .. }

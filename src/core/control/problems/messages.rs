@@ -262,6 +262,7 @@ impl Problem {
                     .remedy(format!("For the reason: `ringdove doctor --endpoint {}`.", shell::addr(*addr)))
             }
             Problem::ReadOnly { name, disks } => read_only(name, *disks),
+            Problem::ExpiryBacklog { name, seconds } => expiry_backlog(name, *seconds),
             Problem::KeysFull { name, limit } => keys_full(name, *limit),
             Problem::FillsUp { name, after } => fills_up(name, *after),
             Problem::CatchingUp { name, slots, missed, .. } if missed.is_empty() => Words::fact(
@@ -449,6 +450,12 @@ fn keys_full(name: &str, limit: u64) -> Words {
     Words::fact(format!("{name} takes no new keys: they fill {all} memory for them."))
         .effect("Existing keys can be read, changed and deleted.")
         .remedy("Delete keys, raise `key-memory` in its configuration, or add a node.")
+}
+
+fn expiry_backlog(name: &str, seconds: u32) -> Words {
+    Words::fact(format!("{name} is still removing keys that expired {seconds} seconds ago."))
+        .effect("Reads do not show them, but they take memory and disk space.")
+        .remedy("Wait, because it removes keys faster than clients add them.")
 }
 
 fn fills_up(name: &str, after: Duration) -> Words {

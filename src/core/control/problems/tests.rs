@@ -146,6 +146,7 @@ fn samples() -> Vec<Problem> {
         Problem::ReadOnly { name: name.clone(), disks: DiskState::Failed },
         Problem::KeysFull { name: name.clone(), limit: 20_000_000 },
         Problem::KeysFull { name: name.clone(), limit: 0 },
+        Problem::ExpiryBacklog { name: name.clone(), seconds: 75 },
         Problem::FillsUp { name: name.clone(), after: Duration::from_secs(300) },
         Problem::CatchingUp {
             name: name.clone(),

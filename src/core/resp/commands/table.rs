@@ -8,6 +8,7 @@ use super::{
     blocking, clients, collection, command_flags, connection, databases, expire, hash, info, key,
     list, memory, pubsub, rd, scan, scripts, set, sorted_set, string, transaction,
 };
+use crate::resp::locks::lock_of;
 use crate::resp::multi::Transaction;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{self, Batch, Handlers, PlanResult};
@@ -21,6 +22,7 @@ use crate::resp::step::{
 use crate::resp::{glob, step};
 use crate::ring::Token;
 use crate::types::MEMBER_BYTES_MAX;
+use crate::wire::KeyAccess;
 
 /// An entry of the command table.
 pub struct Command {
@@ -140,6 +142,27 @@ impl Command {
     /// The function that translates the command in the connection's bucket, if there is one.
     pub fn plan(&self, settings: &Settings) -> Option<Translate> {
         self.plan.filter(|_| self.serial_only == SerialOnly::Nothing || settings.is_serial())
+    }
+
+    /// What the command does with its only key, if it can be batched with this many strings.
+    #[inline]
+    pub fn batched_access(&self, count: usize) -> Option<KeyAccess> {
+        let has_one_key = self.keys == ONE || count == 2 && self.name == "EXISTS";
+        let has_plan = self.plan.is_some() && self.serial_only == SerialOnly::Nothing;
+        if !has_one_key || !has_plan || !self.takes(count) {
+            return None;
+        }
+        match self.kind {
+            Kind::Reads => Some(KeyAccess::Read),
+            // With two more strings `SET` nearly always has a TTL, and otherwise a condition.
+            Kind::Writes if self.name == "SET" => {
+                matches!(count, 3 | 5).then_some(KeyAccess::Overwrite)
+            }
+            Kind::Writes if self.name.ends_with("SETEX") => Some(KeyAccess::Overwrite),
+            // The removal of a range may take many steps.
+            Kind::Writes if !self.name.starts_with("ZREMRANGE") => Some(KeyAccess::Update),
+            _ => None,
+        }
     }
 
     /// Whether the connection's bucket has the command.
@@ -699,7 +722,7 @@ impl Footprint {
     pub fn tokens(&self, arguments: &Arguments) -> Vec<Token> {
         let (first, count, step) = self.keys;
         let places = (0..if self.runs_alone() { 0 } else { count }).map(|key| first + key * step);
-        let mut tokens: Vec<_> = places.map(|at| Token::of_bytes(&arguments[at])).collect();
+        let mut tokens: Vec<_> = places.map(|at| lock_of(&arguments[at])).collect();
         tokens.sort_unstable();
         tokens.dedup();
         tokens

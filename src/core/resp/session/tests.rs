@@ -8,6 +8,8 @@ use super::super::parse::{Parsed, Parser};
 use super::*;
 use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 use crate::key::Key;
+use crate::resp::Batchable;
+use crate::ring::Feature;
 use crate::ring::{BucketPolicy, MemberNumber, Ring};
 use crate::rings::{member, ring_of};
 use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source};
@@ -194,21 +196,20 @@ fn a_transaction_ends_only_when_the_client_ends_it() {
 }
 
 #[test]
-fn the_keys_of_whole_commands_are_seen_ahead_and_no_bytes_are_too_strange() {
-    let session = Session::new(Settings::new(1, 1));
-    let get = b"*2\r\n$3\r\nGET\r\n$3\r\nann\r\n";
-    let both = [get, &b"*3\r\n$3\r\nSET\r\n$3\r\nbob\r\n$1\r\nv\r\n"[..]].concat();
-    let all = [b"ann", b"bob"].map(|key| Token::of(&Key::new("default", key).expect("a key")));
-    let mut tokens = [Token(0); 4];
-    assert_eq!(session.tokens_ahead(&both, &mut tokens), (&all[..], both.len()));
-    for at in 0..both.len() {
-        let whole = usize::from(at >= get.len());
-        let expected = (&all[..whole], whole * get.len());
-        assert_eq!(session.tokens_ahead(&both[..at], &mut tokens), expected);
-        let mut other = both.clone();
+fn only_what_the_parser_takes_for_a_whole_command_is_batched() {
+    let set = b"*3\r\n$3\r\nSET\r\n$3\r\nbob\r\n$10\r\n0123456789\r\n";
+    let found = Batchable::of(set).expect("it qualifies");
+    assert_eq!((found.bytes, found.key), (&set[..], &b"bob"[..]));
+    for at in 0..set.len() {
+        assert!(Batchable::of(&set[..at]).is_none(), "it is incomplete");
+        let mut other = set.to_vec();
         for byte in 0..=u8::MAX {
             other[at] = byte;
-            assert!(session.tokens_ahead(&other, &mut tokens).1 <= other.len());
+            let Some(found) = Batchable::of(&other) else { continue };
+            let Ok(Parsed::Command(arguments, len)) = Parser::default().parse(&other) else {
+                panic!("{other:?} is no command");
+            };
+            assert_eq!((&arguments[1][..], len), (found.key, found.bytes.len()));
         }
     }
 }

@@ -97,8 +97,13 @@ impl State {
         sweeps.into_iter().flatten().min()
     }
 
+    /// How long ago the keys expired that are being swept, in milliseconds.
+    pub(super) fn expiry_backlog_ms(&self) -> u64 {
+        self.sweeper.backlog_ms
+    }
+
     /// A clock of a slot that all replicas of the set with this epoch have, if one is known.
-    fn stable_clock(&self, slot: Slot, epoch: Epoch) -> Option<&DotSet> {
+    pub(super) fn stable_clock(&self, slot: Slot, epoch: Epoch) -> Option<&DotSet> {
         self.stable.get(&slot).filter(|(since, _)| *since == epoch).map(|(_, clock)| clock)
     }
 }

@@ -95,8 +95,7 @@ impl<D: Disk> Coordinator<'_, D> {
             self.note_stable(slot, stable);
         }
         // An actor may continue its runs only on a copy that has all of its dots.
-        if self.core.store.clock(slot).base(self.core.next_dot(slot).actor) < self.core.minted(slot)
-        {
+        if self.core.lacks_own_dots(slot) {
             self.core.retire_if_dots_are_lost();
         }
         if group.turn.is_some() {

@@ -156,7 +156,7 @@ impl<D: Disk> Coordinator<'_, D> {
 
     /// Finds out whether all replicas have the local clock of a key's slot on their disks, unless
     /// that is being done already or cannot succeed.
-    pub(super) fn stabilise(&mut self, token: Token, key: &Key) {
+    pub(in crate::shard) fn stabilise(&mut self, token: Token, key: &Key) {
         let slot = token.slot();
         let terms = Terms {
             read: Level::All,

@@ -8,7 +8,8 @@
 //! - Residual contexts that the copy of a large collection has left are stripped, and discarded
 //!   orders are freed.
 //!
-//! Invariant: each step does a bounded amount of work, and requests are served in between.
+//! Invariant: each step does a bounded amount of work, and requests are served in between. The more keys
+//! are given a TTL, the more a step may do (`expiry::credit`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::key::Key;
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::shard::expiry::{has_turn, removal_time};
+use crate::shard::expiry::{Credit, has_confirmations, has_turn, removal_time};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Disk, Due, Position};
@@ -28,6 +29,8 @@ use crate::wire::{Level, Options};
 
 /// The most keys that are being swept at a time. Each waits for an fsync, so this bounds the rate.
 const SWEEPS_IN_FLIGHT_MAX: usize = 128;
+/// The same with the sweeps that writes have earned.
+const EARNED_IN_FLIGHT_MAX: usize = 2_048;
 /// The pause between two steps, and between two passes over all keys and runs.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 const PASS_PAUSE: Duration = Duration::from_secs(1);
@@ -62,6 +65,9 @@ pub(in crate::shard) struct Sweeper {
     in_flight: BTreeSet<Token>,
     /// From when on sweeps may ask all replicas again.
     asks_all_from: Duration,
+    credit: Credit,
+    /// How long ago the oldest key of the last step had expired, in milliseconds.
+    pub(super) backlog_ms: u64,
 }
 
 impl Sweeper {
@@ -74,9 +80,26 @@ impl Sweeper {
         self.next_pass(core).into_iter().chain(has_chores.then_some(self.next_chore)).min()
     }
 
+    /// How many sweeps beyond the paced ones writes have earned.
+    fn earned<D: Disk>(&self, core: &Core<D>) -> usize {
+        let added = core.store.collection_deadlines_added();
+        if has_confirmations(core) { self.credit.available(added) } else { 0 }
+    }
+
+    /// Whether another sweep may begin.
+    fn has_room<D: Disk>(&self, core: &Core<D>) -> bool {
+        let most = if self.earned(core) > 0 { EARNED_IN_FLIGHT_MAX } else { SWEEPS_IN_FLIGHT_MAX };
+        self.in_flight.len() < most
+    }
+
+    /// How many keys or runs a step looks at.
+    fn keys_per_step<D: Disk>(&self, core: &Core<D>) -> usize {
+        core.config.members_per_step.max(self.earned(core))
+    }
+
     fn next_pass<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
         // The end of a sweep makes room for the next.
-        if self.in_flight.len() >= SWEEPS_IN_FLIGHT_MAX {
+        if !self.has_room(core) {
             return None;
         }
         if self.cursor.is_some() || core.store.void_runs(None).next().is_some() {
@@ -146,7 +169,8 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     fn sweep_expired(&mut self, mut after: Option<Due>) -> Cursor {
-        for _ in 0..self.core.config.members_per_step {
+        self.state.sweeper.backlog_ms = 0;
+        for _ in 0..self.state.sweeper.keys_per_step(self.core) {
             let next = self.core.store.due_collections(after.as_ref()).next();
             let Some(due) = next.filter(|(at, _)| *at <= self.core.now.wall_ms).cloned() else {
                 return Cursor::VoidRuns(None);
@@ -165,7 +189,12 @@ impl<D: Disk> Coordinator<'_, D> {
             let now_ms = self.core.now.wall_ms;
             if self.core.is_kept_by_renewal(token, &key, now_ms) {
                 self.core.store.postpone(&(at, (token, key)), now_ms + POSTPONEMENT_MS);
-            } else if !self.begin_sweep(token, key, Vec::new()) {
+                continue;
+            }
+            // A key that has only a TTL record is due from the time 0 on.
+            let late_ms = if at > 0 { now_ms - at } else { 0 };
+            self.state.sweeper.backlog_ms = self.state.sweeper.backlog_ms.max(late_ms);
+            if !self.begin_sweep(token, key, Vec::new()) {
                 break;
             }
         }
@@ -178,8 +207,8 @@ impl<D: Disk> Coordinator<'_, D> {
     }
 
     fn sweep_void_runs(&mut self, after: Option<Position>) -> Option<Cursor> {
-        let runs =
-            self.core.store.void_runs(after.as_ref()).take(self.core.config.members_per_step);
+        let most = self.state.sweeper.keys_per_step(self.core);
+        let runs = self.core.store.void_runs(after.as_ref()).take(most);
         let runs = Vec::from_iter(runs.cloned());
         let mut last = None;
         for of_key in runs.chunk_by(|a, b| a.0 == b.0 && a.1.parts() == b.1.parts()) {
@@ -212,6 +241,7 @@ impl<D: Disk> Coordinator<'_, D> {
     /// another sweep.
     fn begin_sweep(&mut self, token: Token, key: Key, runs: Vec<Key>) -> bool {
         if self.state.sweeper.in_flight.insert(token) {
+            self.state.sweeper.credit.spend(self.core.store.collection_deadlines_added(), 1);
             // A void run stays void whatever other replicas have, so they need not be asked.
             let survey = (!runs.is_empty())
                 .then(|| Survey { began_ms: self.core.now.wall_ms, ..Survey::default() });
@@ -227,6 +257,6 @@ impl<D: Disk> Coordinator<'_, D> {
             }
             self.begin_typed(request, survey);
         }
-        self.state.sweeper.in_flight.len() < SWEEPS_IN_FLIGHT_MAX
+        self.state.sweeper.has_room(self.core)
     }
 }

@@ -69,6 +69,12 @@ impl OtherReplicas {
         self.settling.is_none() || level == Level::Quorum
     }
 
+    /// Whether a member is one of these replicas, is up, and certainly counts for a read.
+    #[inline]
+    pub(in crate::shard) fn counts(&self, member: MemberNumber) -> bool {
+        self.settling != Some(member) && self.up().contains(&member)
+    }
+
     /// The other replicas that are up, in the order in which they are asked.
     #[inline]
     pub(in crate::shard) fn up(&self) -> &[MemberNumber] {

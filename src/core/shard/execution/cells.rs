@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::{Execution, Stop};
-use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
+use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value, ValueRef};
 use crate::key::Key;
+use crate::shard::fast_path_switch::is_enabled;
 use crate::shard::replies::sizes::{DOT_BYTES, encoded_set_bytes};
 use crate::storage::{Disk, ValuePointer};
 use crate::types::{Authorship, Cell, Content, DataType, Run, Section, Subkey, list, versions_of};
@@ -160,7 +161,33 @@ impl<D: Disk> Execution<'_, D> {
         data_type: DataType,
         member: &[u8],
     ) -> Result<Option<Content>, Stop> {
+        if data_type == DataType::Hash
+            && let Some(content) = self.field_fast(member)
+        {
+            return Ok(content);
+        }
         Ok(self.cell(data_type, member)?.content(self.core.store.retired()))
+    }
+
+    /// The fast path of [`Execution::content`], for a field that has no value or one small one. It
+    /// copies no entry and decodes no metadata.
+    #[inline]
+    fn field_fast(&mut self, field: &[u8]) -> Option<Option<Content>> {
+        let shows_all = self.hidden.rest.is_none() && self.hidden.dots.is_empty();
+        if !shows_all || self.scratch().is_some() || !is_enabled() {
+            return None;
+        }
+        let core = &mut *self.core;
+        let subkey = Subkey::member(DataType::Hash, field).key(self.key);
+        let Some(pointer) = core.store.find_member(&(self.token, subkey))? else {
+            return Some(None);
+        };
+        core.scratch.clear();
+        // Expiry is decided for the whole key, so no time is given that could hide the value.
+        let is_copied =
+            pointer.len < BYTES_PER_STEP && core.store.copy_value(pointer, 0, &mut core.scratch);
+        let bytes = ValueRef::bytes_in(&core.scratch).filter(|_| is_copied)?;
+        Some(Some(Content::Bytes(Bytes::copy_from_slice(bytes))))
     }
 
     /// The cells from a subkey or a position on, in order, void ones included.

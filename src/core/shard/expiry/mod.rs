@@ -1,26 +1,31 @@
 //! Removes the values whose TTL has run out, each by an ordinary delete.
 //!
-//! 1. When a value's deadline passes, the first live replica reads the key at quorum. The next
-//!    replica does so after a while, if the value is still there.
-//! 2. That read, or any other, hides the expired value (`get::expired`). The value is deleted at
-//!    quorum, and then the read goes on.
+//! 1. When the deadlines of values have passed, their first live replica confirms their slots, all at
+//!    once (`confirm`). The next replica does so after a while, if a value is still there.
+//! 2. A value that is alone under its key, and still has no renewal, is then deleted at quorum.
+//! 3. Any other key is read at quorum. That read, like a client's, hides the expired values, and has
+//!    them deleted before it ends (`get::expired`).
 //!
-//! The read is needed because this replica may have missed a renewal. Without a majority the
+//! The other replicas are asked because this one may have missed a renewal. Without a majority the
 //! removal waits.
 //!
 //! The delete has a dot of its own, so anti-entropy brings it to replicas that were away. Its
 //! context covers only the expired values and what they had replaced. So a newer value stays, and
 //! so does a concurrent one.
 //!
-//! Invariant: nothing else removes a value from the disk because it has expired. Few removals are
-//! in flight at a time, and they are paced together with anti-entropy (`flow_control`), so that
-//! clients do not wait behind a million of them. Not here: the queue of deadlines (`storage`).
+//! Invariant: nothing else removes a value from the disk because it has expired. Removals are paced
+//! together with anti-entropy (`flow_control`), so that clients do not wait behind a million of them,
+//! but never fall behind the writes (`credit`). Not here: the queue of deadlines (`storage`).
+
+mod credit;
+mod deadline_scan;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::confirm::{Confirmations, Reason};
 use super::core::Core;
 use super::get::{Gets, Purpose};
 use super::hints::Hints;
@@ -28,24 +33,36 @@ use super::in_flight::continuations::ExpiredValues;
 use super::in_flight::continuations::Ready;
 use super::in_flight::loads::Values;
 use super::in_flight::typed::{ReplyForm, TypedRequest};
+use super::in_flight::verdict::Verdict;
 use super::put::Puts;
 use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
-use crate::ring::{CLOCK_SKEW_MAX_MS, Slot, Token};
+use crate::ring::{CLOCK_SKEW_MAX_MS, Feature, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Disk, Expiry};
 use crate::types::EXPIRY_WRITER;
 use crate::wire::{Basis, Get, Level, Options, Put, Write};
 
-/// The most removals in flight, not counting those that clients' reads cause. Each takes two round
-/// trips.
-const MAX_REMOVALS_IN_FLIGHT: usize = 32;
-/// The most expired values that one step looks at.
-const MAX_SCANNED_PER_STEP: usize = 1024;
-/// The bytes that a removal is charged in the pacing budget. At the lowest pace this allows 128
-/// removals a second.
-const REMOVAL_COST_BYTES: u64 = 8 << 10;
+pub(super) use credit::Credit;
+pub(super) use deadline_scan::DeadlineScan;
+
+/// The most paced removals in flight, not counting those that clients' reads cause.
+const PACED_REMOVALS_MAX: usize = 128;
+/// The same until the cluster has switched to confirmations, because each removal then is a read.
+const PACED_READS_MAX: usize = 32;
+/// The most removals in flight, with those that writes have earned.
+const REMOVALS_MAX: usize = 8_192;
+/// The most expired values that one step looks at, and how many more for each removal that is earned.
+/// Most values are for other replicas to remove.
+const SCANNED_PER_STEP: usize = 1024;
+const SCANNED_PER_CREDIT: usize = 8;
+/// The bytes that a removal is charged in the pacing budget, and one that needs a read. At the lowest
+/// pace they allow 1,024 and 128 removals a second.
+const REMOVAL_COST_BYTES: u64 = 1 << 10;
+const READ_COST_BYTES: u64 = 8 << 10;
+/// How often a removal that waits for the pace looks whether writes have earned it.
+const CREDIT_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause between two steps, in which requests are served.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 /// The pause before the expired values that are still there are scanned again.
@@ -56,62 +73,19 @@ const MAX_SLEEP: Duration = Duration::from_secs(60);
 /// at once take the first replica a while, and it needs no help with them.
 const REPLICA_STAGGER_MS: u64 = 30_000;
 
-/// The most entries that one step scans for their deadlines.
-const SCANNED_ENTRIES_MAX: u64 = 4_096;
-
-/// Has the store list the deadlines of those slots in which it is this node's turn to remove
-/// something. The store lists only a bounded number by itself.
-#[derive(Debug, Default)]
-pub(super) struct DeadlineScan {
-    /// The last slot that was looked at, with its time.
-    last: Option<(u64, Slot)>,
-    /// When the next step may come.
-    next: Duration,
-}
-
-impl DeadlineScan {
-    /// When the next step is due, if any slot has deadlines that are not listed.
-    pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
-        let (at, _) = core.store.unlisted_deadlines(None).next()?;
-        let wait = Duration::from_millis(at.saturating_sub(core.now.wall_ms)).min(MAX_SLEEP);
-        core.store.has_room_for_deadlines().then(|| self.next.max(core.now.elapsed + wait))
-    }
-
-    /// Takes the next step if it is due.
-    pub(super) fn step<D: Disk>(&mut self, core: &mut Core<D>) {
-        let now = core.now;
-        if self.next_deadline(core).is_none_or(|due| due > now.elapsed) {
-            return;
-        }
-        self.next = now.elapsed + STEP_PAUSE;
-        let mut scanned = 0;
-        while scanned < SCANNED_ENTRIES_MAX && core.store.has_room_for_deadlines() {
-            let next = core.store.unlisted_deadlines(self.last).next();
-            let Some((at, slot)) = next.filter(|(at, _)| *at <= now.wall_ms) else {
-                self.last = None;
-                self.next = now.elapsed + RESCAN_DELAY;
-                return;
-            };
-            if has_turn(core, at, slot.first_token()) {
-                if core.store.defers_scan(slot, None) {
-                    return;
-                }
-                scanned += core.store.list_deadlines(slot, now.wall_ms);
-            }
-            scanned += 1;
-            self.last = Some((at, slot));
-        }
-    }
-}
-
 /// The removal of expired values.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    /// The requests in flight, by ID: `None` for the read of a removal, and for a delete the read
-    /// that waits for it.
-    in_flight: BTreeMap<u64, Option<u64>>,
-    /// How many removals are in flight.
+    /// The requests in flight, by ID: `None` for the read or the delete of a removal, and for the
+    /// delete of a read that read.
+    in_flight: foldhash::HashMap<u64, Option<u64>>,
+    /// How many removals have a request in flight.
     removal_count: usize,
+    /// The values that wait for a confirmation, by its ID.
+    confirming: BTreeMap<u64, Vec<Expiry>>,
+    credit: Credit,
+    /// How long ago the oldest value of the last step had expired, in milliseconds.
+    backlog_ms: u64,
     /// The last expired value that the scan has looked at.
     last: Option<Expiry>,
     /// When the scan starts again after it has reached the end. Some values may still be there, or
@@ -155,12 +129,38 @@ fn remove_in_turn<D: Disk>(core: &mut Core<D>, id: u64, key: Key) {
     core.ready.push_back(Ready::Typed(Box::new((request, None))));
 }
 
+/// How many removals may begin.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+struct Room {
+    /// Those that writes have earned.
+    earned: usize,
+    /// Those that may if the pace allows it.
+    paced: usize,
+}
+
+/// Whether the cluster has switched to confirmations, and with them to removals that writes earn.
+pub(super) fn has_confirmations<D: Disk>(core: &Core<D>) -> bool {
+    core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Confirmations))
+}
+
 impl Removals {
+    fn room<D: Disk>(&self, core: &Core<D>) -> Room {
+        let busy = self.removal_count + self.confirming.values().map(Vec::len).sum::<usize>();
+        if !has_confirmations(core) {
+            return Room { earned: 0, paced: PACED_READS_MAX.saturating_sub(busy) };
+        }
+        let earned = self.credit.available(core.store.value_deadlines_added());
+        Room {
+            earned: earned.min(REMOVALS_MAX.saturating_sub(busy)),
+            paced: PACED_REMOVALS_MAX.saturating_sub(busy),
+        }
+    }
+
     /// When the next step is due, if any value expires.
     pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
         // No timer is needed at the limit, because the end of a removal makes room for the next. A
         // failed disk could not store the delete.
-        if self.removal_count >= MAX_REMOVALS_IN_FLIGHT || core.store.poisoned().is_some() {
+        if self.room(core) == Room::default() || core.store.poisoned().is_some() {
             return None;
         }
         let now = core.now;
@@ -176,43 +176,102 @@ impl Removals {
     }
 
     /// Takes the next step if it is due.
-    pub(super) fn step<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets) {
+    pub(super) fn step<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        gets: &mut Gets,
+        confirmations: &mut Confirmations,
+    ) {
         let now = core.now;
         if self.next_deadline(core).is_none_or(|due| due > now.elapsed) {
             return;
         }
+        let mut room = self.room(core);
         if !core.pacer.may_pull(now.elapsed, 0) {
-            self.next = core.pacer.next_pull_at();
+            room.paced = 0;
+        }
+        if room == Room::default() {
+            self.next = core.pacer.next_pull_at().min(now.elapsed + CREDIT_CHECK_INTERVAL);
             return;
         }
         self.next = now.elapsed + STEP_PAUSE;
         if self.rescan_at.take_if(|again| *again <= now.elapsed).is_some() {
             self.last = None;
         }
-        for _ in 0..MAX_SCANNED_PER_STEP {
-            let next = core.store.expiring(self.last).next();
-            let Some(next) = next.filter(|(at, ..)| *at <= now.wall_ms) else {
+        let due = self.take_due(core, room);
+        self.backlog_ms = due.first().map_or(0, |(at, ..)| now.wall_ms - at);
+        if !has_confirmations(core) {
+            return due.into_iter().for_each(|expiry| self.remove_by_read(core, gets, expiry));
+        }
+        let paced = self.credit.spend(core.store.value_deadlines_added(), due.len());
+        core.pacer.record_pulled(now.elapsed, paced as u64 * REMOVAL_COST_BYTES);
+        if !due.is_empty() {
+            let slots = due.iter().map(|(_, token, _)| token.slot());
+            let id = confirmations.begin(core, Reason::Expiry, slots);
+            self.confirming.insert(id, due);
+        }
+    }
+
+    /// Continues the scan, and returns the expired values that it is this node's turn to remove.
+    fn take_due<D: Disk>(&mut self, core: &Core<D>, room: Room) -> Vec<Expiry> {
+        let mut due = Vec::new();
+        let mut expired = core.store.expiring(self.last).take_while(|it| it.0 <= core.now.wall_ms);
+        for _ in 0..SCANNED_PER_STEP + SCANNED_PER_CREDIT * room.earned {
+            let Some(expiry @ (at, token, _)) = expired.next() else {
                 // Values that were skipped, or whose removal failed, need another look.
                 if self.last.is_some() {
-                    self.rescan_at.get_or_insert(now.elapsed + RESCAN_DELAY);
+                    self.rescan_at.get_or_insert(core.now.elapsed + RESCAN_DELAY);
                 }
-                return;
+                break;
             };
-            self.last = Some(next);
-            if has_turn(core, next.0, next.1) {
-                self.remove(core, gets, next);
-                core.pacer.record_pulled(now.elapsed, REMOVAL_COST_BYTES);
-                if self.removal_count >= MAX_REMOVALS_IN_FLIGHT
-                    || !core.pacer.may_pull(now.elapsed, 0)
-                {
-                    return;
+            self.last = Some(expiry);
+            if has_turn(core, at, token) {
+                due.push(expiry);
+                if due.len() == room.earned + room.paced {
+                    break;
                 }
+            }
+        }
+        due
+    }
+
+    /// Removes the values that have waited for a confirmation.
+    pub(super) fn on_confirmed<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        puts: &mut Puts,
+        gets: &mut Gets,
+        (id, verdict): (u64, &Verdict),
+    ) {
+        for expiry @ (at, token, dot) in self.confirming.remove(&id).unwrap_or_default() {
+            let Some(key) = core.store.key_of(token, dot) else { continue };
+            // A renewal that was acknowledged before the deadline is then in the local copy, where it
+            // keeps the value off the fast path.
+            let is_plain = verdict.confirms(token.slot(), core.store.clock(token.slot()))
+                && at <= verdict.began_ms
+                && !key.is_serial()
+                && core.retention(key.as_bytes()).is_none()
+                && core.store.expires(token, &key, dot) == Some(at);
+            let id = core.ids.draw();
+            if is_plain && puts.delete_fast(core, ReplyTo::Shard(id), (token, key.as_bytes()), dot)
+            {
+                self.in_flight.insert(id, None);
+                self.removal_count += 1;
+                core.metrics.expired_keys += 1;
+            } else if has_turn(core, at, token) {
+                self.remove_by_read(core, gets, expiry);
             }
         }
     }
 
     /// Reads a value's key at quorum, which deletes all its values that have expired.
-    fn remove<D: Disk>(&mut self, core: &mut Core<D>, gets: &mut Gets, (at, token, dot): Expiry) {
+    fn remove_by_read<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        gets: &mut Gets,
+        (at, token, dot): Expiry,
+    ) {
+        core.pacer.record_pulled(core.now.elapsed, READ_COST_BYTES);
         let is_due = |key: &Key| at <= removal_time(core, key);
         let Some(key) = core.store.key_of(token, dot).filter(is_due) else { return };
         let id = core.ids.draw();
@@ -233,9 +292,19 @@ impl Removals {
         );
     }
 
-    /// How many removals are in flight.
+    /// How many removals have a request in flight.
     pub(super) fn count(&self) -> usize {
         self.removal_count
+    }
+
+    /// Whether any removal has begun and not ended.
+    pub(super) fn is_busy(&self) -> bool {
+        self.removal_count > 0 || !self.confirming.is_empty()
+    }
+
+    /// How long ago the values expired that are being removed, in milliseconds.
+    pub(super) fn backlog_ms(&self) -> u64 {
+        self.backlog_ms
     }
 
     /// Deletes the expired values that a read hides, at a quorum of the replicas that the read

@@ -520,7 +520,7 @@ fn forwarded_message<D: Disk>(core: &Core<D>, forward: &Forward) -> Request {
 
 /// The timeout in a forwarded request, in milliseconds. The replica must give up a little earlier
 /// than this node, so that its own report of a timeout still arrives.
-fn timeout_of_replica(left: Duration) -> u32 {
+pub(super) fn timeout_of_replica(left: Duration) -> u32 {
     u32::try_from((left * 9 / 10).as_millis()).unwrap_or(u32::MAX).max(1)
 }
 

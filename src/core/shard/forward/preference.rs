@@ -44,6 +44,17 @@ impl Preference {
         partition.row.iter().copied().min_by_key(rank)
     }
 
+    /// The preferred replica, unless it is down, may be silent, or is handing its keys over.
+    #[inline]
+    pub(in crate::shard) fn ready_replica<D: Disk>(self, core: &Core<D>) -> Option<MemberNumber> {
+        let view = core.view.as_ref()?;
+        self.preferred(view).filter(|it| {
+            view.is_up(*it)
+                && core.slow_peers.probed_at(*it).is_none()
+                && !core.slow_peers.is_in_handover(*it)
+        })
+    }
+
     /// Whether the replica that coordinates in this node's absence is up.
     pub(super) fn is_substitute_up(self, view: &View) -> bool {
         let partition = view.ring.partition(self.slot);

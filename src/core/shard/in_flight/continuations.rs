@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::loads::{Load, Values};
 use super::reply_to::{Head, ReplyTo};
 use super::typed::{Survey, TypedRequest};
+use super::verdict::Verdict;
 use crate::causality::{Dot, DotSet, Entry, Renewals, Seen};
 use crate::key::Key;
 use crate::ring::steps::Report;
@@ -16,6 +17,18 @@ use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
 use crate::wire::Response;
 use crate::wire::{AntiEntropyPage, FailureReason, Level, Options, Renew, Request, Write};
+
+/// How the write of a batched command has ended.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::shard) struct WriteEnd {
+    /// Whether it has met its level.
+    pub(in crate::shard) is_met: bool,
+    /// Whether it may have had an effect.
+    pub(in crate::shard) has_written: bool,
+    /// How many nodes have confirmed it, and how many had to.
+    pub(in crate::shard) confirmed: u8,
+    pub(in crate::shard) needed: u8,
+}
 
 /// What to do once values have been read from the disk.
 #[derive(Debug)]
@@ -130,6 +143,10 @@ pub(in crate::shard) enum Ready {
     Voted(u64, Vec<(MemberNumber, DotSet)>),
     /// The survey of the group with this ID has failed, or its batch has ended.
     GroupAnswered(u64, Box<Response>),
+    /// The confirmation with this ID has ended.
+    Confirmed(u64, Box<Verdict>),
+    /// The write of the batched command with this ID has ended.
+    BatchedWriteEnded(u64, WriteEnd),
     /// The first group of serial requests in this slot may begin.
     NextInQueue(Slot),
     /// The local replica has changed a watched key with this token.

@@ -6,6 +6,7 @@
 //! - `continuations` describes what happens after a disk read or an fsync.
 //! - `reply_to` says where the reply to a request goes.
 //! - `client_routes` says which replica has the operations of a connection for a key.
+//! - `verdict` is the outcome of a confirmation.
 
 pub(super) mod client_routes;
 pub(super) mod continuations;
@@ -14,5 +15,6 @@ pub(super) mod gate;
 pub(super) mod loads;
 pub(super) mod reply_to;
 pub(super) mod typed;
+pub(super) mod verdict;
 pub(super) mod waiting;
 pub(super) mod window;

@@ -49,6 +49,8 @@ pub(in crate::shard) enum ReplyTo {
     Shard(u64),
     /// The group of typed requests with this ID.
     Group(u64),
+    /// The batched command with this ID.
+    Batched(u64),
     /// The watchers of the key with this ID.
     Watch(u64),
     /// Nobody: the request cleans up a counter or a collection in the background.

@@ -52,6 +52,13 @@ pub(in crate::shard) struct LiveValues {
 }
 
 impl<D: Disk> Core<D> {
+    /// Whether the local copy of a slot lacks a dot that this shard's actor has minted.
+    #[inline]
+    pub(in crate::shard) fn lacks_own_dots(&self, slot: Slot) -> bool {
+        let actor = self.next_dot(slot).actor;
+        self.store.clock(slot).base(actor) < self.minted(slot)
+    }
+
     /// The local entry of a key, which is empty if the key is not stored.
     pub(in crate::shard) fn local_entry(&self, slot: Slot, key: &Key) -> Entry<ValuePointer> {
         self.store.entry(slot, key).unwrap_or_default()

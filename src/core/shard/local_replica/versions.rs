@@ -90,6 +90,7 @@ impl<D: Disk> Core<D> {
             | Payload::Publish(_)
             | Payload::Activity(_)
             | Payload::Wait(_)
+            | Payload::Batched(_)
             | Payload::Time(_) => false,
         };
         if is_needed {

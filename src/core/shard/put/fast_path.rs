@@ -17,7 +17,7 @@ use crate::causality::{
     Dot, DotSet, ValueRef, VersionVectorRef, open_borrowed, put_sealed_context,
 };
 use crate::fields::{Reader, WriteFields};
-use crate::ring::{MemberNumber, Token};
+use crate::ring::{Epoch, MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
@@ -29,7 +29,7 @@ use crate::shard::send_buffer::To;
 use crate::shard::zones;
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{
-    self, FLAG_OVERWRITES, Header, Kind, Level, Options, Outcome, PutRef, PutReply, RelayRef,
+    self, FLAG_OVERWRITES, Header, Kind, Level, Options, Outcome, Put, PutRef, PutReply, RelayRef,
     Response, StoreRef, Write, WriteBatch,
 };
 
@@ -79,6 +79,48 @@ struct Plan {
     needed: usize,
     found: FoundKey,
     dot: Dot,
+    /// Whether the write also replaces the values that only other replicas have.
+    overwrites: bool,
+}
+
+/// The terms of a batch that qualifies for the fast path.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::shard) struct FastBatch {
+    token: Token,
+    level: Level,
+    strict: bool,
+    options: Options,
+    timeout_ms: u32,
+    needed: usize,
+    others: OtherReplicas,
+}
+
+impl FastBatch {
+    /// The terms for the level quorum, if enough replicas are up and no hint is needed.
+    #[inline]
+    pub(in crate::shard) fn at_quorum<D: Disk>(
+        core: &Core<D>,
+        token: Token,
+        strict: bool,
+        timeout_ms: u32,
+    ) -> Option<Self> {
+        let others = *core.replicas.others(token.slot())?;
+        let (level, options) = (Level::Quorum, Options::NONE);
+        let needed = level.needed(others.copies());
+        FastBatch { token, level, strict, options, timeout_ms, needed, others }.checked()
+    }
+
+    fn checked(self) -> Option<Self> {
+        let fits = self.others.needs_no_hints()
+            && self.others.count_for(self.level)
+            && self.needed <= self.others.in_scope(self.options).up().len() + 1;
+        fits.then_some(self)
+    }
+
+    /// The epoch of the replica set.
+    pub(in crate::shard) fn epoch(&self) -> Epoch {
+        self.others.replica_set_epoch
+    }
 }
 
 /// Checks whether a write qualifies for the fast path, and changes nothing but the key cache. The
@@ -122,7 +164,8 @@ fn plan<D: Disk>(
     };
     // The new dot must extend the clock without a gap.
     let follows = clock.base(dot.actor) + 1 == dot.counter;
-    (fits && follows).then_some(Plan { others, options, needed, found, dot })
+    let overwrites = put.context.is_none();
+    (fits && follows).then_some(Plan { others, options, needed, found, dot, overwrites })
 }
 
 /// Encodes the frame for the other replicas, and stages the value in the local replica. Returns the
@@ -131,12 +174,12 @@ fn store<D: Disk>(
     core: &mut Core<D>,
     (id, token): (u64, Token),
     put: &PutRef<'_>,
-    Plan { others, options, found, dot, .. }: &Plan,
+    Plan { others, options, found, dot, overwrites, .. }: &Plan,
     seen: &[u8],
 ) -> Range<usize> {
     // A write names the epoch of its replica set, which the replicas check.
     let (slot, epoch) = (token.slot(), others.replica_set_epoch);
-    let flags = if put.context.is_none() { FLAG_OVERWRITES } else { 0 };
+    let flags = if *overwrites { FLAG_OVERWRITES } else { 0 };
     let flags = flags | options.to_peer_flags();
     let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Store) };
     let Some(bytes) = put.value else { return store_delete(core, header, put.key, (seen, *dot)) };
@@ -236,9 +279,9 @@ fn answer_client<D: Disk>(core: &mut Core<D>, put: &FastPut) {
     core.send_encoded(to, frame.expect("a context fits into a frame"));
 }
 
-/// Tells a group of typed requests that its batch has met its level.
+/// Tells another part of this shard that its write has met its level.
 #[inline(never)]
-fn answer_group<D: Disk>(core: &mut Core<D>, put: &FastPut) {
+fn answer_part<D: Disk>(core: &mut Core<D>, put: &FastPut) {
     let reply = PutReply {
         outcome: Outcome::Ok,
         dot: Some(put.dot),
@@ -276,6 +319,40 @@ impl Puts {
         plan.is_some()
     }
 
+    /// Deletes the only value of a key, which has this dot and no renewal, at a strict quorum. Other
+    /// values stay, wherever they are. Returns `false`, and changes nothing, if that needs the slow
+    /// path.
+    pub(in crate::shard) fn delete_fast<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        reply_to: ReplyTo,
+        (token, key): (Token, &[u8]),
+        value: Dot,
+    ) -> bool {
+        let delete = PutRef {
+            level: Level::Quorum,
+            strict: true,
+            timeout_ms: 0,
+            operation: 0,
+            writer: "",
+            ttl: None,
+            key,
+            context: None,
+            value: None,
+        };
+        let mut seen = std::mem::take(&mut core.scratch);
+        seen.clear();
+        // The context is the local clock, as for an overwrite, but no replica is asked for more.
+        let plan = plan(core, token, Options::NONE, &delete, &mut seen)
+            .filter(|plan| plan.found.value.is_some_and(|(dot, _)| dot == value))
+            .map(|plan| Plan { overwrites: false, ..plan });
+        if let Some(plan) = &plan {
+            self.execute_fast(core, (reply_to, token), &delete, plan, &seen);
+        }
+        core.scratch = seen;
+        plan.is_some()
+    }
+
     /// Applies and sends a write that qualifies for the fast path. It can no longer be refused.
     fn execute_fast<D: Disk>(
         &mut self,
@@ -285,7 +362,7 @@ impl Puts {
         plan: &Plan,
         seen: &[u8],
     ) {
-        let (slot, dot, overwrites) = (token.slot(), plan.dot, put.context.is_none());
+        let (slot, dot, overwrites) = (token.slot(), plan.dot, plan.overwrites);
         // Unlike `mint`, this marks no possible gap, because the clock gets the dot at once.
         core.counters.increment(slot);
         assert_eq!(core.minted(slot), dot.counter);
@@ -301,12 +378,16 @@ impl Puts {
         bytes.extend_from_slice(written);
         // The client's context is what the write had seen plus its own dot. For an overwrite, that
         // is the clock as it is now.
-        put_sealed_context(core.secret(), put.key, &mut bytes, |out| match VersionVectorRef::read(
-            &mut Reader::new(seen),
-        ) {
-            Some(context) if !overwrites => context.put_with(dot, core.store.retired(), out),
-            _ => core.store.clock(slot).put_without_gaps(out),
-        });
+        if matches!(reply_to, ReplyTo::Client(_) | ReplyTo::Member(..)) {
+            put_sealed_context(core.secret(), put.key, &mut bytes, |out| {
+                match VersionVectorRef::read(&mut Reader::new(seen)) {
+                    Some(context) if !overwrites => {
+                        context.put_with(dot, core.store.retired(), out)
+                    }
+                    _ => core.store.clock(slot).put_without_gaps(out),
+                }
+            });
+        }
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
         let timeout = core.config.timeout(put.timeout_ms);
         let (mut routes, mut wake) = (None, began + timeout / core.config.hedge_divisor);
@@ -357,15 +438,27 @@ impl Puts {
         &super::Plan { token, needed, .. }: &super::Plan,
         batch: &WriteBatch,
     ) -> bool {
-        let (slot, size) = (token.slot(), batch.bytes());
-        let others = core.replicas.others(slot).copied().filter(|others| {
-            others.needs_no_hints()
-                && others.count_for(put.level)
-                && needed <= others.in_scope(*options).up().len() + 1
+        let Put { level, strict, timeout_ms, .. } = *put;
+        let terms = core.replicas.others(token.slot()).and_then(|&others| {
+            FastBatch { token, level, strict, options: *options, timeout_ms, needed, others }
+                .checked()
         });
-        let Some(others) = others.filter(|_| size <= FAST_PUT_BYTES_MAX as u64) else {
+        let Some(terms) = terms.filter(|_| batch.bytes() <= FAST_PUT_BYTES_MAX as u64) else {
             return false;
         };
+        self.send_batch_fast(core, reply_to, terms, batch);
+        true
+    }
+
+    /// Sends a batch that is applied here already, and lets it wait for the replicas.
+    pub(in crate::shard) fn send_batch_fast<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        reply_to: ReplyTo,
+        FastBatch { token, level, strict, options, timeout_ms, needed, others }: FastBatch,
+        batch: &WriteBatch,
+    ) {
+        let (slot, size) = (token.slot(), batch.bytes());
         let (id, epoch, flags) =
             (core.ids.draw(), others.replica_set_epoch, options.to_peer_flags());
         let header =
@@ -384,16 +477,16 @@ impl Puts {
             send_incoming(core, incoming, &bytes);
         }
         core.metrics.puts += 1;
-        let (began, timeout) = (core.now.elapsed, core.config.timeout(put.timeout_ms));
+        let (began, timeout) = (core.now.elapsed, core.config.timeout(timeout_ms));
         let mut dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots());
         let fast = FastPut {
             reply_to,
             token,
             dot: dots.next().expect("a write has a dot"),
             operation: 0,
-            level: put.level,
-            strict: put.strict,
-            options: *options,
+            level,
+            strict,
+            options,
             overwrites: false,
             is_delete: false,
             began,
@@ -408,7 +501,6 @@ impl Puts {
             routes: None,
         };
         self.await_acks(core, id, (began + timeout / core.config.hedge_divisor, size as u32), fast);
-        true
     }
 
     /// Lets a write wait for the replicas, with its timer and the bytes that it holds.
@@ -469,10 +561,13 @@ impl Puts {
             return;
         }
         let Some((mut put, _)) = self.fast.remove(id) else { return };
-        core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
+        // The removal of expired values is what the latency of clients paces.
+        if !matches!(put.reply_to, ReplyTo::Shard(_)) {
+            core.pacer.record_latency(core.now.elapsed.saturating_sub(put.began));
+        }
         match put.reply_to {
-            ReplyTo::Group(_) => answer_group(core, &put),
-            _ => answer_client(core, &put),
+            ReplyTo::Client(_) | ReplyTo::Member(..) => answer_client(core, &put),
+            _ => answer_part(core, &put),
         }
         if self.buffers.len() < POOLED_BUFFERS_MAX
             && put.bytes.capacity() <= POOLED_BUFFER_BYTES_MAX
@@ -490,7 +585,8 @@ impl Puts {
         // which the write began.
         let view = core.view.as_ref().expect("a partition has replicas only in a ring");
         let (frame, context) = put.bytes.split_at(put.frame_len as usize);
-        let batch = matches!(put.reply_to, ReplyTo::Group(_))
+        let header = wire::peek(frame).ok().flatten().expect("this shard has encoded it");
+        let batch = (header.kind == Kind::WriteBatch)
             .then(|| Box::new(decode_batch(frame, core.store.retired())));
         let (key, delta) = match &batch {
             Some(batch) => (batch.key.clone(), batch.deltas[0].1.clone()),

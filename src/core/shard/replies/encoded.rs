@@ -29,6 +29,7 @@ impl<D: Disk> Core<D> {
             ReplyTo::Member(member, request) => (To::Member(member), request),
             ReplyTo::Shard(_)
             | ReplyTo::Group(_)
+            | ReplyTo::Batched(_)
             | ReplyTo::Watch(_)
             | ReplyTo::Sweeper
             | ReplyTo::HistorySweep => {

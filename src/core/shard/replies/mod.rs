@@ -9,7 +9,7 @@ pub(super) mod sizes;
 use crate::ring::{Epoch, MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
-use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::continuations::{Ready, WriteEnd};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::storage::Disk;
 use crate::wire::{EpochRule, FailureReason, Frame, Payload, RequestOutcome, Response};
@@ -67,6 +67,16 @@ impl<D: Disk> Core<D> {
                 self.effects.push(Effect::Reply(origin, frame));
             }
             ReplyTo::Group(id) => self.ready.push_back(Ready::GroupAnswered(id, Box::new(message))),
+            ReplyTo::Batched(id) => {
+                let spec = message.spec();
+                let (confirmed, needed) = match &message {
+                    Response::PutReply(it) => (it.owners.saturating_add(it.fallbacks), it.needed),
+                    _ => (0, 1),
+                };
+                let is_met = spec.outcome == RequestOutcome::Ok;
+                let end = WriteEnd { is_met, has_written: spec.wrote, confirmed, needed };
+                self.ready.push_back(Ready::BatchedWriteEnded(id, end));
+            }
             ReplyTo::Watch(id) => self.ready.push_back(Ready::WatchRead(id, Box::new(message))),
             ReplyTo::Sweeper | ReplyTo::HistorySweep => {}
             // The shard's own requests serve expiry, which only needs to know whether a

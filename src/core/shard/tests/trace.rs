@@ -91,6 +91,7 @@ pub(super) fn describe(message: &Payload) -> String {
         }
         Payload::Wait(message) => message.kind().to_string(),
         Payload::Publish(_) | Payload::Activity(_) => unreachable!("only the server sends these"),
+        Payload::Batched(message) => message.kind().to_string(),
         Payload::Time(_) => "Time".to_owned(),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
@@ -284,6 +285,9 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         Effect::Report(report) => {
             let Report { first, since, stage, by: _ } = report;
             format!("n{node} => node {stage:?} partition {first} since epoch {since}")
+        }
+        Effect::Replies(_, replies) => {
+            format!("n{node} => node {} replies", replies.iter().count())
         }
         Effect::Step(_, frame) => format!("n{node} => node step in slot {}", frame.slot),
         Effect::Retired(old, new) => format!("n{node} => node gives up {old} for {new}"),

@@ -37,6 +37,9 @@ pub(in crate::storage) struct Deadlines {
     pub(in crate::storage) unlisted: BTreeSet<(u64, Slot)>,
     earliest: BTreeMap<Slot, u64>,
     capacity: usize,
+    /// How many deadlines plain values have got so far, and how many keys with subkeys have.
+    pub(in crate::storage) values_added: u64,
+    pub(in crate::storage) collections_added: u64,
 }
 
 impl Deadlines {
@@ -69,6 +72,7 @@ impl Deadlines {
     }
 
     pub(super) fn add_value(&mut self, expiry: Expiry) {
+        self.values_added += 1;
         match self.is_half_full() {
             true => self.leave_unlisted(expiry.1.slot(), expiry.0),
             false => _ = self.values.insert(expiry),
@@ -80,6 +84,7 @@ impl Deadlines {
     }
 
     pub(super) fn add_collection(&mut self, due: Due) {
+        self.collections_added += 1;
         match self.is_half_full() {
             true => self.leave_unlisted(due.1.0.slot(), due.0),
             false => self.list_collection(due),

@@ -4,6 +4,8 @@
 //! Invariant: the index and the log change exactly as with [`Store::stage_entry`]. Not here:
 //! whether a request qualifies for the fast path, apart from the state of its key.
 
+use std::ops::Bound;
+
 use crate::causality::{Dot, Entry, Renewals, ValueRef, is_live, show_deadline};
 use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
@@ -68,6 +70,12 @@ impl<D: Disk> Store<D> {
         self.find_plain(slot, token, key).filter(|_| !self.is_typed(token, key))
     }
 
+    /// Whether a slot was ever written to. Otherwise [`Store::find`] finds nothing in it.
+    #[inline]
+    pub fn was_written(&self, slot: Slot) -> bool {
+        self.index.keys(slot).is_some()
+    }
+
     /// Like [`Store::find`], whether or not the key has subkeys.
     pub fn find_plain(&mut self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
         let keys = self.index.keys(slot)?;
@@ -91,6 +99,31 @@ impl<D: Disk> Store<D> {
             return None;
         }
         FoundKey::of(spot, entry)
+    }
+
+    /// Looks up the cell of a member, which begins with this subkey. Returns its value, if it has one.
+    /// `None` if it has siblings or runs, or if the cache alone cannot tell.
+    #[inline]
+    pub fn find_member(&self, at: &Position) -> Option<Option<ValuePointer>> {
+        let slot = at.0.slot();
+        if self.index.has_evicted(slot) {
+            return None;
+        }
+        let Some(collections) = self.index.collections(slot) else { return Some(None) };
+        // A member's name has its length in front, so the subkeys of its cell are those with this prefix.
+        let prefix = at.1.as_bytes();
+        let mut cell = collections
+            .entries_from(Bound::Included(at))
+            .take_while(|(other, _)| other.0 == at.0 && other.1.as_bytes().starts_with(prefix));
+        match cell.next() {
+            None => Some(None),
+            Some((own, IndexEntry::Single { pointer, .. }))
+                if own.1.as_bytes().len() == prefix.len() =>
+            {
+                cell.next().is_none().then_some(Some(*pointer))
+            }
+            Some(_) => None,
+        }
     }
 
     /// The renewals of a key that was found in this slot.

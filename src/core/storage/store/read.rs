@@ -203,6 +203,16 @@ impl<D: Disk> Store<D> {
         !self.index.deadlines.values.is_empty() || self.unlisted_deadlines(None).any(has_any)
     }
 
+    /// How many deadlines plain values have got since the store was opened.
+    pub fn value_deadlines_added(&self) -> u64 {
+        self.index.deadlines.values_added
+    }
+
+    /// How many deadlines keys with subkeys have got since the store was opened.
+    pub fn collection_deadlines_added(&self) -> u64 {
+        self.index.deadlines.collections_added
+    }
+
     /// Whether [`Store::list_deadlines`] could list anything.
     pub fn has_room_for_deadlines(&self) -> bool {
         self.index.deadlines.has_room()

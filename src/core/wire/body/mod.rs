@@ -10,6 +10,7 @@
 
 mod anti_entropy;
 mod batch;
+mod batched;
 mod inspect;
 mod keys;
 mod parts;

@@ -227,8 +227,9 @@ impl<'a> PutRef<'a> {
         PutRef { level, strict, timeout_ms, operation, writer, ttl, key, context, value }.checked()
     }
 
+    /// The same write, unless it needs the slow path.
     #[inline]
-    fn of(Write { put, ttl, .. }: &'a Write) -> Option<Self> {
+    pub fn of(Write { put, ttl, .. }: &'a Write) -> Option<Self> {
         let context = match &put.basis {
             Basis::Overwrite if !put.again => None,
             Basis::Context(context) if !put.again => Some(&context[..]),

@@ -1,5 +1,6 @@
 //! One message of every kind, with the fields of its body by name and length.
 
+mod batched;
 mod cluster;
 mod lanes;
 mod parts;
@@ -80,6 +81,10 @@ pub fn sample(kind: Kind) -> Sample {
                 fields: Vec::new(),
             }
         }
+        Kind::Confirm => batched::confirm(),
+        Kind::Confirmed => batched::confirmed(),
+        Kind::CommandBatch => batched::commands(),
+        Kind::ReplyBatch => batched::replies(),
         Kind::Time => Sample {
             spoken: Spoken::Payload(framed(Payload::Time(ringdove::wire::Time(1_700_000_000_000)))),
             fields: Vec::new(),

@@ -176,7 +176,8 @@ fn in_order(real: &mut Redis, pair: Pair, order: [usize; 2]) -> Outcome {
 #[test]
 #[ignore = "needs redis-server"]
 fn two_commands_at_once_end_as_one_of_their_orders_does_in_redis() {
-    let (cluster, real) = (Cluster::start(&[1, 2, 1, 1]), RealRedis::start());
+    // The commands of a node with one shard stay on its thread, and most of one with four do not.
+    let (cluster, real) = (Cluster::start(&[1, 4, 2, 1]), RealRedis::start());
     let mut real = Redis::to(real.addr);
     let pairs = Vec::from_iter(pairs().into_iter().step_by(histories::step()));
     let nodes = cluster.addrs.len();

@@ -61,6 +61,8 @@ pub(crate) struct Waiting {
     pub(crate) pauses: u64,
     /// Whether the node was a replica of the key when the request came.
     pub(crate) replica: bool,
+    /// Whether the request was sent as a batched command, which has no timeout of its own.
+    pub(crate) is_batched: bool,
     /// The node's wall clock and its skew when the request arrived.
     pub(crate) wall_ms: u64,
     pub(crate) skew_ms: i64,
@@ -343,6 +345,7 @@ impl Clients {
         let is_routed = matches!(message, Request::Put(_)) && self.requests.is_multiple_of(2);
         let message = message.with_options(options.with_routed(is_routed));
         let waiting = Waiting {
+            is_batched: false,
             op: id,
             node: op.node,
             start: nodes[op.node].starts,

@@ -86,6 +86,11 @@ impl Clients {
         cluster.schedule_in(give_up_after, SimEvent::GiveUp { op: id, request });
     }
 
+    /// Records that a request is sent as a batched command.
+    pub(crate) fn note_batched(&mut self, request: u64) {
+        self.waiting.get_mut(&request).into_iter().for_each(|waiting| waiting.is_batched = true);
+    }
+
     /// Records the state of a node at the moment that a client's request arrives.
     pub(crate) fn note_arrival(
         &mut self,
@@ -291,8 +296,11 @@ impl Clients {
         }
         cluster.counts.sibling_reads += u64::from(shown.len() > 1);
         cluster.counts.hint_reads += u64::from(reply.source == Source::Hints);
-        let saved = SavedContext { bytes: reply.context.clone(), shown: shown.clone() };
-        self.remember(session, key, saved);
+        // A batched command gets no context.
+        if !reply.context.is_empty() || !cluster.mix.is_batching {
+            let saved = SavedContext { bytes: reply.context.clone(), shown: shown.clone() };
+            self.remember(session, key, saved);
+        }
         let op = cluster.history.op_mut(id);
         op.shown = shown;
         op.replicas = reply.answered;
@@ -363,7 +371,7 @@ fn bounded(cluster: &mut Cluster, waiting: &Waiting) {
     let read = cluster.history.op(op);
     let may_use_hints = read.level == wire::Level::One || read.options.available;
     let hints = cluster.mix.disks.later > 0.0 && !replica && may_use_hints;
-    if ran && !hints && cluster.history.op(op).kind == Kind::Get {
+    if ran && !hints && !waiting.is_batched && cluster.history.op(op).kind == Kind::Get {
         let line = cluster.history.describe(op);
         cluster.violate("bounded reads", format!("{line} was not answered"));
     }

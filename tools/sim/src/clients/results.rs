@@ -77,7 +77,10 @@ fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Out
             Ok(Outcome::Unknown)
         }
         Response::PutReply(reply) if call.is_plain => {
-            call.wrote = reply.dot.is_some();
+            // An overwrite always writes, but a batched one is not told its dot.
+            let is_batched_write =
+                cluster.mix.is_batching && matches!(call.deed, Deed::Write { .. });
+            call.wrote = reply.dot.is_some() || is_batched_write;
             Ok(Outcome::Ok)
         }
         Response::GetReply(reply) if call.is_plain => {

@@ -21,8 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove::ring::{MemberNumber, Ring, Slot};
-use ringdove::wire::{Content, ExchangeRole, Frame, Payload, SideEffect, encode};
+use ringdove::wire::{BatchedMessage, Content, ExchangeRole, Frame, Payload, SideEffect, encode};
 
+use crate::batched::requests_in;
 use crate::calls::Calls;
 use crate::checkers::{SilentRestore, Violation};
 use crate::counts::Counts;
@@ -117,6 +118,11 @@ impl Cluster {
         if let Payload::Request(request) = &frame.message {
             request.spec().keyed().into_iter().for_each(|it| self.calls.note_forward(from, it.key));
         }
+        if let Payload::Batched(BatchedMessage::Commands(batch)) = &frame.message {
+            for request in requests_in(batch) {
+                request.keyed().into_iter().for_each(|it| self.calls.note_forward(from, it.key));
+            }
+        }
         let Some(to) = self.nodes.find(member).filter(|_| self.number(from) != member) else {
             let what = format!("n{} sends to member {member}: {}", from + 1, brief(&frame));
             return self.violate("effects", what);
@@ -129,7 +135,7 @@ impl Cluster {
             return self.counts.lost += 1;
         }
         let is_write = || {
-            !matches!(frame.message, Payload::Request(_))
+            !matches!(frame.message, Payload::Request(_) | Payload::Batched(_))
                 && frame.message.kind().part() == ExchangeRole::Brings
         };
         if self.network.missing_writes.contains(&(from, to)) && is_write() {
@@ -142,7 +148,11 @@ impl Cluster {
         }
         let shard = frame.slot.shard(self.mix.shards[to]);
         let slowdown = self.nodes[from].slowdown;
-        let once = matches!(&frame.message, Payload::Request(request) if request.spec().effect != SideEffect::None);
+        let once = match &frame.message {
+            Payload::Request(request) => request.spec().effect != SideEffect::None,
+            Payload::Batched(message) => message.writes(),
+            _ => false,
+        };
         // A request with a side effect is not idempotent, and TCP would not duplicate it either.
         let delivery = self.network.delivery(self.now, (from, to, shard), once, slowdown);
         self.counts.lost += u64::from(delivery.arrivals.is_empty());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ringdove::ring::{Epoch, Member, MemberNumber, Ring, Slot};
 use ringdove::shard::Event;
-use ringdove::wire::{Frame, Payload, Response};
+use ringdove::wire::{BatchedMessage, Frame, Payload, Response};
 
 use crate::cluster::Cluster;
 use crate::cluster::members::line;
@@ -84,6 +84,10 @@ impl Cluster {
             {
                 Some((self.nodes.index_of(*member), *epoch))
             }
+            Event::Peer(
+                member,
+                Frame { message: Payload::Batched(BatchedMessage::Replies(_)), epoch, .. },
+            ) => Some((self.nodes.index_of(*member), *epoch)),
             _ => None,
         }
     }

@@ -168,6 +168,7 @@ pub(super) fn draw_faults(
             | Profile::Watches
             | Profile::All
             | Profile::Routed
+            | Profile::Batched
             | Profile::History
             | Profile::Whole
             | Profile::Transactions => older || some_more,

@@ -90,6 +90,9 @@ pub enum Profile {
     /// Like another profile, but commands go to their preferred replica. Every fifth history has no
     /// faults, and its writes must have a serial order.
     Routed,
+    /// Like `routed`, but reads and small writes at the level quorum travel in batches, as those of
+    /// Redis clients do.
+    Batched,
     /// Like `types`, `serial` or `all`, but the bucket keeps history, and a client reads its past.
     History,
     /// A bank and a queue in a serial or a tagged bucket, under the faults of another profile.
@@ -182,6 +185,8 @@ pub(crate) struct Mix {
     pub(crate) led: bool,
     /// Whether commands and some plain writes go to the preferred replica of their key.
     pub(crate) is_routing: bool,
+    /// Whether the requests that qualify are sent as batched commands.
+    pub(crate) is_batching: bool,
     /// The distances and copies of the zones, if the run has sites.
     pub(crate) sites: Option<Sites>,
     /// The limits and intervals of every shard.
@@ -197,6 +202,7 @@ impl Mix {
             Profile::Watches => return Mix::draw_with_watches(seed, nodes),
             Profile::All => return Mix::draw_with_all(seed, nodes),
             Profile::Routed => return Mix::draw_routed(seed, nodes),
+            Profile::Batched => return Mix::draw_batched(seed, nodes),
             Profile::History => return Mix::draw_with_history(seed, nodes),
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             Profile::Whole => return Mix::draw_whole(seed, nodes),
@@ -233,6 +239,7 @@ impl Mix {
             takes_new_id: false,
             led: matches!(profile, Profile::Led | Profile::Sites),
             is_routing: false,
+            is_batching: false,
             sites: None,
             commands: None,
             watches: None,
@@ -333,6 +340,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::Watches
         | Profile::All
         | Profile::Routed
+        | Profile::Batched
         | Profile::History
         | Profile::Whole
         | Profile::Transactions => 0.3,
@@ -360,6 +368,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::Watches
         | Profile::All
         | Profile::Routed
+        | Profile::Batched
         | Profile::History
         | Profile::Whole
         | Profile::Transactions => false,
@@ -422,6 +431,7 @@ impl Conditions {
             | Profile::Watches
             | Profile::All
             | Profile::Routed
+            | Profile::Batched
             | Profile::History
             | Profile::Whole
             | Profile::Transactions => rng.chance(0.6),

@@ -76,6 +76,6 @@ impl Mix {
             mix.workload.ops = 8 * mix.workload.sessions;
             mix.workload.think = Duration::from_secs(3);
         }
-        Mix { is_routing: true, trouble: Some(trouble), ..mix }
+        Mix { is_routing: true, is_batching: seed % 20 >= 10, trouble: Some(trouble), ..mix }
     }
 }

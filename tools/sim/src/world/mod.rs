@@ -12,6 +12,7 @@
 
 mod actor_gc;
 mod bank;
+mod batched;
 mod collections;
 mod control_plane;
 mod episode;
@@ -90,6 +91,7 @@ pub(crate) struct World {
     pub(crate) floors: Floors,
     /// The real control machines, while they stand in for the modelled failure detectors.
     control: Option<ControlPlane>,
+    batches: batched::Batches,
     actor_nonce_rng: SimRng,
     detector_rng: SimRng,
     index_faults: index::IndexFaults,
@@ -149,6 +151,7 @@ impl World {
             moves: Moves::new(seed),
             floors: Floors::default(),
             control: cluster.mix.trouble.map(|_| ControlPlane::new(seed, &cluster)),
+            batches: batched::Batches::default(),
             actor_nonce_rng: SimRng::new(seed, "lives"),
             detector_rng: SimRng::new(seed, "detectors"),
             index_faults: index::IndexFaults::new(seed),
@@ -242,8 +245,14 @@ impl World {
             SimEvent::EndWait { node, origin, .. } => {
                 self.step_all(node, |_| Event::EndWait(origin))
             }
-            SimEvent::Request { node, origin, frame, .. } => {
+            SimEvent::Declined { node, origin, frame, .. } => {
                 let shard = frame.slot.shard(self.cluster.mix.shards[node]);
+                self.cluster.trace.line(self.cluster.now, || {
+                    format!("n{} sends as a request {}", node + 1, brief(&frame))
+                });
+                self.step(node, usize::from(shard), Event::Client(origin, *frame));
+            }
+            SimEvent::Request { node, origin, frame, .. } => {
                 self.cluster
                     .trace
                     .line(self.cluster.now, || format!("client → n{} {}", node + 1, brief(&frame)));
@@ -251,7 +260,7 @@ impl World {
                 let ahead = self.floors.note(&self.cluster.ring, at, origin, &frame);
                 self.cluster.counts.floors_ahead += u64::from(ahead);
                 self.clients.note_arrival(&mut self.cluster, node, origin.request, frame.slot);
-                self.step(node, usize::from(shard), Event::Client(origin, *frame));
+                self.submit(node, origin, *frame);
             }
             SimEvent::Reply { op, request, frame } => {
                 self.clients.hear(&mut self.cluster, op, request, *frame)
@@ -403,6 +412,9 @@ impl World {
                     let coordinator = coordinator.unwrap_or((node, frame.epoch));
                     self.clients.note_answer(&self.cluster, origin.request, coordinator);
                     self.reply(node, origin, frame);
+                }
+                Effect::Replies(batch, replies) => {
+                    self.on_replies(node, (batch, &replies), coordinator)
                 }
                 Effect::Gathered(..) => {}
                 Effect::Report(report) if matches!(report.stage, Stage::Restored(_)) => {

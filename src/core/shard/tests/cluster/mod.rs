@@ -397,6 +397,7 @@ impl Cluster {
                     self.trace.push(trace::effect(node, &effect));
                     self.reports.push(report);
                 }
+                Effect::Replies(..) => self.trace.push(trace::effect(node, &effect)),
                 Effect::Seen(_) => {}
                 Effect::Retired(old, new) => self.tell_retired((node, index), (old, new)),
                 Effect::Refused(verdicts) => {
@@ -537,6 +538,7 @@ impl Cluster {
         self.replies.iter().rev().find_map(|(origin, effect)| match effect {
             Effect::Reply(_, frame) if origin.request == request => Some(frame),
             Effect::Reply(..)
+            | Effect::Replies(..)
             | Effect::Send(..)
             | Effect::Gathered(..)
             | Effect::FeedPart(..)

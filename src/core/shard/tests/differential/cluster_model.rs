@@ -62,6 +62,7 @@ impl Input {
             Event::Appended(_)
             | Event::EndWait(_)
             | Event::EndAllWaits
+            | Event::Commands(..)
             | Event::StepAnswered(..)
             | Event::SyncFailed(_)
             | Event::Read(..)

@@ -420,7 +420,9 @@ impl ClusterModel {
                 unreachable!("only the server sends these")
             }
             Payload::Time(_) => unreachable!("the model keeps no history"),
-            Payload::WriteBatch(_) => unreachable!("the model's clients send no commands"),
+            Payload::WriteBatch(_) | Payload::Batched(_) => {
+                unreachable!("the model's clients send no commands")
+            }
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
             Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}
             Payload::Peer(PeerMessage::ClosingWanted(wanted)) => {

@@ -1,0 +1,176 @@
+//! The commands of a connection that travel in batches. They hold their key's lock like any other, so
+//! they keep their order with those that are sent as requests.
+//!
+//! Invariant: a batched command that is declined begins again as a request, in its old place. Not here:
+//! running it (`resp::batched`).
+
+use bytes::Bytes;
+
+use super::{Load, Request, Session, Stage};
+use crate::resp::batched::{Batchable, Body, split_reply};
+use crate::resp::chunks::Chunks;
+use crate::resp::locks::lock_of;
+use crate::resp::parse::Parser;
+use crate::resp::plan::results;
+use crate::resp::reply::Reply;
+use crate::resp::step::written;
+use crate::ring::{BucketPolicy, Feature};
+use crate::wire::{
+    BatchedCommand, BatchedReply, Consistency, KeyAccess, Level, Outcome, PutReply, Response,
+};
+
+/// The most commands that skip the batches after one was declined.
+const SKIPPED_MAX: u16 = 256;
+
+/// Keeps a connection out of the batches for a while if its commands are declined, for example because
+/// its values are large. Each such command would otherwise wait for a confirmation in vain.
+#[derive(Debug, Default)]
+pub(super) struct Backoff {
+    /// How many of the next commands are sent as requests at once.
+    to_skip: u16,
+    /// How many are after the next one that is declined. It doubles until a command is served.
+    next: u16,
+}
+
+impl Backoff {
+    fn on_declined(&mut self) {
+        self.to_skip = self.next;
+        self.next = (self.next * 2).clamp(1, SKIPPED_MAX);
+    }
+}
+
+impl Session {
+    /// Whether the connection's settings let its commands be batched.
+    pub fn may_batch(&self) -> bool {
+        let settings = &self.settings;
+        let is_quorum = |level: Option<Level>| level.is_none_or(|it| it == Level::Quorum);
+        let without_options = Consistency { level: None, strict: false, ..settings.write };
+        settings.has(Feature::Confirmations)
+            && settings.transaction.is_none()
+            && settings.watch.is_none()
+            && settings.login.is_in()
+            && settings.channels.subscriptions.is_empty()
+            && !settings.reads_serially
+            && !settings.is_serial()
+            && is_quorum(settings.read)
+            && is_quorum(settings.write.level)
+            && without_options == Consistency::default()
+            && settings.policy() == BucketPolicy::default()
+    }
+
+    /// Accepts a command for a batch, and returns its number. [`Session::may_batch`] must hold, and
+    /// [`Session::is_busy`] must not. With `None` it must be passed to [`Session::command`] instead.
+    #[inline]
+    pub fn begin_batched(&mut self, command: &Batchable<'_>, now_ms: u64) -> Option<u64> {
+        if self.backoff.to_skip > 0 {
+            self.backoff.to_skip -= 1;
+            return None;
+        }
+        let lock = lock_of(command.key);
+        // Behind an earlier command for its key, it can share a request with those that follow.
+        if !self.locks.try_acquire(lock, command.access.writes()) {
+            return None;
+        }
+        self.settings.now_ms = now_ms;
+        self.count(Some(command.index), &Vec::new());
+        let number = self.first + self.commands.len() as u64;
+        let bytes = command.bytes.len();
+        let load = Load { keys: 1, argument_bytes: bytes, reads: 0, held: bytes };
+        let began_micros = self.now_micros;
+        let added = self.push(Stage::Batched(lock), Vec::new(), load);
+        added.index = Some(command.index);
+        added.began_micros = began_micros;
+        Some(number)
+    }
+
+    /// Appends what a batch carries of a command of this connection.
+    #[inline]
+    pub fn put_batched(&self, command: &Batchable<'_>, out: &mut Vec<u8>) {
+        Body::put(&self.settings, command.bytes, out);
+    }
+
+    /// Handles what has become of a batched command. Replies that can be sent are appended to `out`,
+    /// and requests to `ask`.
+    #[inline]
+    pub fn end_batched(
+        &mut self,
+        (number, command): (u64, BatchedCommand<'_>),
+        reply: BatchedReply<'_>,
+        ask: &mut Vec<Request>,
+        out: &mut Chunks,
+    ) {
+        let at = (number - self.first) as usize;
+        let Stage::Batched(lock) = self.commands[at].stage else {
+            unreachable!("a batched command gets one reply")
+        };
+        let arguments = || {
+            let arguments =
+                Body::read(command.body).and_then(|it| it.arguments(&mut Parser::default()));
+            arguments.expect("this session has encoded it")
+        };
+        let mut error = Vec::new();
+        let (is_hit, bytes) = match reply {
+            BatchedReply::Done(reply) => split_reply(reply),
+            BatchedReply::Unknown { confirmed, needed } => {
+                unknown(command.access, confirmed, needed)
+                    .encode(self.settings.version, &mut error);
+                (None, &error[..])
+            }
+            BatchedReply::Declined => {
+                self.backoff.on_declined();
+                let queued = &mut self.commands[at];
+                queued.stage = Stage::Queued(arguments(), 0);
+                queued.keys = vec![lock];
+                let load = Load { reads: (!command.access.writes()).into(), ..queued.load };
+                self.load.change(&mut queued.load, load);
+                self.ready.push_back(number);
+                return self.begin_ready(ask, out);
+            }
+        };
+        self.backoff.next = 0;
+        self.release(&[lock]);
+        let ended = &mut self.commands[at];
+        if let (Some(observer), Some(index)) = (&self.observer, ended.index) {
+            let micros = self.now_micros.saturating_sub(ended.began_micros);
+            observer.on_batched_end((index, micros), is_hit, arguments, &self.settings);
+        }
+        if at == 0 {
+            out.last().extend_from_slice(bytes);
+            self.load.change(&mut ended.load, Load::default());
+            self.commands.pop_front();
+            self.first += 1;
+        } else {
+            let mut held = Chunks::default();
+            held.last().extend_from_slice(bytes);
+            self.load.change(&mut ended.load, Load { held: bytes.len(), ..Load::default() });
+            ended.stage = Stage::Done(held);
+        }
+        self.send_replies(out);
+        self.begin_ready(ask, out);
+    }
+
+    /// Sets the node's clock, in milliseconds since 1970, for [`Session::end_batched`].
+    #[inline]
+    pub fn set_wall_clock(&mut self, now_ms: u64) {
+        self.settings.now_ms = now_ms;
+    }
+}
+
+/// The error that a request would have given for a write that has not met its level.
+#[cold]
+fn unknown(access: KeyAccess, confirmed: u8, needed: u8) -> Reply {
+    let answer = Response::PutReply(PutReply {
+        outcome: Outcome::Unknown,
+        dot: None,
+        context: Bytes::new(),
+        owners: confirmed,
+        fallbacks: 0,
+        needed,
+        siblings: 0,
+    });
+    let error = match access {
+        KeyAccess::Overwrite => written(answer).err(),
+        KeyAccess::Read | KeyAccess::Update => results(answer).err(),
+    };
+    error.expect("an unknown outcome is an error")
+}

@@ -1,0 +1,233 @@
+//! Decides which node runs a batched command, and passes the commands for other nodes on unchanged.
+//!
+//! A write goes only to the preferred replica of its key, and only while that is healthy. Otherwise it
+//! is declined, and `shard::forward` finds it another coordinator as a request.
+//!
+//! Invariant: as for requests, a write that may have reached its coordinator is never sent again. It
+//! ends as unknown if no reply comes, whereas a read is declined.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Batches;
+use super::replies::Source;
+use crate::ring::{MemberNumber, Scope, Slot, Token};
+use crate::shard::core::Core;
+use crate::shard::event::Origin;
+use crate::shard::flow_control::slow_peers::PROBE_INTERVAL;
+use crate::shard::forward::{Preference, can_coordinate};
+use crate::shard::replies::Head;
+use crate::storage::Disk;
+use crate::wire::{
+    BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm, Level, Options,
+    ReplyBatch, ReplyBatchBuilder,
+};
+
+/// Where a command runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    Here,
+    At(MemberNumber),
+}
+
+/// Returns where a command runs, or `None` if it must become a request.
+#[inline]
+pub(super) fn place_of<D: Disk>(
+    core: &Core<D>,
+    source: Source,
+    command: &BatchedCommand<'_>,
+) -> Option<Place> {
+    let slot = command.token.slot();
+    let view = core.view.as_ref().filter(|_| core.is_in_shard(slot))?;
+    // A member has chosen this node already. Two nodes with different rings must not pass a command
+    // back and forth.
+    let may_forward = matches!(source, Source::Driver(_));
+    if !command.access.writes() {
+        if core.replicas.others(slot).is_some() {
+            return Some(Place::Here);
+        }
+        let is_candidate = |it: &MemberNumber| *it != view.me && view.is_up(*it);
+        let replicas = view.ring.replica_set(slot).iter().copied().filter(is_candidate);
+        let distance = |it: &MemberNumber| core.slow_peers.distance(*it, !view.is_near(*it));
+        return replicas.min_by_key(distance).filter(|_| may_forward).map(Place::At);
+    }
+    if may_forward {
+        let preference = Preference { slot, scope: Scope::Cluster, options: Options::NONE };
+        let preferred = preference.ready_replica(core)?;
+        if preferred != view.me {
+            return Some(Place::At(preferred));
+        }
+    }
+    (core.replicas.others(slot).is_some() && can_coordinate(core, slot, Scope::Cluster))
+        .then_some(Place::Here)
+}
+
+/// The commands of one batch that go to other nodes.
+#[derive(Default)]
+pub(super) struct Outgoing(Vec<Part>);
+
+/// The commands for one shard of a member. Reads and writes travel apart, because they fail in
+/// different ways.
+struct Part {
+    member: MemberNumber,
+    /// The number of classes between the two nodes, and a slot of this part's class.
+    classes: u16,
+    slot: Slot,
+    writes: bool,
+    commands: CommandBatchBuilder,
+    /// The index of each command in the batch that it has come in.
+    indexes: Vec<Option<u16>>,
+}
+
+impl Outgoing {
+    #[inline]
+    pub(super) fn add<D: Disk>(
+        &mut self,
+        core: &Core<D>,
+        member: MemberNumber,
+        index: u16,
+        command: &BatchedCommand<'_>,
+    ) {
+        let slot = command.token.slot();
+        let writes = command.access.writes();
+        let fits = |it: &Part| {
+            (it.member, it.writes) == (member, writes)
+                && it.slot.shard(it.classes) == slot.shard(it.classes)
+                && !it.commands.is_full()
+        };
+        let at = self.0.iter().position(fits).unwrap_or_else(|| {
+            let classes = core.classes_with(member);
+            let commands = CommandBatchBuilder::default();
+            self.0.push(Part { member, classes, slot, writes, commands, indexes: Vec::new() });
+            self.0.len() - 1
+        });
+        let part = &mut self.0[at];
+        part.commands.push(command.token, command.access, |it| it.extend_from_slice(command.body));
+        part.indexes.push(Some(index));
+    }
+}
+
+/// Commands that another node runs.
+#[derive(Debug)]
+pub(in crate::shard) struct ForwardedBatch {
+    source: Source,
+    member: MemberNumber,
+    slot: Slot,
+    writes: bool,
+    /// For each command without a reply, its index in the batch that it has come in.
+    indexes: Vec<Option<u16>>,
+    unanswered: usize,
+    deadline: Duration,
+}
+
+impl Batches {
+    /// Sends the commands for other nodes.
+    pub(super) fn forward<D: Disk>(&mut self, core: &mut Core<D>, source: Source, parts: Outgoing) {
+        let now = core.now.elapsed;
+        for Part { member, slot, writes, commands, indexes, .. } in parts.0 {
+            let id = core.ids.draw();
+            let commands = commands.finish();
+            let bytes = commands.as_bytes().len() as u64;
+            core.send(member, Head::slot(slot, id), BatchedMessage::Commands(commands));
+            core.slow_peers.on_request_sent(member, now);
+            let timeout = core.config.timeout_default;
+            let deadline = now + if writes { timeout } else { timeout / core.config.hedge_divisor };
+            if writes {
+                // A handover of the member's keys must wait for these writes.
+                core.client_routes.begin(Origin::of_batch(id), Token(0), member);
+            }
+            let unanswered = indexes.len();
+            self.in_flight += unanswered;
+            core.metrics.forwards += unanswered as u64;
+            let batch =
+                ForwardedBatch { source, member, slot, writes, indexes, unanswered, deadline };
+            self.forwarded.insert(id, deadline.min(now + PROBE_INTERVAL), bytes, batch);
+        }
+    }
+
+    /// Passes a member's replies on to the driver whose commands they answer.
+    pub(super) fn on_replies<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        from: MemberNumber,
+        id: u64,
+        replies: &ReplyBatch,
+    ) {
+        let Some(mut batch) = self.forwarded.take(id) else { return };
+        if batch.member != from {
+            return self.forwarded.restore(id, batch);
+        }
+        let mut passed_on = ReplyBatchBuilder::default();
+        for (index, reply) in replies.iter() {
+            // The network may have duplicated the frame.
+            if let Some(index) = batch.indexes.get_mut(usize::from(index)).and_then(Option::take) {
+                passed_on.push(index, reply);
+                batch.unanswered -= 1;
+                self.in_flight -= 1;
+            }
+        }
+        batch.source.send(core, passed_on);
+        match batch.unanswered {
+            0 => self.end_forwarded(core, id, batch),
+            _ => self.forwarded.restore(id, batch),
+        }
+    }
+
+    /// Ends the commands that a lost member will not answer.
+    pub(in crate::shard) fn on_peer_lost<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        batch: ForwardedBatch,
+        lost: MemberNumber,
+    ) {
+        match batch.member == lost {
+            true => self.end_forwarded(core, id, batch),
+            false => self.forwarded.restore(id, batch),
+        }
+    }
+
+    /// Probes a member that has not answered yet, or gives up at the deadline.
+    pub(in crate::shard) fn on_timer<D: Disk>(
+        &mut self,
+        core: &mut Core<D>,
+        id: u64,
+        batch: ForwardedBatch,
+    ) {
+        let now = core.now.elapsed;
+        let was_probed = core.slow_peers.probed_at(batch.member).is_some();
+        // A read can be repeated elsewhere, so it does not wait for a member that ignores a probe.
+        if now >= batch.deadline || !batch.writes && was_probed {
+            core.slow_peers.mark_late(&BTreeSet::from([batch.member]));
+            return self.end_forwarded(core, id, batch);
+        }
+        // Until the member sends anything, no further write risks an unknown outcome there.
+        if core.slow_peers.begin_probe(batch.member, now) {
+            let head = Head::slot(batch.slot, core.ids.draw());
+            core.send(batch.member, head, BatchedMessage::Confirm(Confirm::default()));
+        }
+        self.forwarded.rearm(id, batch.deadline.min(now + PROBE_INTERVAL));
+        self.forwarded.restore(id, batch);
+    }
+
+    /// Forgets a batch, and gives up those of its commands that have no reply.
+    fn end_forwarded<D: Disk>(&mut self, core: &mut Core<D>, id: u64, batch: ForwardedBatch) {
+        self.forwarded.remove(id);
+        core.client_routes.end(Origin::of_batch(id), Token(0));
+        if batch.unanswered == 0 {
+            return;
+        }
+        self.in_flight -= batch.unanswered;
+        let reply = if batch.writes {
+            core.metrics.unknowns += batch.unanswered as u64;
+            let copies = core.view.as_ref().map_or(1, |it| it.ring.replica_set(batch.slot).len());
+            BatchedReply::Unknown { confirmed: 0, needed: Level::Quorum.needed(copies) as u8 }
+        } else {
+            core.metrics.batched_declined += batch.unanswered as u64;
+            BatchedReply::Declined
+        };
+        let mut replies = ReplyBatchBuilder::default();
+        batch.indexes.into_iter().flatten().for_each(|index| replies.push(index, reply));
+        batch.source.send(core, replies);
+    }
+}

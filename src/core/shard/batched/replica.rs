@@ -1,0 +1,248 @@
+//! The local copy as one batched command sees it: what it may read and write there.
+//!
+//! Invariant: a command is served only if a request would have needed nothing but the local copy and
+//! one write. So it is declined if its key has siblings, has something expired, waits for the disk or
+//! for another command, or needs read repair.
+
+use crate::causality::{Dot, DotSet};
+use crate::key::{Key, is_serial};
+use crate::ring::{Scope, Token, View};
+use crate::shard::Shard;
+use crate::shard::execution::{Draft, Execution, Progress};
+use crate::shard::forward::{can_coordinate, timeout_of_replica};
+use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::verdict::Verdict;
+use crate::shard::put::FastBatch;
+use crate::shard::replies::ReplyTo;
+use crate::storage::{Disk, FoundKey};
+use crate::wire::{
+    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, KeyAccess, Level, Options,
+    PlainKey, PutRef, RECORD_BYTES, REPLY_BYTES_MAX, Request, Write, WriteBatch,
+};
+
+/// What a command has written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Written {
+    Nothing,
+    All,
+    /// It has stopped halfway, because a value could not be read.
+    Part,
+}
+
+/// How much work the commands of a batch may still do.
+pub(super) struct Effort {
+    /// The members that they may visit.
+    pub(super) steps: usize,
+}
+
+/// The local copy, for one command.
+pub(super) struct Replica<'a, D: Disk> {
+    pub(super) shard: &'a mut Shard<D>,
+    pub(super) command: BatchedCommand<'a>,
+    /// The outcome of the batch's confirmation. An overwrite has none.
+    pub(super) verdict: Option<&'a Verdict>,
+    /// Whether the command has come from another node.
+    pub(super) is_forwarded: bool,
+    /// Who is told when the command's write has ended.
+    pub(super) reply_to: ReplyTo,
+    pub(super) effort: &'a mut Effort,
+    pub(super) written: Written,
+}
+
+/// A key without subkeys.
+enum Plain {
+    Missing,
+    Value(FoundKey),
+}
+
+impl<'a, D: Disk> Replica<'a, D> {
+    /// Whether the command may use the key with these [`Key::as_bytes`].
+    #[inline]
+    fn may_use(&self, key: &[u8]) -> bool {
+        let token = self.command.token;
+        // The token chooses the slot, so that of another node is checked like the header of a frame.
+        (!self.is_forwarded || Token::of_bytes(key) == token)
+            && self.written == Written::Nothing
+            && !is_serial(key)
+            && !self.shard.core.gate.is_closed(token)
+    }
+
+    /// The verdict, if it confirms the command's slot.
+    #[inline]
+    fn confirmed(&self) -> Option<&'a Verdict> {
+        let slot = self.command.token.slot();
+        self.verdict.filter(|it| it.confirms(slot, self.shard.core.store.clock(slot)))
+    }
+
+    /// Looks up a key without subkeys. `None` if it has siblings, or if one of the replicas that were
+    /// asked may lack its state, which a request repairs.
+    #[inline]
+    fn find_plain(&mut self, key: &[u8], verdict: &Verdict) -> Option<Plain> {
+        let token = self.command.token;
+        let slot = token.slot();
+        let store = &mut self.shard.core.store;
+        if !store.was_written(slot) {
+            return Some(Plain::Missing);
+        }
+        let found = store.find_plain(slot, token, key)?;
+        let is_up_to_date = |theirs: &DotSet| match found.value {
+            Some((dot, _)) if !found.renewed => theirs.contains(dot),
+            // Any dot that the replica lacks may be that of a delete or a renewal of this key.
+            _ => store.clock(slot).is_within(theirs),
+        };
+        let plain = if found.value.is_some() { Plain::Value(found) } else { Plain::Missing };
+        verdict.other_clocks(slot).all(is_up_to_date).then_some(plain)
+    }
+
+    /// Copies the value of a key into the shard's scratch buffer, unless it has expired.
+    #[inline]
+    fn copy_value(&mut self, found: &FoundKey, now_ms: u64) -> Option<Dot> {
+        let core = &mut self.shard.core;
+        let (dot, pointer) = found.value.filter(|(_, it)| it.len as usize <= REPLY_BYTES_MAX)?;
+        core.scratch.clear();
+        let is_copied = if found.renewed {
+            let renewals = core.store.renewals(self.command.token.slot(), found);
+            let [(_, renewal)] = renewals.all() else { return None };
+            let deadline = renewal.deadline;
+            core.store.copy_renewed(pointer, deadline, now_ms, &mut core.scratch)
+        } else {
+            core.store.copy_value(pointer, now_ms, &mut core.scratch)
+        };
+        is_copied.then_some(dot)
+    }
+
+    /// The timeout of the command's write. Another node must hear of it before it gives up itself.
+    fn timeout_ms(&self) -> u32 {
+        let config = &self.shard.core.config;
+        if self.is_forwarded { timeout_of_replica(config.timeout_default) } else { 0 }
+    }
+
+    /// Checks that commands may write, and that they will not pause halfway. Returns the terms of
+    /// their batch.
+    fn prepare_write(&mut self, key: &Key, commands: &Commands, strict: bool) -> Option<FastBatch> {
+        let token = self.command.token;
+        let timeout_ms = self.timeout_ms();
+        let Shard { core, commands: groups, .. } = &mut *self.shard;
+        let is_simple = |it: &Command| {
+            matches!(it, Command::Put { .. } | Command::Increment { .. } | Command::Remove { .. })
+                || !it.writes()
+        };
+        let members = commands.commands.iter().map(Command::weight).sum::<usize>();
+        let record_bytes = RECORD_BYTES + key.as_bytes().len() as u64;
+        let bytes = commands.size() as u64 + members as u64 * record_bytes;
+        let slot = token.slot();
+        let fits = self.command.access == KeyAccess::Update
+            && commands.commands.iter().all(is_simple)
+            && members <= core.config.members_per_step / 2
+            && can_coordinate(core, slot, Scope::Cluster)
+            && !groups.has_queue(token)
+            && core.retention(key.as_bytes()).is_none()
+            && core.check_disk(bytes, true).is_ok()
+            && core.check_member_memory().is_ok()
+            && !core.lacks_own_dots(slot);
+        let terms = FastBatch::at_quorum(core, token, strict, timeout_ms).filter(|_| fits)?;
+        core.store.keep_together(bytes);
+        Some(terms)
+    }
+}
+
+impl<D: Disk> ConfirmedReplica for Replica<'_, D> {
+    fn view(&self) -> &View {
+        self.shard.core.view.as_ref().expect("admitted only with a ring")
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.shard.core.now.wall_ms
+    }
+
+    fn get(&mut self, key: &[u8]) -> Option<PlainKey<'_>> {
+        let verdict = self.confirmed().filter(|_| self.may_use(key))?;
+        // The look-up comes first, because it loads the key.
+        let plain = self.find_plain(key, verdict)?;
+        if self.shard.core.store.is_typed(self.command.token, key) {
+            return Some(PlainKey::Typed);
+        }
+        let dot = match plain {
+            Plain::Missing => None,
+            Plain::Value(found) => Some(self.copy_value(&found, verdict.began_ms)?),
+        };
+        let core = &mut self.shard.core;
+        core.metrics.gets += 1;
+        Some(dot.map_or(PlainKey::Missing, |dot| PlainKey::Value(dot, &core.scratch)))
+    }
+
+    fn run(
+        &mut self,
+        key: &Key,
+        commands: &Commands,
+        is_strict: bool,
+        results: &mut Vec<CommandResult>,
+    ) -> Option<bool> {
+        let token = self.command.token;
+        let bytes = key.as_bytes();
+        let verdict = self.confirmed().filter(|_| self.may_use(bytes))?;
+        let store = &mut self.shard.core.store;
+        let is_loaded = store.load_at_once(token, bytes) && !store.is_partly_cached(token, bytes);
+        if !is_loaded || commands.is_serial || commands.is_transaction {
+            return None;
+        }
+        let writes = commands.writes();
+        if !writes && !store.is_typed(token, bytes) {
+            self.find_plain(bytes, verdict)?;
+        }
+        let terms = if writes { Some(self.prepare_write(key, commands, is_strict)?) } else { None };
+
+        let Shard { core, commands: groups, puts, .. } = &mut *self.shard;
+        // The replicas acknowledge the batch only when they have all that it was made from.
+        let needs = terms.as_ref().map(|_| core.store.clock(token.slot()).clone());
+        let stable = terms.as_ref().and_then(|it| groups.stable_clock(token.slot(), it.epoch()));
+        let mut draft = Draft::default();
+        let time = (verdict.began_ms, stable);
+        let mut execution = Execution::new(core, (token, key), commands, time, &mut draft);
+        let has_ended = execution.has_expired() == Ok(false)
+            && execution.run(results, &mut Progress::default()).is_ok();
+        let wants_stable = execution.wants_stable();
+        self.effort.steps = self.effort.steps.saturating_sub(execution.steps_taken());
+        if !has_ended {
+            // The request that follows begins its own attempts at values that are not cached.
+            core.gate.forget(token);
+        }
+        core.metrics.gets += u64::from(has_ended);
+        if draft.deltas.is_empty() {
+            return has_ended.then_some(false);
+        }
+
+        let (terms, needs) = terms.zip(needs).expect("commands that only read write nothing");
+        let batch = WriteBatch::new(key.clone(), needs, draft.deltas);
+        puts.send_batch_fast(core, self.reply_to, terms, &batch);
+        self.written = if has_ended { Written::All } else { Written::Part };
+        if wants_stable {
+            self.shard.coordinator().stabilise(token, key);
+        }
+        has_ended.then_some(true)
+    }
+
+    fn overwrite(&mut self, mut write: Write) -> bool {
+        let key = write.put.key.as_bytes();
+        let is_allowed = self.command.access == KeyAccess::Overwrite
+            && write.put.level == Level::Quorum
+            && self.may_use(key)
+            && self.shard.core.retention(key).is_none()
+            && write.check().is_ok();
+        if !is_allowed {
+            return false;
+        }
+        write.options = Options::NONE.with_routed(true);
+        write.put.timeout_ms = self.timeout_ms();
+        let token = self.command.token;
+        let is_begun = PutRef::of(&write).is_some_and(|put| {
+            self.shard.write_routed_fast(self.reply_to, token, write.options, &put)
+        });
+        if !is_begun {
+            let request = Box::new(Request::Put(write));
+            self.shard.core.ready.push_back(Ready::Coordinate(self.reply_to, request));
+        }
+        self.written = Written::All;
+        true
+    }
+}

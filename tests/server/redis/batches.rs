@@ -1,0 +1,165 @@
+//! Batched commands: ordinary ones are batched, and they give the same replies as requests.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::transactions::in_database;
+use super::{Redis, Reply};
+use crate::memory::metric;
+use crate::{Cluster, eventually};
+
+/// How many commands have run in a batch on all nodes, and how many were declined.
+fn batched_and_declined(cluster: &Cluster) -> [u64; 2] {
+    ["ringdove_batched_commands_total", "ringdove_declined_commands_total"]
+        .map(|name| (0..cluster.addrs.len()).map(|node| metric(cluster, node, name)).sum())
+}
+
+#[test]
+fn hardly_any_command_of_an_ordinary_load_falls_back_to_requests() {
+    const KEYS: u64 = 500;
+    let commands = [
+        "SET s# v EX 100",
+        "GET s#",
+        "GET missing#",
+        "TTL s#",
+        "HSET h# f v",
+        "HGET h# f",
+        "HGETALL h#",
+        "INCR c#",
+        "GET c#",
+        "SADD m# a b",
+        "ZADD z# 1 a",
+        "ZRANGE z# 0 -1",
+    ];
+    for shards in [&[1][..], &[1, 1, 1], &[4, 1, 2, 4, 1]] {
+        let cluster = Cluster::start(shards);
+        let mut redis = Redis::to(cluster.addrs[0]);
+        for command in commands {
+            let for_keys =
+                Vec::from_iter((0..KEYS).map(|key| command.replace('#', &key.to_string())));
+            // On a busy machine a replica may be late, and then commands fall back as they should.
+            eventually(command, || {
+                let before = batched_and_declined(&cluster);
+                redis.pipeline(&for_keys);
+                let after = batched_and_declined(&cluster);
+                let [batched, declined] = [0, 1].map(|at| after[at] - before[at]);
+                let are_few = batched >= KEYS * 98 / 100 && declined <= KEYS * 2 / 100;
+                are_few.then_some(()).ok_or(format!("{batched} were batched, {declined} declined"))
+            });
+        }
+    }
+}
+
+/// Commands on a few keys, so that they meet each other's locks, types and TTLs.
+fn generated(rng: &mut StdRng, count: usize) -> Vec<String> {
+    let forms = [
+        "SET K N",
+        "SET K N EX 1000",
+        "SETEX K 1000 N",
+        "SET K N EX 0",
+        "SET K N XX GET",
+        "GET K",
+        "GET K",
+        "STRLEN K",
+        "GETRANGE K 0 0",
+        "EXISTS K",
+        "TYPE K",
+        "INCR K",
+        "INCRBYFLOAT K 0.5",
+        "DECRBY K x",
+        "HSET K N N",
+        "HGET K N",
+        "HMGET K N N",
+        "HINCRBY K N N",
+        "HDEL K N",
+        "HLEN K",
+        "SADD K N N",
+        "SREM K N",
+        "SISMEMBER K N",
+        "SCARD K",
+        "ZADD K N N",
+        "ZINCRBY K N N",
+        "ZRANGE K 0 -1 WITHSCORES",
+        "ZRANK K N",
+        "DEL K",
+        "DEL K",
+        "EXPIRE K 1000",
+        "PERSIST K",
+    ];
+    let command = |_| {
+        let form = forms.choose(rng).expect("there are some");
+        let words = form.split(' ').map(|word| match word {
+            "K" => format!("k{}", rng.random_range(0..40)),
+            "N" => rng.random_range(0..4).to_string(),
+            other => other.to_owned(),
+        });
+        Vec::from_iter(words).join(" ")
+    };
+    (0..count).map(command).collect()
+}
+
+#[test]
+fn batched_commands_give_the_replies_of_requests() {
+    let cluster = Cluster::start(&[4, 1, 2, 1]);
+    let mut rng = StdRng::seed_from_u64(82);
+    let [mut batched, mut unbatched] = [1, 2].map(|it| in_database(cluster.addrs[0], it));
+    for round in 0..40 {
+        let commands = generated(&mut rng, 50);
+        // Inline commands are never batched.
+        let [before, _] = batched_and_declined(&cluster);
+        unbatched.send_raw(format!("{}\r\n", commands.join("\r\n")).as_bytes());
+        let expected = Vec::from_iter(commands.iter().map(|_| unbatched.reply()));
+        assert_eq!(batched_and_declined(&cluster)[0], before);
+        for ((command, got), expected) in
+            commands.iter().zip(batched.pipeline(&commands)).zip(expected)
+        {
+            assert_eq!(got, expected, "{command} in round {round}");
+        }
+    }
+    assert!(batched_and_declined(&cluster)[0] > 200, "hardly anything was batched");
+}
+
+#[test]
+fn a_node_that_has_missed_writes_gives_no_stale_reply() {
+    let mut cluster = Cluster::start(&[1, 2, 1]);
+    let for_keys =
+        |form: &str| Vec::from_iter((0..300).map(|key| form.replace('#', &key.to_string())));
+    let write = |redis: &mut Redis, value: &str| {
+        for form in [format!("SET s# {value}"), format!("HSET h# f {value}")] {
+            eventually(&form, || {
+                let replies = redis.pipeline(&for_keys(&form));
+                let error = replies.into_iter().find(|it| matches!(it, Reply::Error(_)));
+                error.map_or(Ok(()), |error| Err(error.text()))
+            });
+        }
+    };
+    let mut redis = Redis::to(cluster.addrs[0]);
+    write(&mut redis, "old");
+    cluster.nodes[2].take().unwrap().kill();
+    write(&mut redis, "new");
+    cluster.start_node(2);
+    let mut back = Redis::to(cluster.addrs[2]);
+    eventually("the node answers", || {
+        let replies = back.pipeline(&[for_keys("GET s#"), for_keys("HGET h# f")].concat());
+        assert!(!replies.contains(&Reply::bulk("old")));
+        let other = replies.into_iter().find(|it| *it != Reply::bulk("new"));
+        other.map_or(Ok(()), |other| Err(format!("{other:?}")))
+    });
+}
+
+#[test]
+fn a_reply_that_is_too_long_for_a_batch_keeps_its_place() {
+    let cluster = Cluster::start(&[2, 1, 1, 1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let large = "x".repeat(100_000);
+    redis.pipeline(&[
+        format!("SET large {large}"),
+        format!("HSET hash f {large}"),
+        "SET small v".to_owned(),
+    ]);
+    let replies =
+        redis.pipeline(&["GET large", "GET small", "HGET hash f", "SET large v", "GET large"]);
+    let [large, small] = [&large[..], "v"].map(Reply::bulk);
+    assert_eq!(replies, [large.clone(), small.clone(), large, Reply::Simple("OK".into()), small]);
+}
