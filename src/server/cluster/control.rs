@@ -149,6 +149,7 @@ impl ControlLoop {
                         let from = packet.from;
                         let auth_failures = &self.context.secrets.auth_failures;
                         if let Some(bytes) = self.datagrams.open(packet, auth_failures).await {
+                            self.dialler.on_heard(from);
                             self.step(Event::Datagram(from, bytes)).await;
                         }
                     }

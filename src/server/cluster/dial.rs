@@ -8,12 +8,14 @@
 //! members stay reachable during a rotation.
 //!
 //! Invariant: a broken lane is dialled again, with a backoff of at most a second, until its member
-//! leaves the routes. Not here: the reasons for which a lane breaks.
+//! leaves the routes. A datagram from the member ends the backoff, so that all nodes can use a member
+//! that has restarted at the same time. Not here: the reasons for which a lane breaks.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_lite::FutureExt;
@@ -40,32 +42,68 @@ const SECRET_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// Dropping this cancels the tasks that dial for a route.
 type CancelHandle = async_channel::Sender<Infallible>;
 
+/// The tasks that wait to hear from a member. Dropping a sender wakes its task.
+#[derive(Debug, Default)]
+struct Listeners(Mutex<Vec<async_channel::Sender<Infallible>>>);
+
+impl Listeners {
+    fn lock(&self) -> MutexGuard<'_, Vec<async_channel::Sender<Infallible>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a channel that disconnects when the member is heard next.
+    fn listen(&self) -> async_channel::Receiver<Infallible> {
+        let (sender, receiver) = async_channel::bounded(1);
+        let mut senders = self.lock();
+        senders.retain(|it| !it.is_closed());
+        senders.push(sender);
+        receiver
+    }
+}
+
+/// A member whose lanes are kept open.
+#[derive(Debug)]
+struct Dialled {
+    route: Route,
+    listeners: Arc<Listeners>,
+    _cancel: CancelHandle,
+}
+
 /// The members to dial.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Dialler {
-    routes: BTreeMap<MemberNumber, (Route, CancelHandle)>,
+    routes: BTreeMap<MemberNumber, Dialled>,
 }
 
 impl Dialler {
     /// Replaces all lanes that this node has dialled, because their source address may be gone.
     pub(in crate::server) fn redial(&mut self, context: &Arc<NodeContext>) {
-        let routes = std::mem::take(&mut self.routes).into_values().map(|(route, _)| route);
+        let routes = std::mem::take(&mut self.routes).into_values().map(|it| it.route);
         self.keep(context, routes.collect());
+    }
+
+    /// Dials the broken lanes to an address at once, because a datagram has come from there.
+    pub(in crate::server) fn on_heard(&self, addr: SocketAddr) {
+        for dialled in self.routes.values().filter(|it| it.route.addr == addr) {
+            dialled.listeners.lock().clear();
+        }
     }
 
     /// Keeps lanes open to exactly these members.
     pub(in crate::server) fn keep(&mut self, context: &Arc<NodeContext>, routes: Vec<Route>) {
         // Dropping a route's handle cancels its tasks, also when only the member's address has
         // changed.
-        self.routes.retain(|_, (known, _)| routes.contains(known));
+        self.routes.retain(|_, known| routes.contains(&known.route));
         for route in routes {
             // Only the node with the lower ID dials.
             if context.id() >= route.id || self.routes.contains_key(&route.member) {
                 continue;
             }
             let (cancelled, dropped) = async_channel::bounded::<Infallible>(1);
-            self.routes.insert(route.member, (route.clone(), cancelled));
-            let dialling = keep_member(Arc::clone(context), route, dropped.clone());
+            let listeners = Arc::<Listeners>::default();
+            let first = LaneDialler::new(Arc::clone(context), route.clone(), 0, &listeners);
+            self.routes.insert(route.member, Dialled { route, listeners, _cancel: cancelled });
+            let dialling = keep_member(first, dropped.clone());
             let ended = async move {
                 let _ = dropped.recv().await;
             };
@@ -76,19 +114,15 @@ impl Dialler {
 
 /// Keeps all lanes to one member open. This task keeps lane 0, and spawns a task for each other
 /// lane once their number is known.
-async fn keep_member(
-    context: Arc<NodeContext>,
-    route: Route,
-    cancelled: async_channel::Receiver<Infallible>,
-) {
-    context.clock.wait_until_checked().await;
+async fn keep_member(mut lane: LaneDialler, cancelled: async_channel::Receiver<Infallible>) {
+    lane.context.clock.wait_until_checked().await;
     let mut count = 1;
-    let mut lane = LaneDialler::new(context, route, 0);
     loop {
         let peer_shards = lane.keep_open().await;
         let wanted = lane_count(lane.context.shards, peer_shards);
         for number in count..wanted {
-            let other = LaneDialler::new(Arc::clone(&lane.context), lane.route.clone(), number);
+            let context = Arc::clone(&lane.context);
+            let other = LaneDialler::new(context, lane.route.clone(), number, &lane.listeners);
             let cancelled = cancelled.clone();
             let ended = async move {
                 let _ = cancelled.recv().await;
@@ -112,6 +146,7 @@ struct LaneDialler {
     context: Arc<NodeContext>,
     route: Route,
     number: u16,
+    listeners: Arc<Listeners>,
     /// The number of the member's shards, as far as it is known.
     peer_shards: u16,
     backoff: Duration,
@@ -124,16 +159,31 @@ struct LaneDialler {
 }
 
 impl LaneDialler {
-    fn new(context: Arc<NodeContext>, route: Route, number: u16) -> Self {
-        let (peer_shards, backoff) = (1, MIN_BACKOFF);
-        let (last_error, open, secret) = (None, None, None);
-        LaneDialler { context, route, number, peer_shards, backoff, last_error, open, secret }
+    fn new(
+        context: Arc<NodeContext>,
+        route: Route,
+        number: u16,
+        listeners: &Arc<Listeners>,
+    ) -> Self {
+        LaneDialler {
+            context,
+            route,
+            number,
+            listeners: Arc::clone(listeners),
+            peer_shards: 1,
+            backoff: MIN_BACKOFF,
+            last_error: None,
+            open: None,
+            secret: None,
+        }
     }
 
     /// Dials until the lane is open and its driver has it. Returns the number of the member's
     /// shards.
     async fn keep_open(&mut self) -> u16 {
         loop {
+            // The member may be heard while this attempt fails.
+            let heard = self.listeners.listen();
             match self.dial().await {
                 Ok(shards) => {
                     (self.backoff, self.last_error) = (MIN_BACKOFF, None);
@@ -141,7 +191,12 @@ impl LaneDialler {
                 }
                 Err(error) => self.log_error(&error.to_string()),
             }
-            self.back_off().await;
+            let is_heard = async {
+                // A member that sends many datagrams and refuses lanes is not dialled without a pause.
+                rt::sleep(MIN_BACKOFF).await;
+                let _ = heard.recv().await;
+            };
+            self.back_off().or(is_heard).await;
         }
     }
 
