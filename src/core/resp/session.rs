@@ -95,7 +95,7 @@ struct Command {
     index: Option<usize>,
     joined: Vec<usize>,
     /// When it began to run, and its arguments from then on. Both are for the slow log.
-    began_micros: u64,
+    began_micros: Option<u64>,
     arguments: Arguments,
 }
 
@@ -499,7 +499,7 @@ impl Session {
             load: Load::default(),
             index: None,
             joined: Vec::new(),
-            began_micros: 0,
+            began_micros: None,
             arguments: Vec::new(),
         };
         self.load.change(&mut command.load, load);
@@ -538,7 +538,8 @@ impl Session {
             && let (Some(observer), Some(index)) = (&self.observer, command.index)
         {
             observer.on_begin(index);
-            command.began_micros = self.now_micros;
+            // A command that was declined has begun in its batch.
+            command.began_micros.get_or_insert(self.now_micros);
         }
         let is_too_late = self.last.is_some_and(|last| last < number);
         let not_run = || Reply::error("not run, because the connection is closing");
@@ -597,7 +598,7 @@ impl Session {
         let (command, mut bytes) = (&mut self.commands[at], Chunks::default());
         let arguments = std::mem::take(&mut command.arguments);
         if let (Some(observer), Some(index)) = (&self.observer, command.index) {
-            let micros = self.now_micros.saturating_sub(command.began_micros);
+            let micros = command.began_micros.map_or(0, |at| self.now_micros.saturating_sub(at));
             let ended = Ended {
                 index,
                 joined: &command.joined,

@@ -382,7 +382,7 @@ impl<D: Disk> Shard<D> {
 
     /// See [`Metrics::expiry_backlog_ms`].
     pub fn expiry_backlog_ms(&self) -> u64 {
-        self.removals.backlog_ms().max(self.commands.expiry_backlog_ms())
+        self.removals.backlog_ms().max(self.commands.expiry_backlog_ms(&self.core))
     }
 
     /// How many bytes were copied from peers: see [`Metrics::bytes_copied`].

@@ -76,7 +76,7 @@ impl Session {
         let number = self.first + self.commands.len() as u64;
         let bytes = command.bytes.len();
         let load = Load { keys: 1, argument_bytes: bytes, reads: 0, held: bytes };
-        let began_micros = self.now_micros;
+        let began_micros = Some(self.now_micros);
         let added = self.push(Stage::Batched(lock), Vec::new(), load);
         added.index = Some(command.index);
         added.began_micros = began_micros;
@@ -131,7 +131,7 @@ impl Session {
         self.release(&[lock]);
         let ended = &mut self.commands[at];
         if let (Some(observer), Some(index)) = (&self.observer, ended.index) {
-            let micros = self.now_micros.saturating_sub(ended.began_micros);
+            let micros = ended.began_micros.map_or(0, |at| self.now_micros.saturating_sub(at));
             observer.on_batched_end((index, micros), is_hit, arguments, &self.settings);
         }
         if at == 0 {

@@ -8,7 +8,7 @@ use super::super::parse::{Parsed, Parser};
 use super::*;
 use crate::causality::{Actor, Dot, DotSet, Meta, Value};
 use crate::key::Key;
-use crate::resp::Batchable;
+use crate::resp::{Batchable, CommandCounts};
 use crate::ring::Feature;
 use crate::ring::{BucketPolicy, MemberNumber, Ring};
 use crate::rings::{member, ring_of};
@@ -212,6 +212,26 @@ fn only_what_the_parser_takes_for_a_whole_command_is_batched() {
             assert_eq!((&arguments[1][..], len), (found.key, found.bytes.len()));
         }
     }
+}
+
+#[test]
+fn the_time_of_a_declined_command_counts_from_the_start_of_its_batch() {
+    let counts = Arc::new(CommandCounts::default());
+    let mut model = Model::new();
+    model.session.set_observer(Observer::new(Arc::clone(&counts), Arc::default()));
+    let get = Batchable::of(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n").expect("it qualifies");
+    model.session.set_clock(1_000);
+    let number = model.session.begin_batched(&get, 0).expect("its key is free");
+    let mut batch = wire::CommandBatchBuilder::default();
+    let offset = batch.push(Token(0), get.access, |out| model.session.put_batched(&get, out));
+    let batch = batch.finish();
+
+    model.session.set_clock(101_000);
+    let Model { session, in_flight, out, .. } = &mut model;
+    session.end_batched((number, batch.at(offset)), wire::BatchedReply::Declined, in_flight, out);
+    model.session.set_clock(105_000);
+    model.serve(0);
+    assert_eq!(counts.micros.iter().map(|it| it.get()).sum::<u64>(), 104_000);
 }
 
 /// A session on one of four nodes whose ring has just switched on a feature, and 100 keys of which

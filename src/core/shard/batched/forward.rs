@@ -46,6 +46,10 @@ pub(super) fn place_of<D: Disk>(
         if core.replicas.others(slot).is_some() {
             return Some(Place::Here);
         }
+        // A replica that does not count yet still coordinates its requests, by its own clock.
+        if view.is_replica(slot) {
+            return None;
+        }
         let is_candidate = |it: &MemberNumber| *it != view.me && view.is_up(*it);
         let replicas = view.ring.replica_set(slot).iter().copied().filter(is_candidate);
         let distance = |it: &MemberNumber| core.slow_peers.distance(*it, !view.is_near(*it));

@@ -98,8 +98,8 @@ impl State {
     }
 
     /// How long ago the keys expired that are being swept, in milliseconds.
-    pub(super) fn expiry_backlog_ms(&self) -> u64 {
-        self.sweeper.backlog_ms
+    pub(super) fn expiry_backlog_ms<D: Disk>(&self, core: &Core<D>) -> u64 {
+        self.sweeper.backlog_ms(core)
     }
 
     /// A clock of a slot that all replicas of the set with this epoch have, if one is known.

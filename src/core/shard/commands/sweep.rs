@@ -67,7 +67,7 @@ pub(in crate::shard) struct Sweeper {
     asks_all_from: Duration,
     credit: Credit,
     /// How long ago the oldest key of the last step had expired, in milliseconds.
-    pub(super) backlog_ms: u64,
+    backlog_ms: u64,
 }
 
 impl Sweeper {
@@ -78,6 +78,13 @@ impl Sweeper {
         }
         let has_chores = core.orders.has_discarded() || core.entry_counts.has_unstripped();
         self.next_pass(core).into_iter().chain(has_chores.then_some(self.next_chore)).min()
+    }
+
+    /// How long ago the keys expired that are being swept, in milliseconds.
+    pub(super) fn backlog_ms<D: Disk>(&self, core: &Core<D>) -> u64 {
+        // After the last key there is no further step that would reset the figure.
+        let first = core.store.due_collections(None).next();
+        if first.is_some_and(|(at, _)| *at <= core.now.wall_ms) { self.backlog_ms } else { 0 }
     }
 
     /// How many sweeps beyond the paced ones writes have earned.

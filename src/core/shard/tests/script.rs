@@ -56,7 +56,7 @@
 //!   prepare-history                advances its preparation if the leader would
 //!   give-up n1                     an operator gives up the data of a member
 //!
-//! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1
+//! wait 2s · show k · live k · hints n4 · short n1 · relayed n1 · status n1 · backlog n1
 //! mark NAME                        notes the time, which commands name as @NAME, and lets 10 ms pass
 //! intents k · versions k · diverted n1 · explain n1 k · siblings n1 · keys n1 [prefix] [bucket=NAME] · answer
 //! ```
@@ -586,6 +586,11 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "live" => shown = self.live(&args.key(0)?)?,
             "hints" => shown = self.hints(args.node(0)?)?,
+            "backlog" => {
+                let node = args.node(0)?;
+                let late_ms = self.cluster().shard(node, Token(0).slot()).expiry_backlog_ms();
+                shown = format!("n{node} removes keys that expired {} s ago\n", late_ms / 1000);
+            }
             "short" => {
                 let (node, slot) = (args.node(0)?, Token(0).slot());
                 let metrics = self.cluster().shard(node, slot).metrics();
