@@ -182,7 +182,9 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     for (name, help, value) in gauges {
         page.gauge(&format!("ringdove_{name}"), help, &known(value));
     }
-    let backlog_ms = reports.iter().flatten().map(|it| it.shard.expiry_backlog_ms).max();
+    let backlog_ms = reports
+        .iter()
+        .try_fold(0, |most: u64, it| Some(most.max(it.as_ref()?.shard.expiry_backlog_ms)));
     page.gauge(
         "ringdove_expiry_backlog_seconds",
         "How long ago the keys expired that this node is removing now.",
