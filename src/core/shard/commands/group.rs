@@ -23,6 +23,8 @@ pub(super) struct Job {
     pub(super) has_begun: bool,
     /// Whether the values that had expired are deleted.
     pub(super) has_deleted_expired: bool,
+    /// Whether an available read only hides the rest of them, because a delete was not confirmed.
+    pub(super) hides_expired: bool,
     /// The last dot that the request has minted.
     pub(super) last_dot: Option<Dot>,
     /// For an overwrite that has run, the context that covers it and what it has replaced.
@@ -49,6 +51,7 @@ impl Job {
             progress,
             has_begun: false,
             has_deleted_expired: false,
+            hides_expired: false,
             last_dot: None,
             context: DotSet::EMPTY,
             is_short: false,

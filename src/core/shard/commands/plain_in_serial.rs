@@ -4,8 +4,6 @@
 //! Invariant: no write leaves a sibling. One with a causal context, or a blind one, is refused unless
 //! it replaces all that the key has.
 
-use std::num::NonZeroU128;
-
 use bytes::Bytes;
 
 use super::Coordinator;
@@ -44,7 +42,6 @@ impl<D: Disk> Coordinator<'_, D> {
         if let Err(reason) = self.check_context(&put.key, &put.basis) {
             return self.core.refuse(reply_to, Token::of(&put.key), reason);
         }
-        let operation = NonZeroU128::new(put.operation);
         let mut request = TypedRequest::overwrite(reply_to, write, deadline);
         let commands = &mut request.commands;
         let command = match (commands.commands.remove(0), condition) {
@@ -56,7 +53,6 @@ impl<D: Disk> Coordinator<'_, D> {
         };
         commands.commands = vec![command, Command::Read { bytes: false }];
         commands.is_serial = true;
-        commands.operation = operation;
         self.begin_typed(request, None);
     }
 

@@ -9,7 +9,7 @@ use super::Coordinator;
 use super::group::{Group, Job, Stage};
 use crate::causality::DotSet;
 use crate::rules::{Rule, holds};
-use crate::shard::execution::{Draft, Execution, Stop};
+use crate::shard::execution::{Draft, Execution, Progress, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::gate::Held;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
@@ -267,7 +267,7 @@ impl<D: Disk> Coordinator<'_, D> {
         }
         let sweeps_runs = matches!(&job.request.form, ReplyForm::Sweep(runs) if !runs.is_empty());
         let commands = &job.request.commands;
-        let mut deletes = has_expired && !sweeps_runs;
+        let mut deletes = has_expired && !sweeps_runs && !job.hides_expired;
         if deletes && !is_confirmed {
             match unconfirmed {
                 Unconfirmed::Hide => deletes = false,
@@ -435,8 +435,16 @@ impl<D: Disk> Coordinator<'_, D> {
             (Stage::Writing, Response::PutReply(reply)) => {
                 if let Some(job) = group.jobs.front_mut().filter(|job| job.has_begun) {
                     job.is_short |= reply.is_short();
-                    // The rest of a request must not be written while its beginning is in doubt.
-                    if reply.outcome == Outcome::Unknown {
+                    let is_available_read =
+                        group.terms.write.is_none() && group.terms.options.available;
+                    if reply.outcome == Outcome::Unknown && is_available_read {
+                        job.is_short = true;
+                        job.hides_expired = true;
+                        if !job.has_deleted_expired {
+                            job.progress = Progress::default();
+                        }
+                    } else if reply.outcome == Outcome::Unknown {
+                        // The rest of a request must not be written while its beginning is in doubt.
                         let job = group.jobs.pop_front().expect("it is the first");
                         self.fail_job(job, group.token, FailureReason::ExpiryNotConfirmed);
                     }

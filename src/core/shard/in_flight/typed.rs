@@ -3,6 +3,7 @@
 //! Plain reads, overwrites and renewals become such requests when they meet a key with subkeys.
 //! Not here: running them (`shard::commands`).
 
+use std::num::NonZeroU128;
 use std::time::Duration;
 
 use super::reply_to::ReplyTo;
@@ -109,7 +110,7 @@ impl TypedRequest {
 
     /// An overwrite, which also removes the key's members and increments.
     pub(in crate::shard) fn overwrite(reply_to: ReplyTo, write: Write, deadline: Duration) -> Self {
-        let Put { value, level, writer, .. } = &write.put;
+        let Put { value, level, writer, operation, .. } = &write.put;
         let expiry = write
             .ttl
             .map_or(Expiry::Never, |ttl| ttl.deadline.map_or(Expiry::In(ttl.ms), Expiry::At));
@@ -118,7 +119,9 @@ impl TypedRequest {
             expiry,
             get: false,
         });
-        let commands = Commands::new(vec![command], *level, writer);
+        let mut commands = Commands::new(vec![command], *level, writer);
+        // Readers show one value for each operation, so the attempts of a retried write need its ID.
+        commands.operation = NonZeroU128::new(*operation);
         let form = ReplyForm::Overwrite(Box::new(write.clone()));
         TypedRequest::writing((reply_to, form), write, commands, deadline)
     }
