@@ -82,6 +82,13 @@ impl View {
         self.ring.partition(slot).is_sent(self.me)
     }
 
+    /// Whether this node is the first live replica in the order in which a slot's coordinator is chosen.
+    pub fn is_first_coordinator(&self, slot: Slot) -> bool {
+        let partition = self.ring.partition(slot);
+        let live = partition.row.iter().copied().filter(|it| self.is_up(*it));
+        live.min_by_key(|it| partition.coordinator_rank(slot, *it)) == Some(self.me)
+    }
+
     /// Whether this node and another one both have a copy of a slot, or part of one.
     pub fn share(&self, slot: Slot, other: MemberNumber) -> bool {
         let partition = self.ring.partition(slot);

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{PageDraft, ReplicaList};
 use crate::causality::{Dot, Entry, Renewal, Renewals};
 use crate::key::Key;
-use crate::ring::{MemberNumber, Slot, Token};
+use crate::ring::{CLOCK_SKEW_MAX_MS, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::config::ShardConfig;
 use crate::shard::replica_sets::votes::is_reader;
@@ -95,7 +95,7 @@ impl ReplicaList {
 
 /// Adds the keys of a slot that have a live, unexpired value, in token order.
 fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<TypedKey>) {
-    let expired: BTreeSet<Dot> = copies.iter().flat_map(|copy| &copy.expired).copied().collect();
+    let expired = Vec::from_iter(copies.iter().map(|copy| BTreeSet::from_iter(&copy.expired)));
     let mut keys: BTreeMap<(Token, &Key), Vec<Option<&Entry<()>>>> = BTreeMap::new();
     for (at, copy) in copies.iter().enumerate() {
         for (key, entry) in &copy.keys {
@@ -119,11 +119,21 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
         entries.iter().flatten().for_each(|entry| renewals.join(entry.renewals()));
         // This only drops the renewals that others replace. `live` says which values are gone.
         renewals.prune(|_| true, |_| false);
+        let has_passed = |dot: Dot, deadline: u64| {
+            if !key.is_serial() {
+                return deadline <= now_ms;
+            }
+            // Only the coordinator has the bucket's time. Its word counts if it knows this deadline.
+            let knows = |entry: &Entry<()>| entry.renewals().deadline(dot, None) == Some(deadline);
+            let mut all = expired.iter().zip(&entries);
+            deadline <= now_ms.saturating_sub(CLOCK_SKEW_MAX_MS)
+                || all.any(|(of_copy, entry)| entry.is_some_and(knows) && of_copy.contains(&dot))
+        };
         // A renewed value goes by the joined renewals, because a replica may have missed one. Any
         // other value has expired if one replica says so.
         let is_unexpired = |dot: &&Dot| match renewals.renews(**dot) {
-            true => renewals.deadline(**dot, None).is_none_or(|at| at > now_ms),
-            false => !expired.contains(dot),
+            true => renewals.deadline(**dot, None).is_none_or(|at| !has_passed(**dot, at)),
+            false => !expired.iter().any(|of_copy| of_copy.contains(dot)),
         };
         let mut values = live.iter().filter(is_unexpired).count();
         if values == 0 && may_get_missed_ttl(copies, &entries, &live, now_ms) {

@@ -7,7 +7,8 @@
 //!
 //! No value is read, because a key's dots and its slot's clock tell what a read would find. Each
 //! replica also sends the key's renewals, and names the values that had expired when the page
-//! began. A later time would be wrong: a TTL may have been extended after the others answered.
+//! began. A later time would be wrong: a TTL may have been extended after the others answered. The keys
+//! of a serial bucket go by the clock of its coordinator instead, through which all their writes pass.
 //!
 //! A list of one bucket is *sparse* at first: the replicas skip the slots without a wanted key, so
 //! a small bucket costs little. If one has skipped a slot in which another lists a key, that key

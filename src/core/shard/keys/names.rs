@@ -3,8 +3,6 @@
 //! Invariant: up to the name at which it stops, the answer has every key of the range of which the
 //! member has an entry or a hint. The scan takes a bounded number of steps, and always advances.
 
-use std::collections::BTreeSet;
-
 use crate::causality::DotSet;
 use crate::key::{HISTORY_MARK, Key};
 use crate::ring::{SLOTS, Scope, Slot, Token, View};
@@ -37,7 +35,8 @@ pub(super) fn list_names<D: Disk>(
 /// The first names of a range, as many as an answer has room for.
 #[derive(Default)]
 struct FirstNames {
-    found: BTreeSet<Vec<u8>>,
+    /// In ascending order.
+    found: Vec<Vec<u8>>,
     bytes: usize,
     /// The first name that is not covered.
     next: Option<Vec<u8>>,
@@ -45,15 +44,20 @@ struct FirstNames {
 
 impl FirstNames {
     fn add(&mut self, name: Vec<u8>, list: &List) {
-        let len = name.len();
-        if self.next.as_ref().is_none_or(|next| name < *next) && self.found.insert(name) {
-            self.bytes += len;
+        // The names of the index come in order, and only those of hints need a search.
+        let place = match self.found.last().is_none_or(|last| *last < name) {
+            true => Some(self.found.len()),
+            false => self.found.binary_search(&name).err(),
+        };
+        if let Some(place) = place.filter(|_| self.next.as_ref().is_none_or(|next| name < *next)) {
+            self.bytes += name.len();
+            self.found.insert(place, name);
         }
         // One name always fits, so that the list makes progress.
         while self.found.len() > 1
             && (self.found.len() > list.limit as usize || self.bytes > list.bytes as usize)
         {
-            self.next = self.found.pop_last();
+            self.next = self.found.pop();
             self.bytes -= self.next.as_ref().map_or(0, Vec::len);
         }
     }

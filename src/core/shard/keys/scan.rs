@@ -9,8 +9,10 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use super::names::list_names;
 use crate::causality::{Dot, DotSet, Entry, Renewal};
-use crate::key::Key;
-use crate::ring::{Epoch, Feature, MemberNumber, SLOTS, Scope, Slot, Token, View};
+use crate::key::{Key, is_serial};
+use crate::ring::{
+    CLOCK_SKEW_MAX_MS, Epoch, Feature, MemberNumber, SLOTS, Scope, Slot, Token, View,
+};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
@@ -28,6 +30,8 @@ const SAMPLE_DOTS: usize = 8;
 const UNSEEN_VALUES_MAX: usize = 1024;
 /// A slot whose entries are not all cached costs this many steps, for a seek in each run.
 const STORED_SLOT_STEPS: usize = 16;
+/// How many of the keys that a list names have their index entries prefetched together.
+const PREFETCH_KEYS: usize = 16;
 /// The rows of slots that are at most this far apart are read ahead together.
 const NEAR_SLOTS: u16 = 64;
 
@@ -132,13 +136,27 @@ pub(super) fn list_under<D: Disk>(
     }
 }
 
+/// The time by which this replica judges whether a key of a slot has expired.
+///
+/// A serial bucket has the time of its coordinator. The other replicas do not know that time, so they
+/// name only what has expired by every clock.
+fn judging_time<D: Disk>(core: &Core<D>, list: &List, slot: Slot, is_serial: bool) -> u64 {
+    let began_ms = list.began_ms.unwrap_or(core.now.wall_ms);
+    if !is_serial {
+        return began_ms;
+    }
+    let coordinates = core.view.as_ref().is_some_and(|view| view.is_first_coordinator(slot))
+        && !core.is_catching_up(slot, Scope::Cluster);
+    if coordinates { core.now.wall_ms } else { began_ms.saturating_sub(CLOCK_SKEW_MAX_MS) }
+}
+
 /// Drops the collections that have expired.
 fn without_expired<D: Disk>(core: &mut Core<D>, list: &List, mut listed: Listed) -> Listed {
-    let now_ms = list.began_ms.unwrap_or(core.now.wall_ms);
-    for of_slot in &mut listed.slots {
-        of_slot
-            .keys
-            .retain(|(key, _)| !key.is_subkey() || !has_expired(core, &key.parent(), now_ms));
+    for ListedSlot { slot, keys, .. } in &mut listed.slots {
+        keys.retain(|(key, _)| {
+            let now_ms = judging_time(core, list, *slot, key.is_serial());
+            !key.is_subkey() || !has_expired(core, &key.parent(), now_ms)
+        });
     }
     listed
 }
@@ -216,7 +234,17 @@ fn look_up<D: Disk>(
     let mut answer = Answer::new(core, view, list);
     // The requester has limited the keys already, and one of them may take several lines.
     answer.budget.keys = usize::MAX;
+    let mut ahead = keys.chunks(PREFETCH_KEYS);
+    let mut prefetched = 0;
     for of_slot in keys.chunk_by(|one, other| one.0.slot() == other.0.slot()) {
+        // Nearly every key is in another slot, so the cache misses dominate unless they overlap.
+        while prefetched < of_slot.len()
+            && let Some(next) = ahead.next()
+        {
+            core.store.prefetch(&Vec::from_iter(next.iter().map(|(token, _)| *token)));
+            prefetched += next.len();
+        }
+        prefetched -= of_slot.len();
         answer.begin_slot(of_slot[0].0.slot());
         let ended = match answer.is_replica() {
             true => of_slot.iter().try_for_each(|at| answer.add_key(at)),
@@ -373,7 +401,8 @@ impl<'a, D: Disk> Answer<'a, D> {
             return;
         }
         let mut entry = key.dots();
-        let expired = key.expired(self.list.began_ms.unwrap_or(self.core.now.wall_ms));
+        let expired =
+            key.expired(judging_time(self.core, self.list, key.token.slot(), is_serial(&bytes)));
         self.budget.bytes = self.budget.bytes.saturating_sub(OVERHEAD * expired.len());
         if self.view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
             // Another replica may have a renewal that this one missed, so the requester decides.

@@ -101,7 +101,10 @@ impl SortedPage {
         let ends = || answers().filter_map(|names| names.next.clone());
         // Beyond the shortest answer, a key may be one that only that member has.
         let mut next = if holds(Rule::NamesEndTogether) { ends().min() } else { ends().max() };
-        let keys = answers().flat_map(|names| &names.keys);
+        // Replicas mostly give the same answer, whose names then need no merging.
+        let mut distinct = Vec::from_iter(answers().map(|names| &names.keys));
+        distinct.dedup();
+        let keys = distinct.into_iter().flatten();
         let by_name = BTreeMap::from_iter(keys.map(|key| (key.to_name(), key)));
         let mut candidates = Vec::new();
         let mut bytes = 0;
